@@ -23,8 +23,9 @@ const MIN_CELL_BYTES: usize = 256 << 10;
 /// Stores a document under each name. This is the way to replicate a struct with
 /// `#[derive(Crdt)]`. It needs the feature `documents`.
 ///
-/// A write costs what it changes, a struct can gain fields, and documents can have different types.
-/// With the feature `websocket`, `Node::sync_server` lets devices edit them too, also offline.
+/// The cost of a write depends on the size of the change, a struct can gain fields, and documents
+/// can have different types. With the feature `websocket`, `Node::sync_server` lets devices edit
+/// them too, also offline.
 ///
 /// ```
 /// use crdt::{Counter, Crdt, Text}; // with the feature `derive`
@@ -105,8 +106,9 @@ impl Node<Documents> {
 
     /// Deletes a document for ever, together with all concurrent and later changes to it.
     ///
-    /// The name keeps a small marker, and then gives [`SyncError::Deleted`]. Devices keep their
-    /// copies. Repeating the call is safe, and it takes no idempotency key.
+    /// A small tombstone stays under the name, and later reads and changes fail with
+    /// [`SyncError::Deleted`]. Devices keep their copies. Repeating the call is safe, and it takes
+    /// no idempotency key.
     pub fn delete<'a>(&self, name: impl AsRef<str>) -> Call<'a, ()> {
         let operation = Operation {
             deletes: true,
@@ -161,8 +163,8 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         Ok(result)
     }
 
-    /// Adds initial content like [`Document::fill_template`], and returns once it is stored. Server
-    /// code and devices that use one template get one copy of it.
+    /// Adds initial content like [`Document::fill_template`], and returns once it is stored. If
+    /// server code and devices apply the same template, the document gets its content only once.
     ///
     /// # Errors
     /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if `plain` does not

@@ -195,7 +195,7 @@ impl Host {
         self.running.get().map(|(cluster, _)| *cluster)
     }
 
-    /// Returns the control of the actor, once it runs.
+    /// Returns the handle that signals the actor and reads its health, or `None` before it runs.
     pub fn control(&self) -> Option<&Control> {
         self.running.get().map(|(_, control)| control)
     }
@@ -249,12 +249,13 @@ impl Host {
         self.transport.get()?.trouble(peer)
     }
 
-    /// Returns the number of received frames that were not messages.
+    /// Returns the number of received frames that could not be decoded.
     pub fn invalid_messages(&self) -> u64 {
         self.invalid_messages.load(Relaxed)
     }
 
-    /// Sends a frame to a peer, or drops it.
+    /// Passes a frame to the transport, which may lose it. Drops the frame if
+    /// [`connect`](Self::connect) has not been called.
     pub fn send(&self, to: NodeId, frame: Frame) {
         if let Some(transport) = self.transport.get()
             && let Err(panic) = crate::disk::caught(|| transport.send(to, frame))
@@ -294,7 +295,8 @@ impl Host {
         cluster
     }
 
-    /// Shuts the node down. Its home is released when this returns.
+    /// Shuts the node down. Its [`Home`] is dropped when this returns, which unlocks a data
+    /// directory.
     ///
     /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to it.
     /// It then processes its inbox, closes its store and stops its transport.

@@ -107,8 +107,8 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (from, cluster);
     }
 
-    /// Reports that `from` has dialled this node as its peer, but belongs to another `cluster` of
-    /// the same name and terms. The default does nothing.
+    /// Reports that `from` has dialled this node as its peer, but belongs to another `cluster` with
+    /// the same name and cluster-wide settings. The default does nothing.
     fn other_cluster(&self, from: NodeId, cluster: ClusterId) {
         let _ = (from, cluster);
     }

@@ -165,8 +165,9 @@ impl<V: Value> Node<V> {
             .ok_or_else(|| stall().map_or(Error::Stopped, Error::from))?
     }
 
-    /// Lets a recovering node finish from fewer replicas than is safe. Acknowledged writes that only
-    /// the missing replicas held are lost.
+    /// Ends the recovery of this node with the data of the replicas that it can reach, although
+    /// they are too few to guarantee that it has every write. Acknowledged writes that only the
+    /// missing replicas held are lost.
     ///
     /// A node that has lost its data recovers by itself. This is needed only after a majority of the
     /// nodes has lost its data at once, or was restored from [snapshots](Self::snapshot). Call it on

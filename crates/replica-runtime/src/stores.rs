@@ -51,11 +51,12 @@ pub struct Causal;
 ///
 /// Entry `i` of a clock belongs to the node with the ID `i + 1`. A value's clock is the join of the
 /// clocks that it replaced, with the writing node's entry set to that node's update counter. The
-/// store has one partition unless you shard it; a node then counts per partition. Under gossip, a
-/// node counts from 1 again after each restart.
+/// store has one partition unless you shard it; a node then has one update counter for each
+/// partition. Under gossip, a node counts from 1 again after each restart.
 ///
-/// Replicas compare dots, not these clocks. They therefore also keep concurrent values whose clocks
-/// look ordered, for example because a node lost its data and counted from 1 again.
+/// Replicas detect concurrency by the unique ID (dot) of each write, and not by these clocks. They
+/// therefore also keep concurrent values whose clocks look ordered, for example because a node lost
+/// its data and counted from 1 again.
 ///
 /// After a restore from a backup, new clocks can repeat those of lost writes.
 #[derive(Debug)]

@@ -53,7 +53,7 @@ const READ_BUFFER_BYTES: usize = 2 << 10;
 /// The most long messages that arrive at once from devices that may have no valid token.
 const MAX_UNAUTHORISED_BUFFERS: usize = 32;
 
-/// The answer of the authorisation hook.
+/// A device's permission for one document, as returned by the hook of [`Node::sync_server`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
@@ -68,7 +68,8 @@ pub enum Access {
     Undecided,
 }
 
-/// The question to the authorisation hook. Both fields come from an untrusted device.
+/// A request to open a document, which the hook of [`Node::sync_server`] authorises. Both fields
+/// come from an untrusted device.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AccessRequest {

@@ -34,9 +34,9 @@ pub struct Offer {
 /// The bootstrap state that a node reports to its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterStanding {
-    /// The node has no cluster and no offer.
+    /// The node has neither joined a cluster nor accepted a proposal to create one.
     Nothing,
-    /// The node has durably accepted an offer.
+    /// The node has durably accepted this proposal to create a cluster.
     Offered(Offer),
     /// The node belongs to a cluster.
     Member(ClusterId),

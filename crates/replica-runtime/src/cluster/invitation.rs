@@ -15,13 +15,13 @@ use super::{ClusterId, StoreTerms};
 pub struct Invitation {
     /// The cluster's ID.
     pub cluster: ClusterId,
-    /// The settings with which the cluster was created. They describe layout 0, and never change.
+    /// The settings with which the cluster was created. Later layout changes do not alter them.
     pub terms: StoreTerms,
     /// The value type of a cluster of [`Node`](crate::Node)s. The Redis server has none.
     pub value_type: Option<String>,
     /// The version of the member's layout. The node is not ready until it has this version.
     pub layout_version: u32,
-    /// The members of that layout, and their addresses if they are known.
+    /// The nodes in the member's layout, and their addresses if they are known.
     pub members: Vec<(NodeId, Option<String>)>,
 }
 
@@ -39,7 +39,7 @@ pub enum JoinError {
         /// The error of the last attempt.
         cause: String,
     },
-    /// The cluster name or a certificate does not fit, or the address does not belong to a node.
+    /// The cluster name or a certificate was rejected, or the address does not belong to a node.
     #[error("cannot join the cluster of {seed}: {reason}")]
     Refused {
         /// The address that was dialled.
@@ -56,7 +56,7 @@ pub enum JoinError {
     /// The member has not joined a cluster or loaded its data yet, or it has stopped.
     #[error("the member is not running in a cluster; try again later, or ask another member")]
     NotReady,
-    /// The cluster has no layout that could change.
+    /// The cluster replicates by gossip or has fixed members, so it issues no invitations.
     #[error(
         "the cluster replicates by gossip or has fixed members; list its nodes as peers instead"
     )]
@@ -86,7 +86,8 @@ pub enum JoinError {
 }
 
 impl Invitation {
-    /// Sets the node count, the replication factor, the quorums and the partition count of layout 0.
+    /// Copies the node count, the replication factor, the quorums and the partition count with
+    /// which the cluster was created into `config`.
     pub const fn configure(&self, config: &mut Config) {
         self.terms.configure(config);
     }

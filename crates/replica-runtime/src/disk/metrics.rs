@@ -8,7 +8,7 @@ const SECONDS: [f64; 17] = [
     1.0, 2.5, 5.0, 10.0,
 ];
 
-/// The commits of a store since it was opened.
+/// Counts and durations of the commits to a store since it was opened.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct StoreMetrics {

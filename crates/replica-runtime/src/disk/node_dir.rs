@@ -140,7 +140,8 @@ impl NodeDir {
         }
     }
 
-    /// Checks that the stored data is compatible with `terms`, and records them durably.
+    /// Checks that the stored data is compatible with the cluster-wide settings `terms`, and
+    /// records them durably.
     ///
     /// # Errors
     /// Fails if the data was written under incompatible terms, or if the manifest cannot be

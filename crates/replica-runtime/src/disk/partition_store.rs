@@ -10,8 +10,8 @@ use super::space::Space;
 /// The tables of one partition of a [`Store`](super::Store), from which a node can be restored.
 ///
 /// Under [`SyncPolicy::Always`](super::SyncPolicy::Always), it satisfies every rule of [`Storage`].
-/// Under the other policies, it satisfies every rule except S2 (durability). To commit to many
-/// partitions at once, use [`Store::commit`](super::Store::commit).
+/// Under the other policies, it satisfies every rule except durability: a crash can lose recent
+/// commits. To commit to many partitions at once, use [`Store::commit`](super::Store::commit).
 pub struct PartitionStore {
     engine: Arc<Engine>,
     space: Space,

@@ -1,10 +1,10 @@
 //! Salvages the intact partitions of a corrupt store.
 //!
 //! A partition is salvaged if each of its tables is exactly as the newest commit left it. Every
-//! page must match the checksum in its parent (see `pages`), every entry must match its own checksum,
-//! and the number of entries must be correct. Such a partition keeps its replica ID. Nothing is
-//! salvaged from the other partitions, because a replica that lacks writes that it has reported
-//! must not keep its incarnation.
+//! page must match the checksum in its parent (see `pages`), every entry must match its own
+//! checksum, and the number of entries must be correct. Such a partition keeps its replica ID.
+//! Nothing is salvaged from the other partitions, because a replica that lacks writes that it has
+//! reported must not keep its incarnation.
 //!
 //! Nothing is salvaged if the state record or the journal is corrupt. Without the record, it is
 //! unknown how the last run ended. The journal may hold later changes of any partition.

@@ -12,7 +12,7 @@ use std::fmt;
 pub enum Space {
     /// The first keyspace. The Redis server keeps its strings here.
     Strings,
-    /// The second keyspace. The Redis server keeps its counters and sets here.
+    /// The second keyspace. The Redis server keeps its counters, sets and hashes here.
     Types,
 }
 

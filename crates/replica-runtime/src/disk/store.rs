@@ -151,11 +151,12 @@ impl Store {
         Ok(node.layout().map_or_else(first, |it| Layout::clone(it)))
     }
 
-    /// Begins a run by making the initial state of *all* partitions of both keyspaces durable.
+    /// Begins a *run*, the period until [`close`](Self::close) in which the store accepts commits.
+    /// `batches` must hold the initial changes of *all* partitions of both keyspaces.
     ///
     /// The transaction is synced under every policy, and also records that a run has begun. A crash
-    /// before it completes leaves the start-up state unchanged. Afterwards, the store is authoritative for
-    /// the replica IDs in this state.
+    /// before it completes leaves the start-up state unchanged. Afterwards, a restart may continue
+    /// under the replica IDs in `batches`, if the [start-up state](Self::standing) allows that.
     ///
     /// # Errors
     /// Fails if the state could not be made durable.
@@ -344,7 +345,8 @@ fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
     rename(&partial, path).map_err(|e| StoreError::io(path, e))
 }
 
-/// Returns the path of the empty file that marks `store` as [incomplete](super::StoreFile::is_incomplete).
+/// Returns the path of the empty file that marks `store` as
+/// [incomplete](super::StoreFile::is_incomplete).
 pub(super) fn incomplete_path(store: &Path) -> PathBuf {
     with_suffix(store, "incomplete")
 }

@@ -36,7 +36,8 @@ const RESERVE_PART_FOR_CATCHING_UP: u64 = 32;
 /// The most that a deadline adds to the weight of a cell.
 const DEADLINE_BYTES: usize = 64;
 
-/// The conditions under which a [`Machine`](super::Machine) receives one input.
+/// Passes one request or message to a node, unless it has timed out or the disk has no space for
+/// it. The actor gives one to its [`Machine`](super::Machine) with each input.
 #[derive(Debug, Clone, Copy)]
 pub struct Admission {
     now: Now,
@@ -47,7 +48,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Returns the conditions for an input that has not waited, on a node with enough disk space.
+    /// Creates the admission for an input that has not waited, on a node with enough disk space.
     pub const fn at(now: Now) -> Self {
         Self {
             now,

@@ -138,7 +138,8 @@ impl Control {
         self.signals.send(command).is_ok() && applied.await.is_ok()
     }
 
-    /// Returns the layout after the latest batch, or `None` if the machine has a fixed layout.
+    /// Returns the layout as of the inputs that the actor has last committed, or `None` if the
+    /// machine has a fixed layout.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.health.layout.borrow().clone()
     }
@@ -204,7 +205,7 @@ impl Control {
         self.signals.closed().await;
     }
 
-    /// Returns the node's state after the latest batch.
+    /// Returns the node's state as of the inputs that the actor has last committed.
     pub fn state(&self) -> NodeState {
         if self.signals.is_closed() {
             NodeState::Stopped

@@ -26,7 +26,8 @@ pub enum BeginError {
     /// The node was stopped while it was starting, or a thread failed.
     #[error("startup was interrupted: {0}")]
     Interrupted(String),
-    /// The node has created a cluster of its own, although it is a member of another.
+    /// The node has founded a new cluster, but a peer lists it as a member of an existing one. This
+    /// can happen when the only founding node of a cluster restarts without its data.
     #[error(
         "this node has created a second cluster, and a node of the first still lists it as a \
          member; to return to the first, move the data directory aside and join one of its nodes; \

@@ -71,7 +71,8 @@ impl Host {
         lock(&self.links).peers()
     }
 
-    /// Returns the address at which the transport reaches `node`, or at which it is reached itself.
+    /// Returns the address at which the transport reaches `node`. For this node's own ID, returns
+    /// the address that its peers use.
     pub fn address_of(&self, node: NodeId) -> Option<String> {
         self.transport.get()?.address_of(node)
     }

@@ -81,8 +81,8 @@ pub trait Machine: Send + Sync + Sized + 'static {
 
     /// Sends the result of the request `id` on `node` to its client.
     ///
-    /// The actor holds a returned permit for as long as the disk is behind. That slows down the
-    /// clients that write the most.
+    /// The actor keeps a returned permit until the disk has caught up with the buffered commits. If
+    /// clients need permits to write, that slows down the busiest ones.
     fn reply(
         client: Self::Client,
         node: NodeId,
@@ -118,8 +118,8 @@ impl<M: Machine> std::fmt::Debug for Output<M> {
 pub enum Flush {
     /// All changes.
     All,
-    /// Any changes, or none. The store syncs at an interval that has not ended yet, and a key that is
-    /// taken later is encoded only once.
+    /// The machine may keep changes for a later call, because the next sync is not due yet. A key
+    /// that changes several times until then is encoded only once.
     Optional,
 }
 
@@ -131,7 +131,7 @@ pub trait Keyspace {
     /// Applies a signal. Signals that concern only the actor have no effect.
     fn handle_signal(&mut self, signal: Signal, now: Now);
 
-    /// Returns when the next timer is due.
+    /// Returns when the next timer is due, on the clock of [`Now::elapsed_ms`].
     fn deadline(&self) -> Option<u64>;
 
     /// Runs the timers that are due.

@@ -156,8 +156,8 @@ impl Builder {
     /// `replica::storage::conformance`.
     ///
     /// The node reads the whole backend at start-up, and briefly holds the data twice in memory. It
-    /// cannot tell the backend from a restored backup, so each start takes a new replica ID. After
-    /// 512 IDs, the node keeps the last one.
+    /// cannot tell whether the backend was restored from a backup, so after each start it writes
+    /// under a new replica ID. Once it has used 512 IDs, it keeps the last one.
     pub fn storage(mut self, storage: impl Storage + 'static) -> Self {
         self.place = Place::Storage(Box::new(storage));
         self

@@ -77,7 +77,8 @@ impl IdempotencyKey {
     }
 
     /// Returns the key with the given ID, for a write that may have been attempted elsewhere or before
-    /// a restart. If it was not, the write needs all of its replicas to be reachable.
+    /// a restart. If there was no earlier attempt, the write needs all of its replicas to be
+    /// reachable.
     pub const fn resume(id: u128) -> Self {
         Self {
             id: OperationId::new(id),

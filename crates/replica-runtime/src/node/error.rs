@@ -31,7 +31,7 @@ pub enum Error {
         /// The peers that this node is not connected to.
         unreachable: Vec<NodeId>,
     },
-    /// The node cannot work with its peers.
+    /// The node differs from its peers in its value type, a cluster-wide setting or its cluster ID.
     #[error("this node cannot replicate with {peer}: {cause}")]
     Mismatch {
         /// One of the peers that differ.

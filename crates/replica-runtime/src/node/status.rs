@@ -54,7 +54,8 @@ pub struct PeerStatus {
     /// The number of writes that the peer has reported and this node has not received. Always 0 in a
     /// gossip cluster.
     pub missing_writes: u64,
-    /// Why the peer is unreachable or does not fit this node.
+    /// Why the peer is unreachable, or how its value type, settings or cluster differ from this
+    /// node's.
     pub trouble: Option<String>,
 }
 

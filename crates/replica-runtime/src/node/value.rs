@@ -42,8 +42,8 @@ pub trait Value: 'static {
 
 /// Runs any [`Policy`] of the `replica` crate, with that crate's commands and outcomes.
 ///
-/// Use `Raw<Lww>` or `Raw<MultiValue>` for plain bytes. Use `Raw<CausalValue<W>>` for a causal type with
-/// an enum of operations, which executes in one round trip on a replica of the key.
+/// Use `Raw<Lww>` or `Raw<MultiValue>` for plain bytes. Use `Raw<CausalValue<W>>` for a causal type
+/// with an enum of operations, which executes in one round trip on a replica of the key.
 #[derive(Debug)]
 pub struct Raw<P>(PhantomData<fn() -> P>);
 

@@ -7,26 +7,29 @@ use tokio::time::{self, Instant};
 /// A connection can use this much of its rate at once.
 const BURST: Duration = Duration::from_secs(1);
 
-/// The limits of a [`Server`](super::Server). All but the first apply to each connection.
+/// The limits of a [`Server`](super::Server). All but `connections` apply to each connection.
 ///
 /// The size limit of a document is the node's
 /// [`max_value_bytes`](replica::Config::max_value_bytes).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// The most connections. A further device tries another node. The default is 16,384.
+    /// The maximum number of connections to this server. The default is 16,384.
     ///
-    /// The server refuses a further connection with HTTP status 503.
+    /// The server refuses a further connection with HTTP status 503, and the device tries another
+    /// node.
     pub connections: usize,
-    /// The most open documents. The default is 256.
+    /// The maximum number of documents that one connection has open. The default is 256.
     pub open_documents: usize,
-    /// The rate from which the server delays a device's messages. Opening a document counts as
-    /// five. The default is 500.
+    /// The messages per second that a device may send before the server delays them. Opening a
+    /// document counts as five messages. The default is 500.
     pub messages_per_second: u32,
-    /// The rate from which the server delays a device's bytes. The default is 2 MiB.
+    /// The bytes per second that a device may send before the server delays them. The default is 2
+    /// MiB.
     pub bytes_per_second: u32,
-    /// The output that may wait for a slow device. Beyond it, the device is disconnected, and
-    /// catches up when it returns. The default is 8 MiB; keep it above four documents.
+    /// The maximum bytes that wait to be sent to a slow device. Beyond this, the device is
+    /// disconnected, and catches up when it reconnects. The default is 8 MiB; keep it above four
+    /// times the size limit of a document.
     pub queued_bytes: usize,
     /// The time between two heartbeats. Both ends drop a connection after three times that much
     /// silence. The authorisation hook has that long to answer, too. The default is 10 seconds.

@@ -12,9 +12,10 @@ use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 /// Stores a causal CRDT under each key, which the operations of type `W` change. Values can expire.
 ///
 /// `W` is your [`CausalWrite`]. An operation runs on a replica of the key, and a large value then
-/// replicates and is stored as a delta. A write therefore costs what it changes, unlike an
-/// [`edit`](Node::edit) of a [`Causal`](crdt::Causal) value. In return, operations and values use a
-/// compact encoding without field names, so the stored type cannot gain fields.
+/// replicates and is stored as a delta. The cost of a write therefore depends on the size of the
+/// change, unlike an [`edit`](Node::edit) of a [`Causal`](crdt::Causal) value. In return,
+/// operations and values use a compact encoding without field names, so the stored type cannot gain
+/// fields.
 ///
 /// [`Expiring`](replica::policies::expiring::Expiring) has the rules for concurrent deadlines and
 /// for clock skew.

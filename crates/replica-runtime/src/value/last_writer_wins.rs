@@ -115,7 +115,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
         })
     }
 
-    /// Deletes the values of a key below your own timestamp. Returns `false` if a newer write has won.
+    /// Deletes the value of a key if its timestamp is below `timestamp`. Returns `false` if a newer
+    /// write has won.
     pub fn delete_at<'a>(&self, key: impl AsRef<[u8]>, timestamp: u64) -> Call<'a, bool> {
         let key = to_key(key);
         Call::new(&self.engine, true, move |call| {

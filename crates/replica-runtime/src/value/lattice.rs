@@ -68,10 +68,10 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// # Ok(()) }
     /// ```
     ///
-    /// The value includes every change that was ever made under the given ID, and nobody else uses that
-    /// ID. A node keeps its ID for a key until the key is deleted, the node restarts, or a
-    /// layout change moves the key to or from the node. A node that is not a replica of the key also
-    /// takes a new ID after a failed update.
+    /// `change` gets the value and a replica ID. The value includes every change that was ever made
+    /// under that ID, and no other node uses the ID. A node keeps its ID for a key until the key is
+    /// deleted, the node restarts, or a layout change moves the key to or from the node. A node
+    /// that is not a replica of the key also takes a new ID after a failed update.
     ///
     /// Each ID is random, so an increment after a delete or a restore always counts. Each ID adds
     /// an entry to a counter, and about 32 bytes to the key, until the key is deleted.

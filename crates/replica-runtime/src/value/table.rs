@@ -25,7 +25,8 @@ use crate::node::{Call, Error, Node, Value, key as to_key};
 ///
 /// Of two concurrent puts of one entry, the later wins. A put wins over a concurrent delete. Tables
 /// do not offer [`Level::Linearizable`](crate::Level::Linearizable). A partition key holds up to
-/// [`max_cell_bytes`](replica::Config::max_cell_bytes), and a write costs only what it changes.
+/// [`max_cell_bytes`](replica::Config::max_cell_bytes), and the cost of a write depends only on the
+/// entries that it changes.
 ///
 /// ```
 /// use replica_runtime::{Batch, Scan, Table, testing::Cluster};

@@ -12,7 +12,8 @@ pub const VERSIONS: Versions = Versions { min: 4, max: 7 };
 /// The first version with layouts. Earlier versions get no address in a handshake, and cannot join.
 pub(crate) const LAYOUT_VERSION: u16 = 6;
 
-/// The most connected nodes that are not members, because they have yet to be added or were removed.
+/// The maximum number of *guests*: connected nodes that are not members, because they have yet to
+/// be added or were removed.
 pub const MAX_GUESTS: usize = 64;
 
 /// An inclusive range of wire protocol versions. Two nodes use the latest version that both
