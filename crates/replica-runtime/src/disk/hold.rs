@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_is_read_and_reaches_the_medium_when_it_is_released() {
+    fn buffered_writes_are_readable_and_reach_the_backend_on_release() {
         let medium = InMemoryBackend::new();
         medium.set_len(6).expect("resized");
         medium.write(0, b"abcdef").expect("written");
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_is_bounded() {
+    fn buffered_writes_are_bounded() {
         let hold = Hold::new(0);
         let half = vec![0; MAX_HELD_BYTES / 2];
         assert!(hold.write(0, &half).is_ok() && hold.write(0, &half).is_ok());

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_cut_only_where_that_saves_a_quarter_of_its_room() {
+    fn value_is_split_only_if_that_saves_a_quarter_of_its_space() {
         let room = |key: usize, value: usize| (key + value + FRAME_BYTES).next_power_of_two();
         for key in [0, 16, 9_000, 64 << 10] {
             for value in (0..300_000).step_by(7) {

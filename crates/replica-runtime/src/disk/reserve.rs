@@ -129,7 +129,7 @@ mod tests {
     use std::cell::Cell;
 
     #[test]
-    fn a_write_that_finds_no_room_gets_what_was_put_by_until_that_is_used_up() {
+    fn write_to_a_full_disk_uses_the_reserve_until_it_is_empty() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("reserve");
         let length = || std::fs::metadata(&path).expect("it is there").len() / BLOCK_BYTES;

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_authority_is_an_error() {
+    fn loading_an_invalid_authority_fails() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(matches!(
             Authority::load(dir.path()),

@@ -342,7 +342,7 @@ fn a_page_of_an_older_commit_in_the_place_of_a_newer_one_is_damage() {
 }
 
 #[test]
-fn of_a_store_that_was_cut_each_partition_is_as_it_was_or_lost() {
+fn truncated_store_leaves_each_partition_intact_or_lost() {
     let made = made(SyncPolicy::Always, true);
     let mut tally = Tally::default();
     for n in 0..60 {
@@ -389,7 +389,7 @@ fn a_store_that_was_not_closed_is_saved_as_one_that_was_not() {
 }
 
 #[test]
-fn what_is_no_store_is_not_saved_and_what_is_another_nodes_is_refused() {
+fn salvage_skips_an_invalid_file_and_refuses_the_store_of_another_node() {
     let made = made(SyncPolicy::Always, true);
     assert!(saved(&made.bytes).is_some());
     for bytes in [

@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_processes_that_are_one_peer_are_told_from_one_that_is_started_again() {
+    fn two_processes_with_one_node_id_are_reported_and_a_restart_is_not() {
         let peer = Peer::new(None, &TransportLimits::default(), 1);
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         for (process, port) in [(1, 11), (1, 12), (2, 21), (2, 22), (3, 31), (4, 41)] {

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_being_written_counts_until_it_is_written() {
+    fn taken_frames_count_against_the_limit_until_they_are_written() {
         let (queue, counters) = (Queue::new(3, 100), LaneCounters::default());
         queue.open();
         (0..3).for_each(|_| queue.push(frame(10), &counters));

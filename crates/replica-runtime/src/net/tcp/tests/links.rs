@@ -147,7 +147,7 @@ async fn an_address_that_does_not_answer_leaves_time_for_the_next() {
 }
 
 #[tokio::test]
-async fn what_was_sent_before_a_stop_arrives() {
+async fn frames_sent_before_a_stop_arrive() {
     let ([a, b], [_, at_b]) = pair_with(|options| options.timeouts.stop = LIMIT).await;
     for _ in 0..500 {
         a.send(NodeId(2), vec![1; 2_000]);

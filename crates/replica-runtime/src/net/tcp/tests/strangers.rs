@@ -60,7 +60,7 @@ async fn is_closed(stream: &mut TcpStream) {
 }
 
 #[tokio::test]
-async fn whoever_does_not_belong_is_told_why() {
+async fn rejected_node_receives_the_reason() {
     let (one, _records, _peers) = node_one(|options| options.cluster = Some(ClusterId(1))).await;
     let refused = async |change: &dyn Fn(&mut Hello)| {
         let mut hello = hello();
@@ -307,7 +307,7 @@ async fn connections_that_say_nothing_keep_no_peer_out() {
 }
 
 #[test]
-fn whoever_has_most_handshakes_makes_room() {
+fn address_with_the_most_handshakes_is_evicted_first() {
     let address = |last| IpAddr::from([10, 0, 0, last]);
     let mut handshakes = Handshakes::default();
     let mut places: Vec<_> = [1, 2, 2, 3]
