@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::retries::Retries;
+use super::requests::Requests;
 use super::{
     NamedWrite, Names, Open, Operation, Trial, Workload, again, both, lww, record, with_version,
 };
@@ -19,7 +19,7 @@ const MAX_CONFIGURATIONS: usize = 30_000;
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Linearizable {
     open: Open<(OperationId, Call)>,
-    retries: Retries<Lww, (OperationId, Call)>,
+    requests: Requests<Lww, (OperationId, Call)>,
     history: History,
     moment: u64,
     written: u64,
@@ -92,27 +92,27 @@ impl Workload<Lww> for Linearizable {
         let id = self.invoke(node, key.clone(), &call);
         let request = Request::new(lww(key, operation), Level::Linearizable);
         let kept = (id, call);
-        self.retries
+        self.requests
             .begin(simulation, node, name, (request, value), kept);
     }
 
     fn names(&mut self) -> Option<&mut dyn Names<Lww>> {
-        Some(&mut self.retries)
+        Some(&mut self.requests)
     }
 
     fn close(&mut self, _: &mut Simulation) {
-        for ((id, _), may_have_happened) in self.retries.left() {
+        for ((id, _), may_have_happened) in self.requests.left() {
             if !may_have_happened {
                 self.history.cancel(id);
             }
         }
-        for (id, _) in self.retries.forgotten() {
+        for (id, _) in self.requests.forgotten() {
             again(&mut self.history, id);
         }
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {
-        for settled in self.retries.poll(simulation) {
+        for settled in self.requests.poll(simulation) {
             let (moment, (id, call)) = (self.tick(), settled.kept);
             let call = with_version(call, &settled.outcome);
             self.history.complete(id, moment, call);
@@ -140,6 +140,6 @@ impl Workload<Lww> for Linearizable {
     }
 
     fn tally(&self, _: &Simulation) -> (usize, usize) {
-        both(self.open.tally(), self.retries.counts())
+        both(self.open.tally(), self.requests.counts())
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rand::RngExt as _;
 
-use super::retries::{Retries, has_taken_effect};
+use super::requests::{Requests, has_taken_effect};
 use super::{NamedWrite, Names, Open, Operation, Trial, Workload, lww};
 use crate::sim::history::{self, Action};
 use crate::sim::schedule::Schedule;
@@ -17,7 +17,7 @@ pub(in crate::sim) struct Majority {
     mixes: bool,
     /// Reads at level `One`.
     weak: Open<()>,
-    retries: Retries<Lww, (NamedWrite, u64)>,
+    requests: Requests<Lww, (NamedWrite, u64)>,
 }
 
 impl Majority {
@@ -102,27 +102,27 @@ impl Workload<Lww> for Majority {
         let command = lww(write.key.clone(), write.operation());
         let request = (Request::new(command, Level::Quorum), value);
         let kept = (write, invoked);
-        self.retries.begin(simulation, node, name, request, kept);
+        self.requests.begin(simulation, node, name, request, kept);
     }
 
     fn names(&mut self) -> Option<&mut dyn Names<Lww>> {
-        Some(&mut self.retries)
+        Some(&mut self.requests)
     }
 
     fn close(&mut self, simulation: &mut Simulation) {
-        let left = self.retries.left().into_iter();
+        let left = self.requests.left().into_iter();
         for (kept, _) in left.filter(|(_, may_have_happened)| *may_have_happened) {
             Self::push(simulation, kept, None);
         }
         // Those are two writes each.
-        for kept in self.retries.forgotten() {
+        for kept in self.requests.forgotten() {
             Self::push(simulation, kept, None);
         }
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {
         self.weak.take(simulation);
-        for settled in self.retries.poll(simulation) {
+        for settled in self.requests.poll(simulation) {
             let moment = simulation.history_mut().tick();
             // A retry may find that its write had lost before it was known to a quorum: it was never to be
             // seen then, or for a while.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rand::RngExt as _;
 
-use super::retries::Retries;
+use super::requests::Requests;
 use super::{
     NamedWrite, Names, Open, Operation, Trial, Workload, again, both, lww, record, with_version,
 };
@@ -20,7 +20,7 @@ pub(in crate::sim) struct Sessions {
     sessions: Vec<Client>,
     history: History,
     open: Open<(usize, OperationId, Bytes, Call)>,
-    retries: Retries<Lww, (usize, OperationId, Bytes, Call)>,
+    requests: Requests<Lww, (usize, OperationId, Bytes, Call)>,
     moment: u64,
     mixes: bool,
     guarantees: Guarantees,
@@ -143,7 +143,7 @@ impl Sessions {
         let kept = (at, id, key, call);
         if let Some(name) = name {
             let request = (request, value);
-            self.retries.begin(simulation, node, name, request, kept);
+            self.requests.begin(simulation, node, name, request, kept);
         } else {
             let ticket = simulation.ask(node, request);
             self.open.push(ticket, kept);
@@ -215,22 +215,22 @@ impl Workload<Lww> for Sessions {
     }
 
     fn names(&mut self) -> Option<&mut dyn Names<Lww>> {
-        Some(&mut self.retries)
+        Some(&mut self.requests)
     }
 
     fn close(&mut self, _: &mut Simulation) {
-        for ((_, id, ..), may_have_happened) in self.retries.left() {
+        for ((_, id, ..), may_have_happened) in self.requests.left() {
             if !may_have_happened {
                 self.history.cancel(id);
             }
         }
-        for (_, id, ..) in self.retries.forgotten() {
+        for (_, id, ..) in self.requests.forgotten() {
             again(&mut self.history, id);
         }
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {
-        for settled in self.retries.poll(simulation) {
+        for settled in self.requests.poll(simulation) {
             let ((at, id, key, call), outcome) = (settled.kept, settled.outcome);
             self.sessions[at].is_busy = false;
             let moment = self.tick();
@@ -246,7 +246,7 @@ impl Workload<Lww> for Sessions {
             };
             self.history.complete(id, moment, call);
         }
-        for (at, ..) in self.retries.give_up(PATIENCE) {
+        for (at, ..) in self.requests.give_up(PATIENCE) {
             self.sessions[at].is_busy = false;
         }
         for ((at, id, key, call), result) in self.open.take(simulation) {
@@ -278,7 +278,7 @@ impl Workload<Lww> for Sessions {
     }
 
     fn tally(&self, _: &Simulation) -> (usize, usize) {
-        both(self.open.tally(), self.retries.counts())
+        both(self.open.tally(), self.requests.counts())
     }
 }
 

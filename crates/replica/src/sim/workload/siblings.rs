@@ -5,7 +5,7 @@ use crdt::{CausalContext, Dot, Knows as _, MvCell};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 
-use super::retries::Retries;
+use super::requests::Requests;
 use super::{NamedWrite, Names, Open, Operation, Trial, Workload, again, both};
 use crate::check::{self, Call, FinalState, History, OperationId, SessionId, Sibling};
 use crate::sim::mints::Mint;
@@ -26,7 +26,7 @@ pub(in crate::sim) struct Siblings {
     value_bytes: usize,
     written: u64,
     open: Open<Asked>,
-    retries: Retries<MultiValue, Asked>,
+    requests: Requests<MultiValue, Asked>,
     contexts: BTreeMap<Bytes, CausalContext>,
     acknowledged: Vec<(Bytes, Dot)>,
     history: History,
@@ -286,20 +286,20 @@ impl Workload<MultiValue> for Siblings {
         let (request, call) = self.request(simulation, key.clone(), operation, level);
         let asked = self.invoke(node, key, level, call);
         let request = (request, value);
-        self.retries.begin(simulation, node, name, request, asked);
+        self.requests.begin(simulation, node, name, request, asked);
     }
 
     fn names(&mut self) -> Option<&mut dyn Names<MultiValue>> {
-        Some(&mut self.retries)
+        Some(&mut self.requests)
     }
 
     fn close(&mut self, simulation: &mut Simulation<MultiValue>) {
-        for (asked, may_have_happened) in self.retries.left() {
+        for (asked, may_have_happened) in self.requests.left() {
             if !may_have_happened {
                 self.history.cancel(asked.id);
             }
         }
-        for (name, asked) in self.retries.forgotten_by_name() {
+        for (name, asked) in self.requests.forgotten_by_name() {
             match simulation.mints.of(name) {
                 // Each time it was carried out is a write of its own.
                 Some(minted) => self.push_minted(&asked, minted),
@@ -309,7 +309,7 @@ impl Workload<MultiValue> for Siblings {
     }
 
     fn poll(&mut self, simulation: &mut Simulation<MultiValue>) {
-        for settled in self.retries.poll(simulation) {
+        for settled in self.requests.poll(simulation) {
             // A write that was found by a retry may be answered with the event that has replaced it.
             let is_own = settled.timestamp.is_some();
             self.answered(settled.kept, settled.outcome, is_own);
@@ -341,6 +341,6 @@ impl Workload<MultiValue> for Siblings {
     }
 
     fn tally(&self, _: &Simulation<MultiValue>) -> (usize, usize) {
-        both(self.open.tally(), self.retries.counts())
+        both(self.open.tally(), self.requests.counts())
     }
 }

@@ -5,7 +5,7 @@ use crdt::{Dot, LwwCell, Timestamp};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 
-use super::retries::Retries;
+use super::requests::Requests;
 use super::{NamedWrite, Names, Open, Operation, Trial, Workload, both, lww};
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
@@ -16,7 +16,7 @@ use crate::{Command, Level, Lww, NodeId, Outcome, Request};
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Timestamped {
     open: Open<(Bytes, Option<Written>, Floors)>,
-    retries: Retries<Lww, (Bytes, Written)>,
+    requests: Requests<Lww, (Bytes, Written)>,
     acknowledged: Floors,
     /// Writes acknowledged at level `Sloppy`. Reads may miss them until the handoff.
     sloppy: Vec<(Bytes, Written)>,
@@ -162,15 +162,15 @@ impl Workload<Lww> for Timestamped {
         let kept = (write.key.clone(), (timestamp, value.clone()));
         let command = lww(write.key.clone(), write.operation()).at(timestamp);
         let request = (Request::new(command, Level::Quorum), value);
-        self.retries.begin(simulation, node, name, request, kept);
+        self.requests.begin(simulation, node, name, request, kept);
     }
 
     fn names(&mut self) -> Option<&mut dyn Names<Lww>> {
-        Some(&mut self.retries)
+        Some(&mut self.requests)
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {
-        for settled in self.retries.poll(simulation) {
+        for settled in self.requests.poll(simulation) {
             let (key, written) = settled.kept;
             self.note_acknowledged(key, written);
         }
@@ -205,6 +205,6 @@ impl Workload<Lww> for Timestamped {
     }
 
     fn tally(&self, _: &Simulation) -> (usize, usize) {
-        both(self.open.tally(), self.retries.counts())
+        both(self.open.tally(), self.requests.counts())
     }
 }

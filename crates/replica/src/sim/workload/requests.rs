@@ -18,7 +18,7 @@ const MAX_OPEN: usize = 3;
 
 /// The named writes of the clients of a run, with what their workload keeps of each.
 #[derive(Debug)]
-pub(super) struct Retries<P: Simulated, T> {
+pub(super) struct Requests<P: Simulated, T> {
     writes: BTreeMap<u32, Named<P, T>>,
     /// When names were asked for.
     asks: Vec<Ask>,
@@ -84,7 +84,7 @@ pub(in crate::sim) trait Names<P: Simulated> {
     fn tally(&self) -> NamedWrites;
 }
 
-impl<P: Simulated, T> Default for Retries<P, T> {
+impl<P: Simulated, T> Default for Requests<P, T> {
     fn default() -> Self {
         Self {
             writes: BTreeMap::new(),
@@ -96,7 +96,7 @@ impl<P: Simulated, T> Default for Retries<P, T> {
     }
 }
 
-impl<P: Simulated, T: Clone> Retries<P, T> {
+impl<P: Simulated, T: Clone> Requests<P, T> {
     /// Asks for a write for the first time; `value` is that of no other write.
     pub(super) fn begin(
         &mut self,
@@ -331,7 +331,7 @@ fn time_of<P: Simulated>(
     Some(mint.timestamp)
 }
 
-impl<P: Simulated, T: Clone> Names<P> for Retries<P, T> {
+impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
     fn retry(&mut self, simulation: &mut Simulation<P>, node: NodeId, name: u32) {
         self.attempt(simulation, node, name);
     }
