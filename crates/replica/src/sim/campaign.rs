@@ -11,7 +11,8 @@ use super::simulation::{SimConfig, Simulation};
 use super::swarm::{Faults, act, bring_back, configure, draw};
 use super::system::System;
 use super::workload::{
-    Gossips, Linearizable, Majority, Operation, Sessions, Siblings, Timestamped, Workload,
+    Gossips, Kind, Linearizable, Majority, Operation, Sessions, Siblings, Task, Timestamped,
+    Workload,
 };
 use crate::{Config, Lww, NodeId};
 
@@ -135,7 +136,8 @@ fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Re
     let (bytes, messages) = (simulation.bytes(), simulation.messages());
     let writer = NodeId(simulation.rng().random_range(1..=nodes));
     let (key, value) = (Bytes::from_static(b"a"), Operation::Put("v".into()));
-    workload.ask(&mut simulation, writer, key.clone(), value);
+    let put = Task::new(writer, key.clone(), value, Kind::Plain);
+    workload.start(&mut simulation, put);
     let (rounds, converged) = simulation.run_rounds(campaign.settle_ms);
     simulation.check_all();
     let mut violations = simulation.violations().to_vec();

@@ -20,7 +20,7 @@ use super::schedule::{Schedule, Step};
 use super::simulation::{Disk, SimConfig, Simulation};
 use super::system::System;
 use super::workload::{
-    Gossips, Linearizable, Majority, NamedWrite, Operation, Sessions, Siblings, Timestamped,
+    Gossips, Kind, Linearizable, Majority, Operation, Sessions, Siblings, Task, Timestamped,
     Workload,
 };
 use crate::storage::CommitFault;
@@ -242,28 +242,18 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     fn carry_out(&mut self, step: &Step) {
         let (simulation, workload) = (&mut self.simulation, &mut self.workload);
         match step {
-            Step::Write { node, key, value } => {
-                workload.ask(simulation, *node, key.clone(), write(value));
-            }
-            Step::WriteOne { node, key, value } => {
-                workload.ask_one(simulation, *node, key.clone(), write(value));
-            }
+            Step::Write { node, key, value } => self.write(*node, key, value, Kind::Plain),
+            Step::WriteOne { node, key, value } => self.write(*node, key, value, Kind::One),
             Step::WriteNamed {
                 node,
                 key,
                 value,
                 name,
-            } => {
-                let (node, key, value) = (*node, key.clone(), value.clone());
-                workload.begin(simulation, *name, NamedWrite { node, key, value });
-            }
-            Step::Retry { node, name } => {
-                if let Some(names) = workload.names() {
-                    names.retry(simulation, *node, *name);
-                }
-            }
+            } => self.write(*node, key, value, Kind::Named(*name)),
+            Step::Retry { node, name } => self.retry(*node, *name),
             Step::Read { node, key } => {
-                workload.ask(simulation, *node, key.clone(), Operation::Get);
+                let read = Task::new(*node, key.clone(), Operation::Get, Kind::Plain);
+                workload.start(simulation, read);
             }
             Step::Cut { from, to } => simulation.network.cut(*from, *to),
             Step::Part { one, other } => simulation.network.partition(one, other),
@@ -317,6 +307,18 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             | Step::Apply { .. }
             | Step::FailAdoption { .. }
             | Step::AwaitLayout { .. } => self.operate(step),
+        }
+    }
+
+    fn write(&mut self, node: NodeId, key: &Bytes, value: &Option<Bytes>, kind: Kind) {
+        let operation = value.clone().map_or(Operation::Delete, Operation::Put);
+        let task = Task::new(node, key.clone(), operation, kind);
+        self.workload.start(&mut self.simulation, task);
+    }
+
+    fn retry(&mut self, node: NodeId, name: u32) {
+        if let Some(names) = self.workload.names() {
+            names.retry(&mut self.simulation, node, name);
         }
     }
 
@@ -543,12 +545,5 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             self.workload.poll(&mut self.simulation);
         }
         true
-    }
-}
-
-fn write(value: &Option<Bytes>) -> Operation {
-    match value {
-        Some(value) => Operation::Put(value.clone()),
-        None => Operation::Delete,
     }
 }

@@ -587,26 +587,25 @@ impl Simulation {
         self.request_at(node, command, Level::Quorum)
     }
 
-    /// The same at a level that promises no less.
+    /// Submits and records a request at `level`, which must be `Quorum` or stronger.
     pub(super) fn request_at(&mut self, node: NodeId, command: Command, level: Level) -> Ticket {
-        self.next_request += 1;
-        let request = RequestId(self.next_request);
-        let (key, action) = (command.key().clone(), action_of(&command));
-        let (invoked, completed) = (self.history.tick(), None);
-        let operation = Operation {
+        let operation = self.invoke(node, &command);
+        // The node may reply before `ask` returns.
+        let id = RequestId(self.next_request + 1);
+        self.pending.insert(id, operation);
+        self.ask(node, Request::new(command, level))
+    }
+
+    /// Returns the record of a command that a client invokes now.
+    pub(super) fn invoke(&mut self, node: NodeId, command: &Command) -> Operation {
+        let written = command.written().map(|write| write.value.clone());
+        Operation {
             node,
-            key,
-            action,
-            invoked,
-            completed,
-        };
-        self.pending.insert(request, operation);
-        let id = request;
-        let request = Request::new(command, level);
-        self.asked
-            .insert(id, self.lags.ask(node, &request, self.now_ms));
-        self.start(node, id, request);
-        Ticket(id)
+            key: command.key().clone(),
+            action: written.map_or(Action::Read(None), Action::Write),
+            invoked: self.history.tick(),
+            completed: None,
+        }
     }
 
     /// Submits a write to `node` at level `One`, and records it in the history with an unknown
@@ -615,26 +614,11 @@ impl Simulation {
     /// Level `One` does not guarantee that later reads see the write, so the history check allows
     /// the write to take effect at any time.
     pub fn write_one(&mut self, node: NodeId, command: Command) {
-        let (key, action) = (command.key().clone(), action_of(&command));
-        let (invoked, completed) = (self.history.tick(), None);
-        self.history.push(Operation {
-            node,
-            key,
-            action,
-            invoked,
-            completed,
-        });
+        let operation = self.invoke(node, &command);
+        self.history.push(operation);
         let ticket = self.ask(node, Request::new(command, Level::One));
         let _answered = self.take_reply(ticket);
     }
-}
-
-/// What the history says of a command.
-fn action_of(command: &Command) -> Action {
-    let written = command.written();
-    written.map_or(Action::Read(None), |write| {
-        Action::Write(write.value.clone())
-    })
 }
 
 /// Returns a partition of `node`, even if the node only copies it or is leaving it.

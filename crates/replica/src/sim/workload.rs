@@ -6,7 +6,6 @@ use super::oracle::Simulated;
 use super::report::Course;
 use super::schedule::Schedule;
 use super::simulation::{Simulation, Ticket};
-use crate::check::{Call, History, OperationId, Version};
 use crate::{Command, Level, NodeId, Outcome, RequestError};
 
 mod atomic;
@@ -18,6 +17,7 @@ mod elements;
 mod gossips;
 mod linearizable;
 mod majority;
+mod recorder;
 mod requests;
 mod sessions;
 mod sets;
@@ -48,74 +48,83 @@ pub(super) enum Operation {
     Get,
 }
 
-/// A write that is to be asked for until it has succeeded, and to happen once.
+/// An operation that a client must start.
 #[derive(Debug, Clone)]
-pub(super) struct NamedWrite {
-    /// The node that is asked first.
-    pub(super) node: NodeId,
-    pub(super) key: Bytes,
-    /// A value that no other write of the key has; `None` to delete.
-    pub(super) value: Option<Bytes>,
-}
-
-impl NamedWrite {
-    fn operation(&self) -> Operation {
-        self.value.clone().map_or(Operation::Delete, Operation::Put)
-    }
-}
-
-/// A request that has to succeed: all faults have ended, and its key and client are its own while it is open.
-#[derive(Debug, Clone)]
-pub(super) struct Trial {
-    /// The number of its client.
-    pub(super) client: usize,
+pub(super) struct Task {
     pub(super) node: NodeId,
     pub(super) key: Bytes,
     pub(super) operation: Operation,
-    pub(super) level: Level,
+    pub(super) kind: Kind,
+}
+
+/// How a client sends a [`Task`]. A workload may treat `One` and `Named` as `Plain`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// The workload chooses the level.
+    Plain,
+    /// A write at level `One`.
+    One,
+    /// A write with this idempotency key. No other write to its key has the same value.
+    Named(u32),
+    /// A request that must succeed, because all faults have ended. While it is in flight, no other
+    /// request uses its key or its client.
+    Trial { client: usize, level: Level },
+}
+
+impl Task {
+    pub(super) const fn new(node: NodeId, key: Bytes, operation: Operation, kind: Kind) -> Self {
+        Self {
+            node,
+            key,
+            operation,
+            kind,
+        }
+    }
+
+    pub(super) const fn is_read(&self) -> bool {
+        matches!(self.operation, Operation::Get)
+    }
+
+    /// Returns the value of a put.
+    fn value(&self) -> Option<Bytes> {
+        match &self.operation {
+            Operation::Put(value) => Some(value.clone()),
+            Operation::Delete | Operation::Get => None,
+        }
+    }
+
+    /// Returns the command for a last-writer-wins store.
+    fn command(&self) -> Command {
+        match &self.operation {
+            Operation::Put(value) => Command::put(self.key.clone(), value.clone()),
+            Operation::Delete => Command::delete(self.key.clone()),
+            Operation::Get => Command::get(self.key.clone()),
+        }
+    }
 }
 
 /// The clients of one run.
 pub(super) trait Workload<P: Simulated> {
-    /// Before anything else: takes note of what kind of run it is.
+    /// Reads the settings of the run, before its first step.
     fn set_up(&mut self, _: &Schedule) {}
 
-    /// The levels that the system offers.
-    fn levels(&self) -> &'static [Level];
+    /// Returns the levels of the liveness check.
+    fn levels(&self) -> &'static [Level] {
+        &[Level::One, Level::Quorum, Level::All]
+    }
 
-    /// Starts an operation at one of these levels, in a run in which all faults have ended.
-    fn try_at(&mut self, simulation: &mut Simulation<P>, trial: Trial);
+    /// Starts an operation. The recorded traces depend on the order of its random draws.
+    fn start(&mut self, simulation: &mut Simulation<P>, task: Task);
 
-    /// Raises the horizon of a node.
+    /// Raises the garbage-collection watermark of a node.
     fn raise_horizon(&mut self, simulation: &mut Simulation<P>, node: NodeId, time: u64) {
         simulation.raise_horizon(node, crdt::Timestamp(time));
     }
 
-    /// Starts an operation at the level that the system promises most of.
-    fn ask(
-        &mut self,
-        simulation: &mut Simulation<P>,
-        node: NodeId,
-        key: Bytes,
-        operation: Operation,
-    );
-
-    /// Starts a write at level `One`, where the system mixes levels.
-    fn ask_one(
-        &mut self,
-        simulation: &mut Simulation<P>,
-        node: NodeId,
-        key: Bytes,
-        operation: Operation,
-    ) {
-        self.ask(simulation, node, key, operation);
+    /// Returns the writes with an idempotency key, or `None` if the clients use no such keys.
+    fn names(&mut self) -> Option<&mut dyn Names<P>> {
+        None
     }
-
-    /// Starts a write under a name, by which it can be asked for again.
-    fn begin(&mut self, simulation: &mut Simulation<P>, name: u32, write: NamedWrite);
-
-    /// The writes with a name; `None` if the store remembers none.
-    fn names(&mut self) -> Option<&mut dyn Names<P>>;
 
     /// Tells the history what is left of the named writes: nobody asks for them any more.
     fn close(&mut self, _: &mut Simulation<P>) {}
@@ -195,75 +204,5 @@ impl<T> Open<T> {
 
     const fn tally(&self) -> (usize, usize) {
         (self.succeeded, self.asked)
-    }
-}
-
-/// The sums of two tallies.
-const fn both(one: (usize, usize), other: (usize, usize)) -> (usize, usize) {
-    (one.0 + other.0, one.1 + other.1)
-}
-
-fn lww(key: Bytes, operation: Operation) -> Command {
-    match operation {
-        Operation::Put(value) => Command::put(key, value),
-        Operation::Delete => Command::delete(key),
-        Operation::Get => Command::get(key),
-    }
-}
-
-/// Tells the history what came of an operation: a failed one stays in it only if it may take effect.
-fn record(
-    history: &mut History,
-    id: OperationId,
-    moment: u64,
-    call: Call,
-    result: Result<&Outcome, &RequestError>,
-) {
-    match result {
-        Ok(outcome) => history.complete(id, moment, with_version(call, outcome)),
-        Err(error) if matches!(call, Call::Read { .. }) || !error.may_take_effect() => {
-            history.cancel(id);
-        }
-        Err(_) => {}
-    }
-}
-
-/// Tells the history that a write may have happened a second time, since its name was forgotten.
-fn again(history: &mut History, id: OperationId) {
-    let first = history.operations().find(|(other, _)| *other == id);
-    let again = first.map(|(_, operation)| operation.clone());
-    if let Some(mut operation) = again {
-        operation.completed = None;
-        match &mut operation.call {
-            Call::Write { version, .. } => *version = None,
-            Call::WriteSibling { dot, .. } => *dot = None,
-            _ => {}
-        }
-        history.push(operation);
-    }
-}
-
-/// The call with what came of it.
-fn with_version(call: Call, outcome: &Outcome) -> Call {
-    match (call, outcome) {
-        (
-            Call::Write { value, .. },
-            Outcome::Written {
-                timestamp, event, ..
-            },
-        ) => {
-            let timestamp = *timestamp;
-            let version = event.map(|dot| Version { timestamp, dot });
-            Call::Write { value, version }
-        }
-        (_, Outcome::Read { cell, .. }) => {
-            let version = cell.live().map(|live| Version {
-                timestamp: live.timestamp,
-                dot: live.dot,
-            });
-            let value = cell.value().cloned();
-            Call::Read { value, version }
-        }
-        (call, _) => call,
     }
 }

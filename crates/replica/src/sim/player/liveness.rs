@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Player, keys};
 use crate::sim::oracle::Simulated;
-use crate::sim::workload::{Operation, Trial, Workload};
+use crate::sim::workload::{Kind, Operation, Task, Workload};
 use crate::{Level, Node, NodeId, RequestError};
 
 /// Rounds within which all nodes must know the same again after new writes on a network without faults. Most
@@ -20,7 +20,7 @@ pub(super) const MAX_ATTEMPTS: usize = 3;
 const MAX_NODES: usize = 100;
 
 /// A trial that has failed, and what was said of it, if anything.
-type Failed = (Trial, Option<RequestError>);
+type Failed = (Task, Option<RequestError>);
 
 impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Makes a new write and a new read through each node, or through a hundred of more, at each level that the system
@@ -57,14 +57,13 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         operation: impl Fn(NodeId) -> Operation,
     ) {
         let trials = nodes.iter().zip(keys).enumerate();
-        let trials = trials.map(|(client, (node, key))| Trial {
-            client,
+        let trials = trials.map(|(client, (node, key))| Task {
             node: *node,
             key: key.clone(),
             operation: operation(*node),
-            level,
+            kind: Kind::Trial { client, level },
         });
-        let trials: Vec<Trial> = trials.collect();
+        let trials: Vec<Task> = trials.collect();
         self.course.live_requests += trials.len() as u64;
         let mut failed = self.try_once(trials);
         for _ in 1..MAX_ATTEMPTS {
@@ -75,12 +74,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             failed = self.try_once(failed.into_iter().map(|(trial, _)| trial).collect());
         }
         for (trial, error) in failed {
-            let kind = match trial.operation {
-                Operation::Get => "read",
-                _ => "write",
-            };
+            let kind = if trial.is_read() { "read" } else { "write" };
             let why = error.map_or("it is not answered".into(), |error| error.to_string());
-            let Trial { node, .. } = trial;
+            let Task { node, .. } = trial;
             self.violation(&format!(
                 "not live: a {kind} through {node} at level {level:?}: {why}"
             ));
@@ -124,10 +120,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     }
 
     /// Makes operations; returns those that have failed, with what was said of them.
-    fn try_once(&mut self, trials: Vec<Trial>) -> Vec<Failed> {
+    fn try_once(&mut self, trials: Vec<Task>) -> Vec<Failed> {
         self.simulation.watch_answers();
         for trial in &trials {
-            self.workload.try_at(&mut self.simulation, trial.clone());
+            self.workload.start(&mut self.simulation, trial.clone());
         }
         self.wait_for_answers();
         let answers = self.simulation.take_watched();

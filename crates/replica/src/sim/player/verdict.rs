@@ -17,9 +17,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         for attempt in 0..MAX_ATTEMPTS as u32 {
             for name in self.open_names() {
                 let node = nodes[(name + attempt) as usize % nodes.len()];
-                if let Some(names) = self.workload.names() {
-                    names.retry(&mut self.simulation, node, name);
-                }
+                self.retry(node, name);
             }
             self.wait_for_answers();
         }

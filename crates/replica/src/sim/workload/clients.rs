@@ -7,7 +7,7 @@ use rand::rngs::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Debug};
 
-use super::{NamedWrite, Names, Open, Operation, Trial, Workload};
+use super::{Answer, Kind, Open, Operation, Task, Workload};
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
@@ -141,41 +141,17 @@ impl<M: Model> Clients<M> {
         }
     }
 
-    fn start(&mut self, simulation: &mut Simulation<M::Policy>, trial: Trial, is_trial: bool) {
-        let Trial { node, key, .. } = trial;
-        let (mut held, unix_ms) = (simulation.held(&key), simulation.unix_ms());
-        let rng = simulation.rng();
-        let uses_session =
-            M::USES_SESSIONS && !is_trial && !self.idle.is_empty() && rng.random_bool(0.5);
-        let session = uses_session.then(|| self.idle.remove(0));
-        held.truncate(rng.random_range(1..=held.len().max(1)));
-        let mut draw = Draw {
-            rng,
-            key: key.clone(),
-            operation: trial.operation,
-            level: trial.level,
-            is_trial,
-            held: held.pop().map(|(_, cell)| cell).unwrap_or_default(),
-            unix_ms,
-        };
-        let (command, action) = self.model.draw(&mut draw);
-        self.moment += 1;
-        self.records.push(Record {
-            key,
-            node,
-            level: draw.level,
-            session,
-            action,
-            is_plain_write: matches!(command, Command::Write { .. }),
-            invoked: self.moment,
-            completed: None,
-            error: None,
-            may_take_effect: command.is_write(),
-            earliest_ms: u64::MAX,
-            latest_ms: u64::MAX,
-        });
-        self.send(simulation, node, self.records.len() - 1, command);
-        self.poll(simulation);
+    /// Counts a use of `key`, and returns the key that currently replaces it.
+    fn rotate(&mut self, key: Bytes) -> Bytes {
+        let uses = self.uses.entry(key.clone()).or_default();
+        let generation = *uses / self.key_lifetime;
+        *uses += 1;
+        match generation {
+            0 => key,
+            _ => [&key[..], generation.to_string().as_bytes()]
+                .concat()
+                .into(),
+        }
     }
 
     fn send(
@@ -194,11 +170,7 @@ impl<M: Model> Clients<M> {
     }
 
     /// Records a reply, and returns the request that continues the action.
-    fn note(
-        &mut self,
-        index: usize,
-        result: Result<Outcome<CellOf<M>>, RequestError>,
-    ) -> Option<CommandOf<M>> {
+    fn note(&mut self, index: usize, result: Answer<M::Policy>) -> Option<CommandOf<M>> {
         let record = &mut self.records[index];
         match result {
             Ok(outcome) => {
@@ -303,46 +275,53 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
         M::LEVELS
     }
 
-    fn try_at(&mut self, simulation: &mut Simulation<M::Policy>, trial: Trial) {
-        self.start(simulation, trial, true);
-    }
-
-    fn ask(
-        &mut self,
-        simulation: &mut Simulation<M::Policy>,
-        node: NodeId,
-        key: Bytes,
-        operation: Operation,
-    ) {
-        let uses = self.uses.entry(key.clone()).or_default();
-        let key = match *uses / self.key_lifetime {
-            0 => key,
-            generation => [&key[..], generation.to_string().as_bytes()]
-                .concat()
-                .into(),
+    fn start(&mut self, simulation: &mut Simulation<M::Policy>, task: Task) {
+        let (node, is_trial) = (task.node, matches!(task.kind, Kind::Trial { .. }));
+        let level = match task.kind {
+            Kind::Trial { level, .. } => level,
+            _ => match simulation.rng().random_range(0..10) {
+                0..3 if self.mixes => Level::One,
+                3 if self.mixes => Level::All,
+                _ => Level::Quorum,
+            },
         };
-        *uses += 1;
-        let level = match simulation.rng().random_range(0..10) {
-            0..3 if self.mixes => Level::One,
-            3 if self.mixes => Level::All,
-            _ => Level::Quorum,
+        let key = match is_trial {
+            true => task.key,
+            false => self.rotate(task.key),
         };
-        let trial = Trial {
-            client: 0,
-            node,
-            key,
-            operation,
+        let (mut held, unix_ms) = (simulation.held(&key), simulation.unix_ms());
+        let rng = simulation.rng();
+        let uses_session =
+            M::USES_SESSIONS && !is_trial && !self.idle.is_empty() && rng.random_bool(0.5);
+        let session = uses_session.then(|| self.idle.remove(0));
+        held.truncate(rng.random_range(1..=held.len().max(1)));
+        let mut draw = Draw {
+            rng,
+            key: key.clone(),
+            operation: task.operation,
             level,
+            is_trial,
+            held: held.pop().map(|(_, cell)| cell).unwrap_or_default(),
+            unix_ms,
         };
-        self.start(simulation, trial, false);
-    }
-
-    fn begin(&mut self, simulation: &mut Simulation<M::Policy>, _: u32, write: NamedWrite) {
-        self.ask(simulation, write.node, write.key.clone(), write.operation());
-    }
-
-    fn names(&mut self) -> Option<&mut dyn Names<M::Policy>> {
-        None
+        let (command, action) = self.model.draw(&mut draw);
+        self.moment += 1;
+        self.records.push(Record {
+            key,
+            node,
+            level: draw.level,
+            session,
+            action,
+            is_plain_write: matches!(command, Command::Write { .. }),
+            invoked: self.moment,
+            completed: None,
+            error: None,
+            may_take_effect: command.is_write(),
+            earliest_ms: u64::MAX,
+            latest_ms: u64::MAX,
+        });
+        self.send(simulation, node, self.records.len() - 1, command);
+        self.poll(simulation);
     }
 
     fn poll(&mut self, simulation: &mut Simulation<M::Policy>) {
@@ -373,15 +352,10 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
 
     fn note_converged(&mut self, simulation: &mut Simulation<M::Policy>) {
         self.wait_for_replies(simulation);
+        let (node, level) = (first_node(simulation), Level::All);
+        let kind = Kind::Trial { client: 0, level };
         for key in self.keys() {
-            let trial = Trial {
-                client: 0,
-                node: first_node(simulation),
-                key,
-                operation: Operation::Get,
-                level: Level::All,
-            };
-            self.start(simulation, trial, true);
+            self.start(simulation, Task::new(node, key, Operation::Get, kind));
         }
         self.wait_for_replies(simulation);
     }

@@ -27,7 +27,7 @@ use std::mem;
 use self::host::{Host, Mail};
 use self::ledger::Ledger;
 use self::user::User;
-use super::{NamedWrite, Names, Open, Operation, Trial, Workload};
+use super::{Kind, Open, Operation, Task, Workload};
 use crate::policies::chunks::Chunks;
 use crate::sim::{Course, Schedule, Simulation};
 use crate::{Command, Level, Mode, NodeId};
@@ -73,16 +73,16 @@ impl Workload<Chunks> for Documents {
         &[Level::Quorum]
     }
 
-    fn try_at(&mut self, cluster: &mut Cluster, trial: Trial) {
-        let kind = match trial.operation {
-            Operation::Get => Request::Read,
-            _ => Request::Write,
-        };
-        let request = Chunks::request(trial.key, kind, cluster::Operation::default());
-        self.direct.push(cluster.ask(trial.node, request), false);
-    }
-
-    fn ask(&mut self, cluster: &mut Cluster, node: NodeId, key: Bytes, operation: Operation) {
+    fn start(&mut self, cluster: &mut Cluster, task: Task) {
+        let (node, key, operation) = (task.node, task.key, task.operation);
+        if let Kind::Trial { .. } = task.kind {
+            let kind = match operation {
+                Operation::Get => Request::Read,
+                _ => Request::Write,
+            };
+            let request = Chunks::request(key, kind, cluster::Operation::default());
+            return self.direct.push(cluster.ask(node, request), false);
+        }
         self.follow_processes(cluster);
         let (rng, ledger) = (cluster.rng(), &mut self.ledger);
         let index = rng.random_range(0..self.users.len());
@@ -106,14 +106,6 @@ impl Workload<Chunks> for Documents {
         if cluster.rng().random_bool(0.3) {
             self.run_for(cluster, TICK_MS / 10);
         }
-    }
-
-    fn begin(&mut self, cluster: &mut Cluster, _: u32, write: NamedWrite) {
-        self.ask(cluster, write.node, write.key.clone(), write.operation());
-    }
-
-    fn names(&mut self) -> Option<&mut dyn Names<Chunks>> {
-        None
     }
 
     fn run_for(&mut self, cluster: &mut Cluster, ms: u64) {

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{NamedWrite, Names, Open, Operation, Trial, Workload, lww};
+use super::{Open, Task, Workload};
 use crate::sim::simulation::Simulation;
-use crate::{Level, Lww, NodeId, Request};
+use crate::{Level, Lww, Request};
 
 /// E: writes and reads at the node asked. Nothing is promised but convergence, to values that were
 /// written.
@@ -15,30 +15,17 @@ pub(in crate::sim) struct Gossips {
 }
 
 impl Workload<Lww> for Gossips {
-    fn ask(&mut self, simulation: &mut Simulation, node: NodeId, key: Bytes, operation: Operation) {
-        if let Operation::Put(value) = &operation {
-            self.written.push((key.clone(), value.clone()));
+    fn start(&mut self, simulation: &mut Simulation, task: Task) {
+        if let Some(value) = task.value() {
+            self.written.push((task.key.clone(), value));
         }
-        let ticket = simulation.ask(node, Request::new(lww(key, operation), Level::One));
+        let ticket = simulation.ask(task.node, Request::new(task.command(), Level::One));
         self.open.push(ticket, ());
         self.poll(simulation);
     }
 
     fn levels(&self) -> &'static [Level] {
         &[Level::One]
-    }
-
-    fn try_at(&mut self, simulation: &mut Simulation, trial: Trial) {
-        self.ask(simulation, trial.node, trial.key, trial.operation);
-    }
-
-    fn begin(&mut self, simulation: &mut Simulation, _: u32, write: NamedWrite) {
-        let operation = write.operation();
-        self.ask(simulation, write.node, write.key, operation);
-    }
-
-    fn names(&mut self) -> Option<&mut dyn Names<Lww>> {
-        None
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {

@@ -4,10 +4,10 @@
 //! it is asked for, it is minted once, and every answer names that event. Only a name of which the
 //! owners may have forgotten, since more names have come than they remember, may be carried out again.
 
-use bytes::Bytes;
 use crdt::{Dot, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::{Answer, Kind, Open, Task};
 use crate::sim::oracle::Simulated;
 use crate::sim::report::NamedWrites;
 use crate::sim::simulation::{Simulation, Ticket};
@@ -19,11 +19,14 @@ const MAX_OPEN: usize = 3;
 /// The named writes of the clients of a run, with what their workload keeps of each.
 #[derive(Debug)]
 pub(super) struct Requests<P: Simulated, T> {
+    /// The requests without an idempotency key.
+    plain: Open<T>,
     writes: BTreeMap<u32, Named<P, T>>,
     /// When names were asked for.
     asks: Vec<Ask>,
+    /// The names that the replicas may have forgotten, as found by [`Names::check`].
+    forgotten: Vec<u32>,
     tally: NamedWrites,
-    succeeded: usize,
     violations: Vec<String>,
 }
 
@@ -42,12 +45,8 @@ struct Named<P: Simulated, T> {
     last_error: Option<RequestError>,
     /// Whether an attempt that failed may have had an effect.
     is_doubtful: bool,
-    /// The first good answer, until it is handed out; one that has taken effect rather than one that has not.
-    answer: Option<Outcome<P::Cell>>,
     is_answered: bool,
     is_given_up: bool,
-    /// Whether it was carried out more than once, as it may be where its name was forgotten.
-    is_forgotten: bool,
 }
 
 #[derive(Debug)]
@@ -57,12 +56,13 @@ struct Ask {
     partition: PartitionId,
 }
 
-/// The first good answer to a named write.
+/// The reply to a plain request, or the first successful reply to a named write.
 #[derive(Debug)]
-pub(super) struct Settled<P: Simulated, T> {
+pub(super) struct Reply<P: Simulated, T> {
     pub(super) kept: T,
-    pub(super) outcome: Outcome<P::Cell>,
-    /// The time of the event that is named, if it was minted for the write.
+    pub(super) result: Answer<P>,
+    pub(super) is_named: bool,
+    /// The timestamp of the dot in the reply, if that dot was generated for this named write.
     pub(super) timestamp: Option<Timestamp>,
 }
 
@@ -87,28 +87,30 @@ pub(in crate::sim) trait Names<P: Simulated> {
 impl<P: Simulated, T> Default for Requests<P, T> {
     fn default() -> Self {
         Self {
+            plain: Open::default(),
             writes: BTreeMap::new(),
             asks: Vec::new(),
+            forgotten: Vec::new(),
             tally: NamedWrites::default(),
-            succeeded: 0,
             violations: Vec::new(),
         }
     }
 }
 
 impl<P: Simulated, T: Clone> Requests<P, T> {
-    /// Asks for a write for the first time; `value` is that of no other write.
-    pub(super) fn begin(
+    /// Sends the request for `task`. The reply comes back with `kept`.
+    pub(super) fn send(
         &mut self,
         simulation: &mut Simulation<P>,
-        node: NodeId,
-        name: u32,
-        (request, value): (Request<P::Write>, Option<Bytes>),
+        task: &Task,
+        request: Request<P::Write>,
         kept: T,
     ) {
-        let key = request.command.key().clone();
-        if let Some(value) = value {
-            simulation.mints.watch(name, key.clone(), value);
+        let Kind::Named(name) = task.kind else {
+            return self.plain.push(simulation.ask(task.node, request), kept);
+        };
+        if let Some(value) = task.value() {
+            simulation.mints.watch(name, task.key.clone(), value);
         }
         let config = simulation.config();
         // What was asked of a node that is paused comes to its end later.
@@ -116,7 +118,7 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
             config.request_timeout_ms + simulation.network.longest_ms() + simulation.paused_ms();
         let named = Named {
             request,
-            partition: config.placement().partition_of(&key),
+            partition: config.placement().partition_of(&task.key),
             kept,
             begun_ms: simulation.now_ms(),
             window_ms,
@@ -125,46 +127,19 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
             failures: 0,
             last_error: None,
             is_doubtful: false,
-            answer: None,
             is_answered: false,
             is_given_up: false,
-            is_forgotten: false,
         };
         self.tally.begun += 1;
         self.writes.insert(name, named);
-        self.attempt(simulation, node, name);
-    }
-
-    fn attempt(&mut self, simulation: &mut Simulation<P>, node: NodeId, name: u32) {
-        let Some(named) = self.writes.get_mut(&name) else {
-            return;
-        };
-        if named.is_given_up || named.open.len() >= MAX_OPEN {
-            return;
-        }
-        let id = OperationId::new(name.into());
-        let request = named.request.clone();
-        let request = match named.attempts {
-            0 => request.named(id),
-            _ => request.retry_of(id),
-        };
-        self.tally.retries += u64::from(named.attempts > 0);
-        named.attempts += 1;
-        let (at_ms, partition) = (simulation.now_ms(), named.partition);
-        self.asks.push(Ask {
-            at_ms,
-            name,
-            partition,
-        });
-        let ticket = simulation.ask(node, request);
-        named.open.push((ticket, named.attempts, node));
+        self.retry(simulation, task.node, name);
     }
 
     /// The writes that were answered well since the last call, each once.
-    pub(super) fn poll(&mut self, simulation: &mut Simulation<P>) -> Vec<Settled<P, T>> {
-        let mut settled = Vec::new();
+    pub(super) fn poll(&mut self, simulation: &mut Simulation<P>) -> Vec<Reply<P, T>> {
+        let mut replies = Vec::new();
         for (name, named) in &mut self.writes {
-            let mut open = Vec::new();
+            let (mut open, mut answer) = (Vec::new(), None);
             for (ticket, attempt, node) in named.open.drain(..) {
                 let outcome = match simulation.take_reply(ticket) {
                     None => {
@@ -190,36 +165,37 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
                 {
                     simulation.mints.claim(*name, dot, timestamp);
                 }
-                let writer = match judge(simulation, *name, &outcome) {
-                    Ok(writer) => writer,
-                    Err(violation) => {
-                        self.violations.push(violation);
-                        None
-                    }
-                };
+                let writer = judge(simulation, *name, &outcome).unwrap_or_else(|violation| {
+                    self.violations.push(violation);
+                    None
+                });
                 let owners = &simulation.owners()[&named.partition];
                 let is_elsewhere = writer.is_some_and(|writer| writer != node);
                 if attempt > 1 && is_elsewhere && owners.contains(&node) {
                     self.tally.answered_elsewhere += 1;
                 }
-                self.succeeded += usize::from(!named.is_answered);
                 let is_first = !std::mem::replace(&mut named.is_answered, true);
-                if is_first || (named.answer.is_some() && has_taken_effect(&outcome)) {
-                    named.answer = Some(outcome);
+                // Of the first successful replies, prefer one that has taken effect.
+                if is_first || (answer.is_some() && has_taken_effect(&outcome)) {
+                    answer = Some(outcome);
                 }
             }
             named.open = open;
-            if let Some(outcome) = named.answer.take() {
-                let kept = named.kept.clone();
-                let timestamp = time_of(simulation, *name, &outcome);
-                settled.push(Settled {
-                    kept,
-                    outcome,
-                    timestamp,
-                });
-            }
+            replies.extend(answer.map(|outcome| Reply {
+                kept: named.kept.clone(),
+                is_named: true,
+                timestamp: time_of(simulation, *name, &outcome),
+                result: Ok(outcome),
+            }));
         }
-        settled
+        let plain = self.plain.take(simulation).into_iter();
+        replies.extend(plain.map(|(kept, result)| Reply {
+            kept,
+            result,
+            is_named: false,
+            timestamp: None,
+        }));
+        replies
     }
 
     /// Gives up the writes that have failed so often, and returns what was kept of them.
@@ -241,23 +217,17 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
             .collect()
     }
 
-    /// What was kept of the writes that were carried out a second time, since their names were forgotten.
-    pub(super) fn forgotten(&self) -> Vec<T> {
-        let forgotten = self.writes.values().filter(|named| named.is_forgotten);
-        forgotten.map(|named| named.kept.clone()).collect()
-    }
-
-    /// The same, each with its name.
-    pub(super) fn forgotten_by_name(&self) -> Vec<(u32, T)> {
-        let forgotten = self.writes.iter().filter(|(_, named)| named.is_forgotten);
-        forgotten
-            .map(|(name, named)| (*name, named.kept.clone()))
-            .collect()
+    /// Iterates over the writes that may have executed again because their names were forgotten.
+    pub(super) fn forgotten(&self) -> impl Iterator<Item = (u32, &T)> {
+        let names = self.forgotten.iter();
+        names.map(|name| (*name, &self.writes[name].kept))
     }
 
     /// Writes that were answered well, and all.
     pub(super) fn counts(&self) -> (usize, usize) {
-        (self.succeeded, self.writes.len())
+        let (succeeded, sent) = self.plain.tally();
+        let named = self.writes.values().filter(|named| named.is_answered);
+        (succeeded + named.count(), sent + self.writes.len())
     }
 
     /// Whether so many other names have come since that the owners may have forgotten this one, when it was
@@ -333,7 +303,28 @@ fn time_of<P: Simulated>(
 
 impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
     fn retry(&mut self, simulation: &mut Simulation<P>, node: NodeId, name: u32) {
-        self.attempt(simulation, node, name);
+        let Some(named) = self.writes.get_mut(&name) else {
+            return;
+        };
+        if named.is_given_up || named.open.len() >= MAX_OPEN {
+            return;
+        }
+        let id = OperationId::new(name.into());
+        let request = named.request.clone();
+        let request = match named.attempts {
+            0 => request.named(id),
+            _ => request.retry_of(id),
+        };
+        self.tally.retries += u64::from(named.attempts > 0);
+        named.attempts += 1;
+        let (at_ms, partition) = (simulation.now_ms(), named.partition);
+        self.asks.push(Ask {
+            at_ms,
+            name,
+            partition,
+        });
+        let ticket = simulation.ask(node, request);
+        named.open.push((ticket, named.attempts, node));
     }
 
     fn open(&self) -> Vec<u32> {
@@ -351,13 +342,12 @@ impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
     fn check(&mut self, simulation: &Simulation<P>) -> Vec<String> {
         let config = simulation.config();
         let mut found = std::mem::take(&mut self.violations);
-        let (mut forgotten, mut told) = (Vec::new(), 0);
         for (name, named) in &self.writes {
             let memory = config.operation_memory;
             let Some(minted) = simulation.mints.of(*name) else {
                 // The events of deletes are not known.
                 if self.may_be_forgotten(named, *name, u64::MAX, memory) {
-                    forgotten.push(*name);
+                    self.forgotten.push(*name);
                 }
                 continue;
             };
@@ -374,18 +364,12 @@ impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
             }
             match self.may_be_forgotten(named, *name, last.at_ms, memory) {
                 true => {
-                    forgotten.push(*name);
-                    told += 1;
+                    self.forgotten.push(*name);
+                    self.tally.forgotten += 1;
                 }
                 false => found.push(format!(
                     "write {name} was carried out more than once: {minted:?}"
                 )),
-            }
-        }
-        self.tally.forgotten = told;
-        for name in forgotten {
-            if let Some(named) = self.writes.get_mut(&name) {
-                named.is_forgotten = true;
             }
         }
         found

@@ -6,17 +6,16 @@ use rand::RngExt as _;
 use std::collections::BTreeMap;
 
 use super::requests::Requests;
-use super::{NamedWrite, Names, Open, Operation, Trial, Workload, both, lww};
+use super::{Kind, Names, Operation, Task, Workload};
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
-use crate::{Command, Level, Lww, NodeId, Outcome, Request};
+use crate::{Level, Lww, NodeId, Outcome, Request};
 
 /// B: the caller's timestamps. A read is never older than what was acknowledged before it started, and
 /// neither is what all nodes hold in the end.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Timestamped {
-    open: Open<(Bytes, Option<Written>, Floors)>,
-    requests: Requests<Lww, (Bytes, Written)>,
+    requests: Requests<Lww, (Bytes, Option<Written>, Floors)>,
     acknowledged: Floors,
     /// Writes acknowledged at level `Sloppy`. Reads may miss them until the handoff.
     sloppy: Vec<(Bytes, Written)>,
@@ -80,57 +79,40 @@ impl Timestamped {
     }
 }
 
-impl Timestamped {
-    fn ask_at(
-        &mut self,
-        simulation: &mut Simulation,
-        (node, key): (NodeId, Bytes),
-        operation: Operation,
-        (level, timestamp): (Level, Timestamp),
-    ) {
-        let (command, written) = match operation {
-            Operation::Get => (Command::get(key.clone()), None),
-            Operation::Put(value) => {
-                let write = (timestamp, Some(value.clone()));
-                (Command::put(key.clone(), value).at(timestamp), Some(write))
-            }
-            Operation::Delete => {
-                let write = (timestamp, None);
-                self.deletes.push((key.clone(), timestamp));
-                (Command::delete(key.clone()).at(timestamp), Some(write))
-            }
-        };
-        let ticket = simulation.ask(node, Request::new(command, level));
-        // Nothing is promised of what one node shows, or of what one node holds.
-        let (floors, written) = match level {
-            Level::One => (Floors::new(), None),
-            Level::Sloppy => (Floors::new(), written),
-            _ => (self.acknowledged.clone(), written),
-        };
-        self.open.push(ticket, (key, written, floors));
-        self.poll(simulation);
-    }
-
-    /// One of few times above the horizon, so that equal ones happen, or now and then at it.
-    fn time(&self, simulation: &mut Simulation) -> Timestamp {
-        Timestamp(self.horizon + simulation.rng().random_range(0..60))
-    }
-}
-
 impl Workload<Lww> for Timestamped {
-    fn ask(&mut self, simulation: &mut Simulation, node: NodeId, key: Bytes, operation: Operation) {
-        let timestamp = self.time(simulation);
-        let is_read = matches!(operation, Operation::Get);
-        let level = match self.mixes {
-            false => Level::Quorum,
-            true => match simulation.rng().random_range(0..100) {
-                0..30 if is_read => Level::One,
+    fn start(&mut self, simulation: &mut Simulation, task: Task) {
+        // Few timestamps make ties likely. A trial must stay above the watermark.
+        let lowest = self.horizon + u64::from(matches!(task.kind, Kind::Trial { .. }));
+        let timestamp = Timestamp(lowest + simulation.rng().random_range(0..60));
+        let level = match task.kind {
+            Kind::Plain | Kind::One if self.mixes => match simulation.rng().random_range(0..100) {
+                0..30 if task.is_read() => Level::One,
                 30..40 => Level::All,
                 40..75 => Level::Sloppy,
                 _ => Level::Quorum,
             },
+            Kind::Trial { level, .. } => level,
+            _ => Level::Quorum,
         };
-        self.ask_at(simulation, (node, key), operation, (level, timestamp));
+        if matches!(task.operation, Operation::Delete) {
+            self.deletes.push((task.key.clone(), timestamp));
+        }
+        let (command, written) = match task.is_read() {
+            true => (task.command(), None),
+            false => (
+                task.command().at(timestamp),
+                Some((timestamp, task.value())),
+            ),
+        };
+        // Level `One` guarantees nothing, and a sloppy read may miss any write.
+        let kept = match level {
+            Level::One => (task.key.clone(), None, Floors::new()),
+            Level::Sloppy => (task.key.clone(), written, Floors::new()),
+            _ => (task.key.clone(), written, self.acknowledged.clone()),
+        };
+        let request = Request::new(command, level);
+        self.requests.send(simulation, &task, request, kept);
+        self.poll(simulation);
     }
 
     fn set_up(&mut self, schedule: &Schedule) {
@@ -141,28 +123,9 @@ impl Workload<Lww> for Timestamped {
         &[Level::One, Level::Quorum, Level::All, Level::Sloppy]
     }
 
-    fn try_at(&mut self, simulation: &mut Simulation, trial: Trial) {
-        let Timestamp(time) = self.time(simulation);
-        let at = (trial.node, trial.key);
-        let how = (trial.level, Timestamp(time + 1));
-        self.ask_at(simulation, at, trial.operation, how);
-    }
-
     fn raise_horizon(&mut self, simulation: &mut Simulation, node: NodeId, time: u64) {
         self.horizon = self.horizon.max(time);
         simulation.raise_horizon(node, Timestamp(time));
-    }
-
-    fn begin(&mut self, simulation: &mut Simulation, name: u32, write: NamedWrite) {
-        let timestamp = self.time(simulation);
-        let (node, value) = (write.node, write.value.clone());
-        if value.is_none() {
-            self.deletes.push((write.key.clone(), timestamp));
-        }
-        let kept = (write.key.clone(), (timestamp, value.clone()));
-        let command = lww(write.key.clone(), write.operation()).at(timestamp);
-        let request = (Request::new(command, Level::Quorum), value);
-        self.requests.begin(simulation, node, name, request, kept);
     }
 
     fn names(&mut self) -> Option<&mut dyn Names<Lww>> {
@@ -170,13 +133,11 @@ impl Workload<Lww> for Timestamped {
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {
-        for settled in self.requests.poll(simulation) {
-            let (key, written) = settled.kept;
-            self.note_acknowledged(key, written);
-        }
-        for ((key, written, floors), result) in self.open.take(simulation) {
-            match (written, result) {
-                (Some(written), Ok(outcome)) if outcome.met().level == Level::Sloppy => {
+        for reply in self.requests.poll(simulation) {
+            let (key, written, floors) = reply.kept;
+            let is_sloppy = |level| level == Level::Sloppy && !reply.is_named;
+            match (written, reply.result) {
+                (Some(written), Ok(outcome)) if is_sloppy(outcome.met().level) => {
                     self.sloppy.push((key, written));
                 }
                 (Some(written), Ok(_)) => self.note_acknowledged(key, written),
@@ -205,6 +166,6 @@ impl Workload<Lww> for Timestamped {
     }
 
     fn tally(&self, _: &Simulation) -> (usize, usize) {
-        both(self.open.tally(), self.requests.counts())
+        self.requests.counts()
     }
 }
