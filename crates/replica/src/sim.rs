@@ -42,6 +42,7 @@ mod oracle;
 mod player;
 mod probes;
 mod report;
+mod run;
 mod schedule;
 mod shipped;
 mod shrink;

@@ -3,17 +3,13 @@
 use bytes::Bytes;
 use rand::RngExt as _;
 
-use super::oracle::Simulated;
-use super::player::Player;
-use super::report::{Course, DiskFaults, NamedWrites, Report};
-use super::schedule::{Schedule, Step};
+use super::report::Report;
+use super::run::{Steps, run_store};
+use super::schedule::Schedule;
 use super::simulation::{SimConfig, Simulation};
-use super::swarm::{Faults, act, bring_back, configure, draw};
+use super::swarm::{configure, draw};
 use super::system::System;
-use super::workload::{
-    Gossips, Kind, Linearizable, Majority, Operation, Sessions, Siblings, Task, Timestamped,
-    Workload,
-};
+use super::workload::{Gossips, Kind, Operation, Task, Workload as _};
 use crate::{Config, Lww, NodeId};
 
 /// The settings that a series of random simulation runs share. Each run derives its remaining
@@ -100,16 +96,9 @@ pub(super) fn record(
         let run = || spread(seed, campaign, &setting, is_shipped);
         return (Report::of_run(seed, campaign.system, &setting, run), None);
     }
-    let (mut drawn, actions) = (draw(seed, campaign), campaign.actions);
-    drawn.0.shipped = is_shipped;
-    let (report, schedule) = match campaign.system {
-        System::Majority => run(drawn, actions, Majority::default()),
-        System::Timestamped => run(drawn, actions, Timestamped::default()),
-        System::Causal => run(drawn, actions, Sessions::default()),
-        System::Siblings => run(drawn, actions, Siblings::default()),
-        System::Gossip => run(drawn, actions, Gossips::default()),
-        System::Linearizable => run(drawn, actions, Linearizable::default()),
-    };
+    let (mut schedule, faults) = draw(seed, campaign);
+    schedule.shipped = is_shipped;
+    let (report, schedule) = run_store(schedule, Steps::Random(faults, campaign.actions));
     (report, Some(schedule))
 }
 
@@ -150,38 +139,16 @@ fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Re
         setting: setting.to_owned(),
         violations,
         counters: simulation.counters(),
-        disk_faults: DiskFaults::default(),
-        named: NamedWrites::default(),
-        course: Course::default(),
         lags: simulation.lags().to_vec(),
         succeeded: (1, 1),
-        refused: 0,
-        unjudged: 0,
         nodes,
         converged,
         converge_ms: rounds.len() as u64 * simulation.config().sync_interval_ms,
-        live_rounds: 0,
         rounds,
         messages: simulation.messages() - messages,
         bytes: simulation.bytes() - bytes,
         trace_hash: simulation.trace_hash(),
         system: campaign.system,
+        ..Report::default()
     }
-}
-
-fn run<P: Simulated>(
-    (schedule, faults): (Schedule, Faults),
-    actions: usize,
-    workload: impl Workload<P>,
-) -> (Report, Schedule) {
-    let setting = format!("{}, {faults:?}", schedule.setting());
-    Player::new(schedule, workload).play(&setting, |player| {
-        for action in 0..actions {
-            act(player, &faults, action);
-        }
-        player.take(Step::Calm);
-        while let Some(node) = player.down().first() {
-            bring_back(player, &faults, *node);
-        }
-    })
 }

@@ -1,22 +1,14 @@
 //! Random runs of the features that need upgraded nodes.
 
-use rand::RngExt as _;
 use std::fmt;
 
 use super::campaign::Campaign;
-use super::layouts;
 use super::network::Network;
-use super::oracle::Simulated;
-use super::player::{Player, replay_with};
 use super::report::Report;
-use super::schedule::{Schedule, Step};
-use super::swarm::{Faults, act, bring_back, draw};
+use super::run::{Steps, has_registers, run};
+use super::schedule::Schedule;
+use super::swarm::{Faults, draw};
 use super::system::System;
-use super::workload::{
-    Atomic, Clients, EXTENSION, ExpiringRegisters, ExpiringSets, LEASE, LEASE_MS, LargeSets,
-    Siblings, Tables, Workload,
-};
-use crate::NodeId;
 
 /// A feature of [upgraded](crate::Node::handle_upgraded) nodes. It selects the client workload and
 /// the guarantees to check.
@@ -57,35 +49,6 @@ pub enum Feature {
     Documents,
 }
 
-/// Evaluates `$run` with `$clients` bound to the workload of a feature and a seed.
-macro_rules! with_clients {
-    ($feature:expr, $seed:expr, |$clients:ident| $run:expr) => {
-        match $feature {
-            Feature::Atomic => with_clients!(Atomic::new($seed), $clients, $run),
-            Feature::Expiry if has_registers($seed) => {
-                with_clients!(ExpiringRegisters::new($seed), $clients, $run)
-            }
-            Feature::Expiry => with_clients!(ExpiringSets::new($seed), $clients, $run),
-            Feature::Deltas => with_clients!(LargeSets::default(), $clients, $run),
-            Feature::Tables => with_clients!(Tables::default(), $clients, $run),
-            Feature::Siblings => {
-                let $clients = Siblings::default();
-                $run
-            }
-            #[cfg(feature = "documents")]
-            Feature::Documents => {
-                let $clients = super::workload::Documents::default();
-                $run
-            }
-        }
-    };
-    ($model:expr, $clients:ident, $run:expr) => {{
-        let $clients = Clients::new($model);
-        $run
-    }};
-}
-
-// With `#[inline]`, the protocol is compiled for these policies only in programs that run them.
 impl Feature {
     /// All features that the simulator can exercise.
     pub const ALL: &[Self] = &[
@@ -109,20 +72,8 @@ impl Feature {
     /// [`Siblings`](Self::Siblings) uses `retries`.
     #[inline]
     pub fn record_seed(self, seed: u64, campaign: &Campaign) -> (Report, Schedule) {
-        self.run(self.draw(seed, campaign), campaign.actions)
-    }
-
-    #[inline]
-    pub(super) fn run(self, drawn: (Schedule, Faults), actions: usize) -> (Report, Schedule) {
-        let seed = drawn.0.seed;
-        with_clients!(self, seed, |clients| run(drawn, actions, clients))
-    }
-
-    #[inline]
-    pub(super) fn replay(self, schedule: &Schedule) -> Report {
-        with_clients!(self, schedule.seed, |clients| replay_with(
-            schedule, clients
-        ))
+        let (schedule, faults) = self.draw(seed, campaign);
+        run(schedule, Steps::Random(faults, campaign.actions))
     }
 
     pub(super) fn draw(self, seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
@@ -167,90 +118,4 @@ impl fmt::Display for Feature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&format!("{self:?}").to_lowercase())
     }
-}
-
-/// Returns whether the run of [`Feature::Expiry`] uses registers instead of sets or counters.
-const fn has_registers(seed: u64) -> bool {
-    seed.is_multiple_of(2)
-}
-
-/// Runs random actions on nodes that are upgraded at the start or during the run.
-pub(super) fn run<P: Simulated>(
-    (schedule, faults): (Schedule, Faults),
-    actions: usize,
-    workload: impl Workload<P>,
-) -> (Report, Schedule) {
-    let setting = format!("{}, {faults:?}", schedule.setting());
-    let (nodes, interval_ms) = (schedule.node.nodes, schedule.node.sync_interval_ms);
-    let has_leases = schedule.feature == Some(Feature::Expiry) && faults.has_partitions();
-    let (has_layouts, is_shipped) = (schedule.layouts, schedule.shipped);
-    Player::new(schedule, workload).play(&setting, |player| {
-        let rng = player.simulation.rng();
-        let is_gradual = rng.random_ratio(1, 3) && !is_shipped;
-        // Bursts provoke races. Pauses order the operations, so that the history proves more.
-        let pauses = [0.0, 0.1, 0.4][rng.random_range(0..3)];
-        if !is_gradual {
-            player.take(Step::UpgradeAll);
-        }
-        if has_layouts {
-            layouts::fill(player);
-        }
-        for action in 0..actions {
-            if has_layouts && is_gradual && action == actions / 5 {
-                player.take(Step::UpgradeAll);
-            }
-            if has_layouts {
-                layouts::operate(player, &faults);
-            }
-            let rng = player.simulation.rng();
-            let (node, ms) = (
-                rng.random_range(1..=nodes),
-                rng.random_range(1..interval_ms),
-            );
-            let (upgrades, waits) = (is_gradual && rng.random_bool(0.05), rng.random_bool(pauses));
-            if upgrades {
-                player.take(Step::Upgrade(NodeId(node)));
-            }
-            if waits {
-                player.take(Step::Run { ms });
-            }
-            if has_leases && player.simulation.rng().random_bool(0.02) {
-                isolate_lease(player, action);
-            }
-            act(player, &faults, action);
-        }
-        player.take(Step::Calm);
-        while let Some(node) = player.down().first() {
-            bring_back(player, &faults, *node);
-        }
-    })
-}
-
-/// Isolates a node while the others extend or delete a value, until its deadline has long passed.
-/// Single random steps almost never add up to this.
-fn isolate_lease<P: Simulated>(player: &mut Player<P, impl Workload<P>>, action: usize) {
-    let mut other: Vec<NodeId> = player.simulation.node_ids().collect();
-    if other.len() < 2 {
-        return;
-    }
-    let ms = LEASE_MS + 4 * player.simulation.config().sync_interval_ms;
-    let rng = player.simulation.rng();
-    let one = vec![other.remove(rng.random_range(0..other.len()))];
-    let node = other[rng.random_range(0..other.len())];
-    let (isolated, deletes) = (one[0], rng.random_bool(0.4));
-    let write = |node, value: Option<&'static [u8]>| Step::Write {
-        node,
-        key: format!("lease {action}").into(),
-        value: value.map(Into::into),
-    };
-    // Clients notice replies only between steps.
-    let wait = Step::Run { ms: LEASE_MS / 3 };
-    let part = Step::Part { one, other };
-    let mut steps = vec![Step::Heal, write(isolated, Some(LEASE)), wait.clone(), part];
-    match deletes {
-        true => steps.extend([write(node, None), write(isolated, Some(b"any"))]),
-        false => steps.push(write(node, Some(EXTENSION))),
-    }
-    steps.extend([wait, Step::Run { ms }, Step::Heal]);
-    steps.into_iter().for_each(|step| player.take(step));
 }

@@ -14,15 +14,15 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::campaign::Campaign;
-use super::feature::{Feature, run};
+use super::feature::Feature;
 use super::network::Network;
 use super::oracle::Simulated;
 use super::player::Player;
 use super::report::Report;
+use super::run::{Steps, run};
 use super::schedule::{Edit, Schedule, Step};
 use super::swarm::{Faults, draw, request};
 use super::system::System;
-use super::workload::{Linearizable, Majority, Sessions, Siblings, Timestamped, Workload};
 use crate::NodeId;
 use crate::layout::{Layout, Quorums};
 
@@ -75,19 +75,11 @@ pub(super) fn record(
         Some(feature) => feature.draw(seed, campaign),
         None => draw(seed, campaign),
     };
-    let (mut drawn, actions) = (with_layouts(drawn, campaign), campaign.actions);
-    drawn.0.shipped = is_shipped;
-    if let Some(feature) = feature {
-        return feature.run(drawn, actions);
-    }
-    match campaign.system {
-        System::Majority => run(drawn, actions, Majority::default()),
-        System::Timestamped => run(drawn, actions, Timestamped::default()),
-        System::Causal => run(drawn, actions, Sessions::default()),
-        System::Siblings => run(drawn, actions, Siblings::default()),
-        System::Linearizable => run(drawn, actions, Linearizable::default()),
-        System::Gossip => panic!("a gossip store has no layout"),
-    }
+    let (mut schedule, faults) = with_layouts(drawn, campaign);
+    schedule.shipped = is_shipped;
+    let gossips = schedule.system == System::Gossip;
+    assert!(!gossips, "a gossip store has no layout");
+    run(schedule, Steps::Random(faults, campaign.actions))
 }
 
 /// Replaces the cluster that was drawn with layout 0 of a cluster that changes.
@@ -138,7 +130,7 @@ fn quorums(rng: &mut ChaCha8Rng, replicas: u32, system: System) -> (u32, u32) {
 }
 
 /// Writes and deletes keys that no other client uses, so that a copy takes several messages.
-pub(super) fn fill<P: Simulated>(player: &mut Player<P, impl Workload<P>>) {
+pub(super) fn fill<P: Simulated>(player: &mut Player<P>) {
     for number in 0..pick(player.simulation.rng(), &[0, 4, 12]) {
         let nodes = player.simulation.config().nodes;
         let node = NodeId(player.simulation.rng().random_range(1..=nodes));
@@ -150,7 +142,7 @@ pub(super) fn fill<P: Simulated>(player: &mut Player<P, impl Workload<P>>) {
 }
 
 /// Sometimes takes the steps of an operator, or a fault that only a changing cluster has.
-pub(super) fn operate<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults) {
+pub(super) fn operate<P: Simulated>(player: &mut Player<P>, faults: &Faults) {
     let Some(layout) = player.simulation.layout().cloned() else {
         return;
     };
@@ -197,7 +189,7 @@ pub(super) fn operate<P: Simulated>(player: &mut Player<P, impl Workload<P>>, fa
 /// Keeps requests in flight until the layout changes, and then injects a fault at a node whose
 /// seat is changing. Single random steps rarely meet the few milliseconds of a switch.
 fn ambush<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
+    player: &mut Player<P>,
     faults: &Faults,
     layout: &Layout,
     machines: &[NodeId],
@@ -209,7 +201,7 @@ fn ambush<P: Simulated>(
         .collect();
     let ms = 3 * player.simulation.network.max_latency_ms;
     // A replica that was cut off until the switch lacks writes, and has writes that no other has.
-    let isolates = faults.has_partitions() && player.seed().is_multiple_of(3);
+    let isolates = faults.has_partitions() && player.schedule().seed.is_multiple_of(3);
     if isolates {
         let straggler = pick(player.simulation.rng(), &seated);
         let (one, other) = machines.iter().partition(|node| **node == straggler);
@@ -250,7 +242,7 @@ fn ambush<P: Simulated>(
 }
 
 /// Plans a random change through one node, and applies it through any.
-fn change<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults, node: NodeId) {
+fn change<P: Simulated>(player: &mut Player<P>, faults: &Faults, node: NodeId) {
     let machines: Vec<NodeId> = player.simulation.node_ids().collect();
     if let Some(name) = plan(player, faults, node) {
         let node = pick(player.simulation.rng(), &machines);
@@ -259,7 +251,7 @@ fn change<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Fault
 }
 
 /// Lets two operators plan from the same layout, and apply their plans at about the same time.
-fn race<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults, at: &[NodeId]) {
+fn race<P: Simulated>(player: &mut Player<P>, faults: &Faults, at: &[NodeId]) {
     let nodes = [(); 2].map(|()| pick(player.simulation.rng(), at));
     for (node, name) in nodes.map(|node| (node, plan(player, faults, node))) {
         if let Some(name) = name {
@@ -271,11 +263,7 @@ fn race<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults,
 }
 
 /// Plans a random change, usually starts its new nodes, and returns the name of the plan.
-fn plan<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    faults: &Faults,
-    node: NodeId,
-) -> Option<u32> {
+fn plan<P: Simulated>(player: &mut Player<P>, faults: &Faults, node: NodeId) -> Option<u32> {
     let layout = player.simulation.node(node)?.layout()?.clone();
     let edits = (0..ATTEMPTS).find_map(|_| {
         let edits = draw_edits(player, &layout);
@@ -293,12 +281,10 @@ fn plan<P: Simulated>(
     Some(name)
 }
 
-fn draw_edits<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    layout: &Layout,
-) -> Vec<Edit> {
+fn draw_edits<P: Simulated>(player: &mut Player<P>, layout: &Layout) -> Vec<Edit> {
     let members: Vec<NodeId> = layout.members().map(|(node, _)| node).collect();
-    let (mut new, system) = (new_nodes(player, layout).into_iter(), player.system());
+    let mut new = new_nodes(player, layout).into_iter();
+    let system = player.schedule().system;
     let mut replicas = layout.quorums().replication_factor;
     let rng = player.simulation.rng();
     let mut edits = Vec::new();
@@ -334,7 +320,7 @@ fn draw_edits<P: Simulated>(
 }
 
 /// Returns the IDs that a plan may add: first the running machines that wait to be added.
-fn new_nodes<P: Simulated>(player: &Player<P, impl Workload<P>>, layout: &Layout) -> Vec<NodeId> {
+fn new_nodes<P: Simulated>(player: &Player<P>, layout: &Layout) -> Vec<NodeId> {
     let simulation = &player.simulation;
     let is_unused = |node: &NodeId| {
         layout.member(*node).is_none()
@@ -349,7 +335,7 @@ fn new_nodes<P: Simulated>(player: &Player<P, impl Workload<P>>, layout: &Layout
         .collect()
 }
 
-fn apply<P: Simulated>(player: &mut Player<P, impl Workload<P>>, node: NodeId, edits: Vec<Edit>) {
+fn apply<P: Simulated>(player: &mut Player<P>, node: NodeId, edits: Vec<Edit>) {
     if player.may_plan(node, &edits) {
         let name = player.plans() + 1;
         player.take(Step::Plan { node, edits, name });
@@ -358,11 +344,7 @@ fn apply<P: Simulated>(player: &mut Player<P, impl Workload<P>>, node: NodeId, e
 }
 
 /// Cuts a member off and declares it dead. It keeps running, and returns when the network heals.
-fn exile<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    victim: NodeId,
-    mut other: Vec<NodeId>,
-) {
+fn exile<P: Simulated>(player: &mut Player<P>, victim: NodeId, mut other: Vec<NodeId>) {
     other.retain(|node| *node != victim);
     if let Some(node) = other.choose(player.simulation.rng()).copied() {
         let one = vec![victim];
@@ -372,7 +354,7 @@ fn exile<P: Simulated>(
 }
 
 /// Declares a destroyed member dead, or sometimes a member that is only down.
-fn bury<P: Simulated>(player: &mut Player<P, impl Workload<P>>, layout: &Layout, node: NodeId) {
+fn bury<P: Simulated>(player: &mut Player<P>, layout: &Layout, node: NodeId) {
     let is_hasty = player.simulation.rng().random_bool(0.1);
     let (mut members, down) = (layout.members().map(|(member, _)| member), player.down());
     let is_gone = |n: &NodeId| player.simulation.is_destroyed(*n) || (is_hasty && down.contains(n));
@@ -382,11 +364,7 @@ fn bury<P: Simulated>(player: &mut Player<P, impl Workload<P>>, layout: &Layout,
 }
 
 /// Declares `victim` dead, and replaces it if the cluster needs that or the seed decides so.
-fn declare_dead<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    node: NodeId,
-    victim: NodeId,
-) {
+fn declare_dead<P: Simulated>(player: &mut Player<P>, node: NodeId, victim: NodeId) {
     let mut edits = vec![Edit::Dead(victim)];
     let layout = player.simulation.layout().cloned();
     let new = layout.and_then(|layout| new_nodes(player, &layout).first().copied());

@@ -19,10 +19,7 @@ use super::report::{Course, DiskFaults, Report};
 use super::schedule::{Schedule, Step};
 use super::simulation::{Disk, SimConfig, Simulation};
 use super::system::System;
-use super::workload::{
-    Gossips, Kind, Linearizable, Majority, Operation, Sessions, Siblings, Task, Timestamped,
-    Workload,
-};
+use super::workload::{Kind, Operation, Task, Workload};
 use crate::storage::CommitFault;
 use crate::{NodeId, Partition, PartitionId, State};
 
@@ -57,10 +54,9 @@ struct Down {
 }
 
 /// A run under way: the cluster, its clients, and who is down.
-#[derive(Debug)]
-pub(super) struct Player<P: Simulated, W> {
+pub(super) struct Player<P: Simulated> {
     pub(super) simulation: Simulation<P>,
-    workload: W,
+    workload: Box<dyn Workload<P>>,
     /// What has happened so far.
     schedule: Schedule,
     down: Vec<Down>,
@@ -87,37 +83,9 @@ pub(super) struct Player<P: Simulated, W> {
     violations: Vec<String>,
 }
 
-/// Runs a schedule.
-pub(super) fn replay(schedule: &Schedule) -> Report {
-    match schedule.system {
-        System::Majority => replay_with(schedule, Majority::default()),
-        System::Timestamped => replay_with(schedule, Timestamped::default()),
-        System::Causal => replay_with(schedule, Sessions::default()),
-        System::Siblings => replay_with(schedule, Siblings::default()),
-        System::Gossip => replay_with(schedule, Gossips::default()),
-        System::Linearizable => replay_with(schedule, Linearizable::default()),
-    }
-}
-
-pub(super) fn replay_with<P: Simulated>(schedule: &Schedule, workload: impl Workload<P>) -> Report {
-    let steps = Vec::new();
-    let start = Schedule {
-        steps,
-        ..schedule.clone()
-    };
-    let player = Player::new(start, workload);
-    let played = player.play(&schedule.setting(), |player| {
-        for (random, step) in &schedule.steps {
-            player.simulation.rng().set_word_pos((*random).into());
-            player.take(step.clone());
-        }
-    });
-    played.0
-}
-
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Before the first step; `schedule` has none yet.
-    pub(super) fn new(schedule: Schedule, mut workload: W) -> Self {
+    pub(super) fn new(schedule: Schedule, mut workload: Box<dyn Workload<P>>) -> Self {
         workload.set_up(&schedule);
         let mut config = SimConfig::new(schedule.node.clone(), schedule.seed);
         config.checks_every_step = schedule.node.replication_factor <= CHECKED_OWNERS;
@@ -190,12 +158,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.frozen.iter().copied().collect()
     }
 
-    pub(super) const fn seed(&self) -> u64 {
-        self.schedule.seed
-    }
-
-    pub(super) const fn system(&self) -> System {
-        self.schedule.system
+    pub(super) const fn schedule(&self) -> &Schedule {
+        &self.schedule
     }
 
     /// Whether horizons are raised in this run.

@@ -9,8 +9,8 @@ pub use edit::Edit;
 
 use super::feature::Feature;
 use super::network::Network;
-use super::player;
 use super::report::Report;
+use super::run::{Steps, run};
 use super::system::System;
 use crate::storage::CommitFault;
 use crate::{Config, NodeId};
@@ -321,10 +321,12 @@ impl Schedule {
     /// Panics if the configuration is invalid.
     #[inline]
     pub fn run(&self) -> Report {
-        match self.feature {
-            Some(feature) => feature.replay(self),
-            None => player::replay(self),
-        }
+        run(self.clone(), Steps::Recorded).0
+    }
+
+    /// Returns whether the run's clients or operators need upgraded nodes.
+    pub(super) const fn needs_upgrade(&self) -> bool {
+        self.feature.is_some() || self.layouts
     }
 
     /// Returns whether the nodes manage a layout, even if no operator changes it.

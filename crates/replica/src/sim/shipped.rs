@@ -4,6 +4,7 @@ use super::campaign::{self, Campaign};
 use super::feature::Feature;
 use super::layouts;
 use super::report::Report;
+use super::run::{Steps, run};
 use super::schedule::Schedule;
 
 /// A campaign whose nodes run as those of `replica-runtime` and `replicad` do. See
@@ -54,7 +55,7 @@ impl Shipped {
             Some(feature) => {
                 let (mut schedule, faults) = feature.draw(seed, &self.campaign);
                 schedule.shipped = true;
-                feature.run((schedule, faults), self.campaign.actions)
+                run(schedule, Steps::Random(faults, self.campaign.actions))
             }
             None => return campaign::record(seed, &self.campaign, true),
         };

@@ -12,7 +12,6 @@ use super::player::{self, Player};
 use super::schedule::{Schedule, Step};
 use super::simulation::{SimConfig, Simulation};
 use super::system::System;
-use super::workload::Workload;
 use crate::storage::CommitFault;
 use crate::{ClockKind, Config, Gossip, Lww, NodeId};
 
@@ -167,11 +166,7 @@ pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
 }
 
 /// One random action.
-pub(super) fn act<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    faults: &Faults,
-    action: usize,
-) {
+pub(super) fn act<P: Simulated>(player: &mut Player<P>, faults: &Faults, action: usize) {
     let nodes: Vec<NodeId> = player.simulation.node_ids().collect();
     if faults.retries
         && let Some(step) = ask_again(player, &nodes)
@@ -196,7 +191,7 @@ pub(super) fn act<P: Simulated>(
 
 /// A step by lot; `None` if it cannot be, or is more than one and has been taken.
 fn draw_step<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
+    player: &mut Player<P>,
     faults: &Faults,
     action: usize,
     nodes: Vec<NodeId>,
@@ -278,7 +273,7 @@ fn draw_step<P: Simulated>(
 
 /// Makes a client request through one of `nodes`.
 pub(super) fn request<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
+    player: &mut Player<P>,
     faults: &Faults,
     nodes: &[NodeId],
     action: usize,
@@ -299,7 +294,7 @@ pub(super) fn request<P: Simulated>(
 
 /// All nodes, or many, write the same key before any message arrives; some of them delete it.
 fn race<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
+    player: &mut Player<P>,
     faults: &Faults,
     action: usize,
     nodes: Vec<NodeId>,
@@ -319,7 +314,7 @@ fn race<P: Simulated>(
 
 /// Two or three operations on one key through one node before any message arrives.
 fn hurry<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
+    player: &mut Player<P>,
     faults: &Faults,
     action: usize,
     node: NodeId,
@@ -338,7 +333,7 @@ fn hurry<P: Simulated>(
 }
 
 /// Takes a step; most writes of clients who name theirs get a name, and with it a value of their own.
-fn take<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults, step: Step) {
+fn take<P: Simulated>(player: &mut Player<P>, faults: &Faults, step: Step) {
     let step = match step {
         Step::Write { node, key, value }
             if faults.retries && player.simulation.rng().random_bool(0.6) =>
@@ -358,10 +353,7 @@ fn take<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults,
 }
 
 /// Now and then a client asks again for a write: mostly for one that was not answered yet, or not well.
-fn ask_again<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    nodes: &[NodeId],
-) -> Option<Step> {
+fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step> {
     if player.names() == 0 || !player.simulation.rng().random_bool(0.2) {
         return None;
     }
@@ -377,7 +369,7 @@ fn ask_again<P: Simulated>(
 }
 
 /// Now and then a node pauses or a clock stops, and they go on.
-fn stall<P: Simulated>(player: &mut Player<P, impl Workload<P>>, nodes: &[NodeId]) -> Option<Step> {
+fn stall<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step> {
     let (paused, frozen) = (player.paused(), player.frozen());
     let rng = player.simulation.rng();
     let node = *nodes.choose(rng)?;
@@ -392,7 +384,7 @@ fn stall<P: Simulated>(player: &mut Player<P, impl Workload<P>>, nodes: &[NodeId
 
 /// What takes more bad luck than single steps would ever bring together.
 fn mishap<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
+    player: &mut Player<P>,
     faults: &Faults,
     action: usize,
     mut nodes: Vec<NodeId>,
@@ -428,7 +420,7 @@ fn mishap<P: Simulated>(
 }
 
 /// An operator raises the horizon, at all nodes or at one.
-fn raise_horizon<P: Simulated>(player: &mut Player<P, impl Workload<P>>, nodes: &[NodeId]) {
+fn raise_horizon<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) {
     let held = player.horizon();
     let rng = player.simulation.rng();
     let time = held + rng.random_range(0..60);
@@ -477,11 +469,7 @@ fn cut(rng: &mut ChaCha8Rng, nodes: &[NodeId]) -> Step {
 }
 
 /// Brings a node back: with its disk, or, if that may be lost, sometimes without.
-pub(super) fn bring_back<P: Simulated>(
-    player: &mut Player<P, impl Workload<P>>,
-    faults: &Faults,
-    node: NodeId,
-) {
+pub(super) fn bring_back<P: Simulated>(player: &mut Player<P>, faults: &Faults, node: NodeId) {
     let may_lose = player.may_come_back_empty(node);
     let rng = player.simulation.rng();
     let keeps_disk = faults.durable && !(may_lose && rng.random_bool(0.3));

@@ -5,10 +5,9 @@ use crdt::Cell as _;
 
 use super::Player;
 use crate::sim::oracle::Simulated;
-use crate::sim::workload::Workload;
 use crate::{Node, NodeId};
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Takes an entry from the disk of a node, and waits until the node has found out. It recovers under whatever faults follow.
     pub(super) fn damage(&mut self, node: NodeId, key: &Bytes) {
         let config = self.simulation.config();

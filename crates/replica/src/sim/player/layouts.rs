@@ -15,7 +15,6 @@ use super::Player;
 use crate::layout::{ApplyError, Layout, Plan, Quorums};
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
-use crate::sim::workload::Workload;
 use crate::{Config, NodeId, PartitionId, RequestId, State};
 
 /// The plans of a run, and the replicas that lack data.
@@ -41,7 +40,7 @@ struct Applied {
     last_version: u32,
 }
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     pub(super) fn operate(&mut self, step: &Step) {
         match step {
             Step::Boot(node) => self.simulation.boot(*node),

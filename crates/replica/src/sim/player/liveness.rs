@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Player, keys};
 use crate::sim::oracle::Simulated;
-use crate::sim::workload::{Kind, Operation, Task, Workload};
+use crate::sim::workload::{Kind, Operation, Task};
 use crate::{Level, Node, NodeId, RequestError};
 
 /// Rounds within which all nodes must know the same again after new writes on a network without faults. Most
@@ -22,7 +22,7 @@ const MAX_NODES: usize = 100;
 /// A trial that has failed, and what was said of it, if anything.
 type Failed = (Task, Option<RequestError>);
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Makes a new write and a new read through each node, or through a hundred of more, at each level that the system
     /// offers. All must succeed, a few after they were made again, and all nodes must know the same again soon after.
     /// Returns after how many rounds they do.

@@ -6,10 +6,9 @@ use super::Player;
 use crate::NodeId;
 use crate::layout::Layout;
 use crate::sim::oracle::Simulated;
-use crate::sim::workload::Workload;
 use std::sync::Arc;
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Mends network and disks, lets `fault` befall a node when all have come to rest, and breaks them again as they were.
     /// Nothing happens while a node is down or paused, nor in a gossip store.
     pub(super) fn at_rest(&mut self, node: NodeId, fault: impl FnOnce(&mut Self)) {

@@ -6,10 +6,9 @@ use super::Player;
 use crate::api::identity::position_of;
 use crate::sim::oracle::Simulated;
 use crate::sim::simulation::{Disk, open};
-use crate::sim::workload::Workload;
 use crate::{NodeId, Partition, PartitionId, Start, State};
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Starts a node with an older image of its disk. Where it has written since what a write quorum knows, that may
     /// happen at any moment, like any loss of data. Otherwise nothing can tell that it is not what it was, and what it
     /// has acknowledged may be on its way: then all must be at rest.

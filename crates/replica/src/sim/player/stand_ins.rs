@@ -2,10 +2,9 @@
 
 use super::Player;
 use crate::sim::oracle::Simulated;
-use crate::sim::workload::Workload;
 use crate::{Node, NodeId, Partition};
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Lets another machine serve in the place of a node for `ms`, and waits until the node has found out. It takes a new name under
     /// whatever faults follow.
     pub(super) fn stand_in(&mut self, node: NodeId, ms: u64) {

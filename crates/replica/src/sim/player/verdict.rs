@@ -6,10 +6,9 @@ use crate::sim::network::Network;
 use crate::sim::oracle::Simulated;
 use crate::sim::report::{NamedWrites, Report};
 use crate::sim::simulation::Round;
-use crate::sim::workload::Workload;
 use crate::{NodeId, RequestError};
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Asks once more for all writes with a name that were not answered well, each through another node. What fails is
     /// asked for again: a retry gives way to another of the same write, whose questions may come long after its end.
     fn ask_for_what_is_open(&mut self) {
@@ -67,7 +66,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.simulation.network = Network::default();
         self.simulation.heal_disks();
         self.simulation.heal_clocks();
-        if self.schedule.feature.is_some() || self.schedule.layouts {
+        if self.schedule.needs_upgrade() {
             self.simulation.upgrade_all();
         }
         while let Some(down) = self.down.first() {

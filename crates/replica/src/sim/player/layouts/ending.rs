@@ -10,7 +10,6 @@ use crate::layout::{ApplyError, COPY_BYTES_PER_SECOND, Layout};
 use crate::sim::Feature;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
-use crate::sim::workload::Workload;
 use crate::{NodeId, Partition, PartitionId, RequestError, State, Storage as _, Table};
 
 /// How long a restarted node waits for confirmation once the operator has given up on a peer.
@@ -19,7 +18,7 @@ const PATIENCE_MS: u64 = 1_000;
 /// The sync intervals within which the replicas find a layout that its proposer did not announce.
 const LATE_INTERVALS: u64 = 8;
 
-impl<P: Simulated, W: Workload<P>> Player<P, W> {
+impl<P: Simulated> Player<P> {
     /// Acts as an operator after the faults: starts the machines that plans have added, declares
     /// the destroyed members dead, speeds up a slow copy, and waits until all nodes have one settled layout.
     pub(in crate::sim::player) fn finish_changes(&mut self) -> bool {
