@@ -29,36 +29,32 @@ impl Probes {
     /// Returns the name of each path with the number of times that the runs took it.
     pub fn all(&self) -> Vec<(&'static str, u64)> {
         let mut all = of_nodes(self.counters);
-        all.extend(of_disks(self.disks));
-        all.extend(of_names(self.named));
+        all.extend(self.disks.paths());
+        all.extend(self.named.paths());
         all.extend(of_course(self.course));
-        all.extend(of_layouts(self.course.layouts));
+        all.extend(self.course.layouts.paths());
         all.extend(DOCUMENT_PATHS.into_iter().zip(self.course.documents));
         all
     }
 
     /// Returns the names of the paths that the store `system` can take but that no run took.
     pub fn missing(&self, system: System) -> Vec<&'static str> {
-        let missing = self.all().into_iter();
-        let missing = missing.filter(|(path, times)| *times == 0 && applies(system, path));
-        missing.map(|(path, _)| path).collect()
+        self.missing_among(|path| applies(system, path))
     }
 
     /// Returns the names of the paths that matter to `feature` but that no run took.
     pub fn missing_of(&self, feature: Feature) -> Vec<&'static str> {
-        let matters = |path| FAULT_PATHS.contains(path) || paths_of(feature).contains(path);
-        let all = self.all();
-        let missing = all
-            .iter()
-            .filter(|(path, times)| *times == 0 && matters(path));
-        missing.map(|(path, _)| *path).collect()
+        self.missing_among(|path| FAULT_PATHS.contains(&path) || paths_of(feature).contains(&path))
     }
 
     /// Returns the names of the paths that matter to layout changes but that no run took.
     pub fn missing_of_layouts(&self) -> Vec<&'static str> {
-        let matters = |path| FAULT_PATHS.contains(&path) || is_of_layouts(path);
+        self.missing_among(|path| FAULT_PATHS.contains(&path) || is_of_layouts(path))
+    }
+
+    fn missing_among(&self, matters: impl Fn(&str) -> bool) -> Vec<&'static str> {
         let missing = self.all().into_iter();
-        let missing = missing.filter(|(path, times)| *times == 0 && matters(*path));
+        let missing = missing.filter(|(path, times)| *times == 0 && matters(path));
         missing.map(|(path, _)| path).collect()
     }
 }
@@ -142,44 +138,6 @@ fn of_nodes(counters: Counters) -> Vec<(&'static str, u64)> {
     ]
 }
 
-fn of_disks(disks: DiskFaults) -> Vec<(&'static str, u64)> {
-    let DiskFaults {
-        failed_commits,
-        torn_stores_refused,
-        lost_tails,
-        rollbacks,
-        rollbacks_under_way,
-        rollbacks_noticed,
-    } = disks;
-    vec![
-        ("failed commits", failed_commits),
-        ("torn stores refused", torn_stores_refused),
-        ("lost tails", lost_tails),
-        ("disks rolled back", rollbacks),
-        ("disks rolled back under way", rollbacks_under_way),
-        ("disks rolled back and noticed", rollbacks_noticed),
-    ]
-}
-
-fn of_names(named: NamedWrites) -> Vec<(&'static str, u64)> {
-    let NamedWrites {
-        begun,
-        retries,
-        answered_elsewhere,
-        unknown,
-        forgotten,
-        undecided,
-    } = named;
-    vec![
-        ("named writes", begun),
-        ("named writes asked for again", retries),
-        ("retries answered elsewhere", answered_elsewhere),
-        ("retries of unknown outcome", unknown),
-        ("names forgotten", forgotten),
-        ("named writes undecided", undecided),
-    ]
-}
-
 fn of_course(course: Course) -> Vec<(&'static str, u64)> {
     let Course {
         pauses,
@@ -204,46 +162,8 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
     ]
 }
 
-fn of_layouts(changes: LayoutChanges) -> Vec<(&'static str, u64)> {
-    let LayoutChanges {
-        plans_agreed,
-        plans_refused,
-        plans_unknown,
-        switches,
-        layout_partition_switches,
-        switches_with_requests,
-        switches_with_faults,
-        quorum_changes,
-        copies_cancelled,
-        settled_without_dead,
-        nodes_removed,
-        members_destroyed,
-        losses_during_changes,
-        versions_skipped,
-    } = changes;
-    vec![
-        ("plans agreed", plans_agreed),
-        ("plans refused", plans_refused),
-        ("plans of unknown outcome", plans_unknown),
-        ("switches", switches),
-        (
-            "switches of the layout partition",
-            layout_partition_switches,
-        ),
-        ("switches with requests in flight", switches_with_requests),
-        ("switches during faults", switches_with_faults),
-        ("switches to other quorums", quorum_changes),
-        ("copies cancelled", copies_cancelled),
-        ("settled without a dead replica", settled_without_dead),
-        ("nodes removed", nodes_removed),
-        ("members destroyed", members_destroyed),
-        ("losses of data during changes", losses_during_changes),
-        ("layout versions skipped", versions_skipped),
-    ]
-}
-
 fn is_of_layouts(path: &str) -> bool {
-    let paths = of_layouts(LayoutChanges::default());
+    let paths = LayoutChanges::default().paths();
     paths.iter().any(|(other, _)| *other == path)
 }
 

@@ -79,75 +79,76 @@ impl Report {
     }
 }
 
-/// Counts of the disk faults that a simulation run injected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct DiskFaults {
-    /// Number of commits that failed. After each, the node stopped and restarted from its disk.
-    pub failed_commits: u64,
-    /// Number of restarts at which a node rejected its disk because of a partly written commit. The
-    /// node then recovered without its data.
-    pub torn_stores_refused: u64,
-    /// Number of restarts at which a node had lost its latest commits.
-    pub lost_tails: u64,
-    /// Number of restarts from an older image of the node's disk.
-    pub rollbacks: u64,
-    /// Number of `rollbacks` that happened while the cluster was active, with requests pending,
-    /// messages in flight and faults enabled.
-    pub rollbacks_under_way: u64,
-    /// Number of partitions in which a rolled-back node was required to detect the rollback,
-    /// because peers knew of writes or incarnations that its disk lacked.
-    pub rollbacks_noticed: u64,
+/// Declares a struct of counts, each with the name of its path in [`Probes`](super::Probes).
+macro_rules! counts {
+    (
+        $(#[$attribute:meta])*
+        pub struct $name:ident {
+            $($(#[$doc:meta])* pub $field:ident: u64 => $path:literal,)*
+        }
+    ) => {
+        $(#[$attribute])*
+        pub struct $name {
+            $($(#[$doc])* pub $field: u64,)*
+        }
+
+        impl $name {
+            /// Returns the field-by-field sum of `self` and `other`.
+            #[must_use]
+            pub const fn plus(self, other: Self) -> Self {
+                Self { $($field: self.$field + other.$field,)* }
+            }
+
+            pub(super) fn paths(self) -> Vec<(&'static str, u64)> {
+                vec![$(($path, self.$field),)*]
+            }
+        }
+    };
 }
 
-impl DiskFaults {
-    /// Returns the field-by-field sum of `self` and `other`.
-    #[must_use]
-    pub const fn plus(self, other: Self) -> Self {
-        Self {
-            failed_commits: self.failed_commits + other.failed_commits,
-            torn_stores_refused: self.torn_stores_refused + other.torn_stores_refused,
-            lost_tails: self.lost_tails + other.lost_tails,
-            rollbacks: self.rollbacks + other.rollbacks,
-            rollbacks_under_way: self.rollbacks_under_way + other.rollbacks_under_way,
-            rollbacks_noticed: self.rollbacks_noticed + other.rollbacks_noticed,
-        }
+counts! {
+    /// Counts of the disk faults that a simulation run injected.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+    #[non_exhaustive]
+    pub struct DiskFaults {
+        /// Number of commits that failed. After each, the node stopped and restarted from its disk.
+        pub failed_commits: u64 => "failed commits",
+        /// Number of restarts at which a node rejected its disk because of a partly written commit.
+        /// The node then recovered without its data.
+        pub torn_stores_refused: u64 => "torn stores refused",
+        /// Number of restarts at which a node had lost its latest commits.
+        pub lost_tails: u64 => "lost tails",
+        /// Number of restarts from an older image of the node's disk.
+        pub rollbacks: u64 => "disks rolled back",
+        /// Number of `rollbacks` that happened while the cluster was active, with requests pending,
+        /// messages in flight and faults enabled.
+        pub rollbacks_under_way: u64 => "disks rolled back under way",
+        /// Number of partitions in which a rolled-back node was required to detect the rollback,
+        /// because peers knew of writes or incarnations that its disk lacked.
+        pub rollbacks_noticed: u64 => "disks rolled back and noticed",
     }
 }
 
-/// Statistics on the writes with an idempotency key in a simulation run.
-#[doc(alias = "idempotency key")]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct NamedWrites {
-    /// Number of distinct writes that clients submitted with an idempotency key.
-    pub begun: u64,
-    /// Number of times that a client retried a write with the same idempotency key.
-    pub retries: u64,
-    /// Number of retries that were completed by a different replica from the one that had executed
-    /// the write.
-    pub answered_elsewhere: u64,
-    /// Number of replies that reported the outcome of a write as unknown.
-    pub unknown: u64,
-    /// Number of writes that were executed twice because the replicas had forgotten their
-    /// idempotency keys.
-    pub forgotten: u64,
-    /// Number of writes whose outcome was still unknown at the end of the run.
-    pub undecided: u64,
-}
-
-impl NamedWrites {
-    /// Returns the field-by-field sum of `self` and `other`.
-    #[must_use]
-    pub const fn plus(self, other: Self) -> Self {
-        Self {
-            begun: self.begun + other.begun,
-            retries: self.retries + other.retries,
-            answered_elsewhere: self.answered_elsewhere + other.answered_elsewhere,
-            unknown: self.unknown + other.unknown,
-            forgotten: self.forgotten + other.forgotten,
-            undecided: self.undecided + other.undecided,
-        }
+counts! {
+    /// Statistics on the writes with an idempotency key in a simulation run.
+    #[doc(alias = "idempotency key")]
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+    #[non_exhaustive]
+    pub struct NamedWrites {
+        /// Number of distinct writes that clients submitted with an idempotency key.
+        pub begun: u64 => "named writes",
+        /// Number of times that a client retried a write with the same idempotency key.
+        pub retries: u64 => "named writes asked for again",
+        /// Number of retries that were completed by a different replica from the one that had
+        /// executed the write.
+        pub answered_elsewhere: u64 => "retries answered elsewhere",
+        /// Number of replies that reported the outcome of a write as unknown.
+        pub unknown: u64 => "retries of unknown outcome",
+        /// Number of writes that were executed twice because the replicas had forgotten their
+        /// idempotency keys.
+        pub forgotten: u64 => "names forgotten",
+        /// Number of writes whose outcome was still unknown at the end of the run.
+        pub undecided: u64 => "named writes undecided",
     }
 }
 
@@ -204,61 +205,39 @@ impl Course {
     }
 }
 
-/// Counts of the plans and of the steps of layout changes in a simulation run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct LayoutChanges {
-    /// Number of plans that the nodes agreed on.
-    pub plans_agreed: u64,
-    /// Number of plans that were refused, for example because they were stale.
-    pub plans_refused: u64,
-    /// Number of plans whose outcome the operator did not learn.
-    pub plans_unknown: u64,
-    /// Number of times that a partition of keys got new replicas or quorums.
-    pub switches: u64,
-    /// Number of times that the partition that stores the layout got new replicas.
-    pub layout_partition_switches: u64,
-    /// Number of switches while a request for the partition was in flight.
-    pub switches_with_requests: u64,
-    /// Number of switches while a node was down or a link was blocked.
-    pub switches_with_faults: u64,
-    /// Number of switches that changed the replication factor or a quorum.
-    pub quorum_changes: u64,
-    /// Number of partitions whose change was cancelled before the switch.
-    pub copies_cancelled: u64,
-    /// Number of partitions that settled without the confirmation of a dead replica.
-    pub settled_without_dead: u64,
-    /// Number of nodes that were removed from the layout.
-    pub nodes_removed: u64,
-    /// Number of members that stopped for good.
-    pub members_destroyed: u64,
-    /// Number of times that a node lost data while a change was running.
-    pub losses_during_changes: u64,
-    /// Number of times that a running node adopted a layout without the one before it.
-    pub versions_skipped: u64,
-}
-
-impl LayoutChanges {
-    /// Returns the field-by-field sum of `self` and `other`.
-    #[must_use]
-    pub const fn plus(self, other: Self) -> Self {
-        Self {
-            plans_agreed: self.plans_agreed + other.plans_agreed,
-            plans_refused: self.plans_refused + other.plans_refused,
-            plans_unknown: self.plans_unknown + other.plans_unknown,
-            switches: self.switches + other.switches,
-            layout_partition_switches: self.layout_partition_switches
-                + other.layout_partition_switches,
-            switches_with_requests: self.switches_with_requests + other.switches_with_requests,
-            switches_with_faults: self.switches_with_faults + other.switches_with_faults,
-            quorum_changes: self.quorum_changes + other.quorum_changes,
-            copies_cancelled: self.copies_cancelled + other.copies_cancelled,
-            settled_without_dead: self.settled_without_dead + other.settled_without_dead,
-            nodes_removed: self.nodes_removed + other.nodes_removed,
-            members_destroyed: self.members_destroyed + other.members_destroyed,
-            losses_during_changes: self.losses_during_changes + other.losses_during_changes,
-            versions_skipped: self.versions_skipped + other.versions_skipped,
-        }
+counts! {
+    /// Counts of the plans and of the steps of layout changes in a simulation run.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+    #[non_exhaustive]
+    pub struct LayoutChanges {
+        /// Number of plans that the nodes agreed on.
+        pub plans_agreed: u64 => "plans agreed",
+        /// Number of plans that were refused, for example because they were stale.
+        pub plans_refused: u64 => "plans refused",
+        /// Number of plans whose outcome the operator did not learn.
+        pub plans_unknown: u64 => "plans of unknown outcome",
+        /// Number of times that a partition of keys got new replicas or quorums.
+        pub switches: u64 => "switches",
+        /// Number of times that the partition that stores the layout got new replicas.
+        pub layout_partition_switches: u64 => "switches of the layout partition",
+        /// Number of switches while a request for the partition was in flight.
+        pub switches_with_requests: u64 => "switches with requests in flight",
+        /// Number of switches while a node was down or a link was blocked.
+        pub switches_with_faults: u64 => "switches during faults",
+        /// Number of switches that changed the replication factor or a quorum.
+        pub quorum_changes: u64 => "switches to other quorums",
+        /// Number of partitions whose change was cancelled before the switch.
+        pub copies_cancelled: u64 => "copies cancelled",
+        /// Number of partitions that settled without the confirmation of a dead replica.
+        pub settled_without_dead: u64 => "settled without a dead replica",
+        /// Number of nodes that were removed from the layout.
+        pub nodes_removed: u64 => "nodes removed",
+        /// Number of members that stopped for good.
+        pub members_destroyed: u64 => "members destroyed",
+        /// Number of times that a node lost data while a change was running.
+        pub losses_during_changes: u64 => "losses of data during changes",
+        /// Number of times that a running node adopted a layout without the one before it.
+        pub versions_skipped: u64 => "layout versions skipped",
     }
 }
 
