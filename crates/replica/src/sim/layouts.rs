@@ -167,13 +167,13 @@ pub(super) fn operate<P: Simulated>(player: &mut Player<P>, faults: &Faults) {
             let name = rng.random_range(1..=plans);
             player.take(Step::Apply { node, name });
         }
-        90..98 if faults.has_disk_faults() => {
+        90..98 if faults.disks => {
             let committed = rng.random();
             player.take(Step::FailAdoption { node, committed });
         }
-        98..101 if faults.has_partitions() && is_member => exile(player, node, machines),
-        101..104 if faults.has_crashes() && is_member => player.take(Step::Destroy(node)),
-        104..130 if faults.has_crashes() && !is_member => player.take(Step::Destroy(node)),
+        98..101 if faults.partitions && is_member => exile(player, node, machines),
+        101..104 if faults.crashes && is_member => player.take(Step::Destroy(node)),
+        104..130 if faults.crashes && !is_member => player.take(Step::Destroy(node)),
         130..160 => bury(player, &layout, node),
         160..220 => {
             let mut members = layout.members().map(|(member, _)| member);
@@ -201,7 +201,7 @@ fn ambush<P: Simulated>(
         .collect();
     let ms = 3 * player.simulation.network.max_latency_ms;
     // A replica that was cut off until the switch lacks writes, and has writes that no other has.
-    let isolates = faults.has_partitions() && player.schedule().seed.is_multiple_of(3);
+    let isolates = faults.partitions && player.schedule().seed.is_multiple_of(3);
     if isolates {
         let straggler = pick(player.simulation.rng(), &seated);
         let (one, other) = machines.iter().partition(|node| **node == straggler);
@@ -228,9 +228,9 @@ fn ambush<P: Simulated>(
         .iter()
         .partition(|node| **node == victim || rng.random_bool(0.2));
     let fault = match rng.random_range(0..6) {
-        0..2 if faults.has_partitions() => vec![Step::Part { one, other }],
-        2 if faults.has_crashes() => vec![Step::Fail(victim), Step::Restart(victim)],
-        3..5 if faults.has_crashes() => vec![Step::Fail(victim), Step::Recover(victim)],
+        0..2 if faults.partitions => vec![Step::Part { one, other }],
+        2 if faults.crashes => vec![Step::Fail(victim), Step::Restart(victim)],
+        3..5 if faults.crashes => vec![Step::Fail(victim), Step::Recover(victim)],
         _ => Vec::new(),
     };
     player.take(Step::Run { ms });
@@ -271,7 +271,7 @@ fn plan<P: Simulated>(player: &mut Player<P>, faults: &Faults, node: NodeId) -> 
     })?;
     for edit in &edits {
         if let Edit::Add(new) | Edit::Replace(_, new) = edit
-            && (!faults.has_crashes() || player.simulation.rng().random_bool(0.8))
+            && (!faults.crashes || player.simulation.rng().random_bool(0.8))
         {
             player.take(Step::Boot(*new));
         }

@@ -98,7 +98,7 @@ fn play<P: Simulated>(
 fn act_and_upgrade<P: Simulated>(player: &mut Player<P>, faults: &Faults, actions: usize) {
     let schedule = player.schedule();
     let (nodes, interval_ms) = (schedule.node.nodes, schedule.node.sync_interval_ms);
-    let has_leases = schedule.feature == Some(Feature::Expiry) && faults.has_partitions();
+    let has_leases = schedule.feature == Some(Feature::Expiry) && faults.partitions;
     let (has_layouts, is_shipped) = (schedule.layouts, schedule.shipped);
     let rng = player.simulation.rng();
     let is_gradual = rng.random_ratio(1, 3) && !is_shipped;

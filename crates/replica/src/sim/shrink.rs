@@ -220,72 +220,38 @@ fn resize(config: &mut Config, nodes: u32) {
     }
 }
 
-/// Takes nodes out of a step; false if nothing of it is left.
+/// Removes nodes from a step, and returns whether anything remains of the step.
 fn keep_nodes(step: &mut Step, is_kept: impl Fn(NodeId) -> bool) -> bool {
-    match step {
-        Step::Part { one, other } => {
-            one.retain(|node| is_kept(*node));
-            other.retain(|node| is_kept(*node));
-            !one.is_empty() && !other.is_empty()
-        }
-        Step::Cut { from: a, to: b }
-        | Step::Hint {
-            node: a, other: b, ..
-        } => is_kept(*a) && is_kept(*b),
-        Step::Write { node, .. }
-        | Step::WriteOne { node, .. }
-        | Step::WriteNamed { node, .. }
-        | Step::Retry { node, .. }
-        | Step::Read { node, .. }
-        | Step::FailCommit { node, .. }
-        | Step::Damage { node, .. }
-        | Step::StandIn { node, .. }
-        | Step::Skew { node, .. }
-        | Step::RaiseHorizon { node, .. }
-        | Step::Plan { node, .. }
-        | Step::Apply { node, .. }
-        | Step::FailAdoption { node, .. }
-        | Step::Boot(node)
-        | Step::Destroy(node)
-        | Step::Fail(node)
-        | Step::Restart(node)
-        | Step::Recover(node)
-        | Step::LoseTail(node)
-        | Step::Image(node)
-        | Step::Upgrade(node)
-        | Step::Pause(node)
-        | Step::Resume(node)
-        | Step::FreezeClock(node)
-        | Step::ThawClock(node)
-        | Step::RollBack(node) => is_kept(*node),
-        Step::Heal
-        | Step::Calm
-        | Step::UpgradeAll
-        | Step::Run { .. }
-        | Step::AwaitLayout { .. } => true,
+    if let Step::Part { one, other } = step {
+        one.retain(|node| is_kept(*node));
+        other.retain(|node| is_kept(*node));
+        return !one.is_empty() && !other.is_empty();
+    }
+    nodes_of(step).into_iter().all(|node| is_kept(*node))
+}
+
+/// Replaces each node of a step.
+fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
+    for node in nodes_of(step) {
+        *node = to(*node);
+    }
+    if let Step::Part { one, other } = step {
+        one.sort();
+        one.dedup();
+        other.sort();
+        other.dedup();
+        // A node cannot be on both sides.
+        other.retain(|node| !one.contains(node));
     }
 }
 
-/// Puts other nodes into a step.
-fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
+fn nodes_of(step: &mut Step) -> Vec<&mut NodeId> {
     match step {
-        Step::Part { one, other } => {
-            for node in one.iter_mut().chain(other.iter_mut()) {
-                *node = to(*node);
-            }
-            one.sort();
-            one.dedup();
-            other.sort();
-            other.dedup();
-            // Nobody is parted from itself.
-            other.retain(|node| !one.contains(node));
-        }
+        Step::Part { one, other } => one.iter_mut().chain(other).collect(),
         Step::Cut { from: a, to: b }
         | Step::Hint {
             node: a, other: b, ..
-        } => {
-            (*a, *b) = (to(*a), to(*b));
-        }
+        } => vec![a, b],
         Step::Write { node, .. }
         | Step::WriteOne { node, .. }
         | Step::WriteNamed { node, .. }
@@ -311,11 +277,11 @@ fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
         | Step::Resume(node)
         | Step::FreezeClock(node)
         | Step::ThawClock(node)
-        | Step::RollBack(node) => *node = to(*node),
+        | Step::RollBack(node) => vec![node],
         Step::Heal
         | Step::Calm
         | Step::UpgradeAll
         | Step::Run { .. }
-        | Step::AwaitLayout { .. } => {}
+        | Step::AwaitLayout { .. } => Vec::new(),
     }
 }

@@ -247,6 +247,17 @@ impl<P: Simulated> Simulation<P> {
         self.node(node)?.partition(PartitionId(0))
     }
 
+    /// Iterates over the partitions of all running nodes.
+    pub(super) fn running_partitions(&self) -> impl Iterator<Item = &Partition<P>> {
+        let nodes = self.node_ids().filter_map(|node| self.node(node));
+        nodes.flat_map(Node::partitions).map(|(_, held)| held)
+    }
+
+    /// Returns whether any replica still coordinates a request, even one that has had its reply.
+    pub(super) fn has_pending(&self) -> bool {
+        self.running_partitions().any(|p| p.status().pending > 0)
+    }
+
     /// The owners of a partition that are up, with what they hold of it.
     fn up_owners(&self, partition: PartitionId) -> impl Iterator<Item = &Partition<P>> + '_ {
         let owners = self.owners.get(&partition).into_iter().flatten();
@@ -386,13 +397,11 @@ impl<P: Simulated> Simulation<P> {
 
     /// Handles the next event that is due before `end_ms`; false if there is none.
     fn step(&mut self, end_ms: u64) -> bool {
-        match self.queue.peek() {
-            Some(Reverse((at_ms, _))) if *at_ms < end_ms => {}
+        let (at_ms, id) = match self.queue.peek() {
+            Some(&Reverse((at_ms, id))) if at_ms < end_ms => (at_ms, id),
             _ => return false,
-        }
-        let Some(Reverse((at_ms, id))) = self.queue.pop() else {
-            return false;
         };
+        self.queue.pop();
         self.now_ms = at_ms;
         match self.queued.remove(&id) {
             Some(Queued::Deliver { from, to, message }) => {
@@ -479,18 +488,10 @@ impl<P: Simulated> Simulation<P> {
         if arrivals.len() == 1 && self.join_batch((from, to), &message) {
             return;
         }
-        let mut message = Some(Box::new(message));
-        for (i, after_ms) in arrivals.iter().enumerate() {
-            let copy = match i + 1 == arrivals.len() {
-                true => message.take(),
-                false => message.clone(),
-            };
-            if let Some(message) = copy {
-                self.queue_at(
-                    self.now_ms + after_ms,
-                    Queued::Deliver { from, to, message },
-                );
-            }
+        let copies = std::iter::repeat_n(Box::new(message), arrivals.len());
+        for (message, after_ms) in copies.zip(arrivals) {
+            let delivery = Queued::Deliver { from, to, message };
+            self.queue_at(self.now_ms + after_ms, delivery);
         }
     }
 

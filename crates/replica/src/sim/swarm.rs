@@ -18,8 +18,8 @@ use crate::{ClockKind, Config, Gossip, Lww, NodeId};
 /// Which faults a seed has on.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
-    partitions: bool,
-    crashes: bool,
+    pub(super) partitions: bool,
+    pub(super) crashes: bool,
     skew: bool,
     durable: bool,
     /// Hints that say of any node that it can or cannot be reached, true or not.
@@ -27,7 +27,7 @@ pub(super) struct Faults {
     /// All operations on one key, in bursts: what races there is.
     hot_spot: bool,
     /// Commits that fail or are torn, and disks that are rolled back.
-    disks: bool,
+    pub(super) disks: bool,
     /// Clients that name their writes, and ask again for them.
     retries: bool,
     /// Nodes that pause, and clocks that stand still.
@@ -37,18 +37,6 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) const fn has_partitions(&self) -> bool {
-        self.partitions
-    }
-
-    pub(super) const fn has_crashes(&self) -> bool {
-        self.crashes
-    }
-
-    pub(super) const fn has_disk_faults(&self) -> bool {
-        self.disks
-    }
-
     /// Returns no faults, with all operations on one key.
     pub(super) fn only_contention() -> Self {
         Self {
@@ -89,10 +77,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         durable: rng.random_bool(0.4),
         hints: rng.random_bool(0.3),
         hot_spot: rng.random_bool(0.3),
-        disks: false,
-        retries: false,
-        stalls: false,
-        mishaps: false,
+        ..Faults::default()
     };
     config.durable = faults.durable;
     configure(&mut config, campaign, seed);

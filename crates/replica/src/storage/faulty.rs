@@ -21,6 +21,18 @@ pub enum CommitFault {
     Prefix(usize),
 }
 
+impl CommitFault {
+    /// Returns the part of `batch` that reaches the disk.
+    pub(crate) fn surviving(self, batch: &WriteBatch) -> WriteBatch {
+        let changes = match self {
+            Self::Gone => Vec::new(),
+            Self::Whole => batch.changes.clone(),
+            Self::Prefix(kept) => batch.changes.iter().take(kept).cloned().collect(),
+        };
+        WriteBatch { changes }
+    }
+}
+
 /// The effect that a simulated crash has on the commits that have not been flushed.
 ///
 /// All unflushed commits returned `Ok`, except that the last one may have failed with
@@ -267,14 +279,9 @@ impl<S: Storage> Storage for FaultyStorage<S> {
         self.commits += 1;
         let drawn = self.draw_commit(batch.changes.len());
         if let Some(fault) = self.script.remove(&self.commits).or(drawn) {
-            let kept = match fault {
-                CommitFault::Gone => 0,
-                CommitFault::Whole => batch.changes.len(),
-                CommitFault::Prefix(kept) => kept.min(batch.changes.len()),
-            };
-            if kept > 0 {
-                let changes = batch.changes[..kept].to_vec();
-                self.cached.push_back(WriteBatch { changes });
+            let kept = fault.surviving(batch);
+            if !kept.changes.is_empty() {
+                self.cached.push_back(kept);
             }
             self.has_failed = true;
             return Err(StorageError::new("commit", "injected fault"));

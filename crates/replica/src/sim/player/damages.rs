@@ -4,8 +4,8 @@ use bytes::Bytes;
 use crdt::Cell as _;
 
 use super::Player;
+use crate::NodeId;
 use crate::sim::oracle::Simulated;
-use crate::{Node, NodeId};
 
 impl<P: Simulated> Player<P> {
     /// Takes an entry from the disk of a node, and waits until the node has found out. It recovers under whatever faults follow.
@@ -25,7 +25,7 @@ impl<P: Simulated> Player<P> {
     fn damage_at_rest(&mut self, node: NodeId, key: &Bytes) {
         let limit_ms = self.schedule.settle_ms;
         // Whoever reads the key takes the damage for a deletion, and an owner may go on asking when its client has been answered.
-        let has_ended = self.run_until(limit_ms, Self::is_nothing_pending);
+        let has_ended = self.run_until(limit_ms, |player| !player.simulation.has_pending());
         let under_way_ms = self.simulation.network.longest_ms();
         self.simulation.run_for(under_way_ms + 1);
         // Whoever lacks something may fetch the damage with it.
@@ -55,12 +55,5 @@ impl<P: Simulated> Player<P> {
         if after.damages_given_up > before.damages_given_up + 1 {
             self.violation(&format!("others give up their data for a damage at {node}"));
         }
-    }
-
-    fn is_nothing_pending(&self) -> bool {
-        let nodes = self.simulation.node_ids();
-        let nodes = nodes.filter_map(|node| self.simulation.node(node));
-        let mut partitions = nodes.flat_map(Node::partitions);
-        partitions.all(|(_, partition)| partition.status().pending == 0)
     }
 }

@@ -72,30 +72,15 @@ fn config_lines(config: &Config) -> Vec<String> {
 fn network_lines(network: &Network) -> Vec<String> {
     let usual = Network::default();
     let mut lines = Vec::new();
-    let mut share = |name: &str, value: f64, usual: f64| {
-        if value != usual {
-            lines.push(format!("schedule.network.{name} = {value:?};"));
-        }
-    };
-    share("loss", network.loss, usual.loss);
-    share("duplication", network.duplication, usual.duplication);
-    share("straggler", network.straggler, usual.straggler);
-    for (name, value, usual) in [
-        (
-            "min_latency_ms",
-            network.min_latency_ms,
-            usual.min_latency_ms,
-        ),
-        (
-            "max_latency_ms",
-            network.max_latency_ms,
-            usual.max_latency_ms,
-        ),
-    ] {
-        if value != usual {
-            lines.push(format!("schedule.network.{name} = {value};"));
-        }
+    macro_rules! numbers {
+        ($($name:ident),*) => {
+            $(if network.$name != usual.$name {
+                let (name, value) = (stringify!($name), network.$name);
+                lines.push(format!("schedule.network.{name} = {value:?};"));
+            })*
+        };
     }
+    numbers!(loss, duplication, straggler, min_latency_ms, max_latency_ms);
     lines
 }
 

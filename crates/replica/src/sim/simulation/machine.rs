@@ -125,13 +125,7 @@ impl<P: Simulated> SimNode<P> {
         let Some(fault) = self.next_fault.take() else {
             return storage.commit(batch);
         };
-        let kept = match fault {
-            CommitFault::Gone => 0,
-            CommitFault::Whole => batch.changes.len(),
-            CommitFault::Prefix(kept) => kept.min(batch.changes.len()),
-        };
-        let changes = batch.changes[..kept].to_vec();
-        storage.commit(&WriteBatch { changes })?;
+        storage.commit(&fault.surviving(batch))?;
         Err(StorageError::new("commit", "injected fault"))
     }
 }

@@ -12,8 +12,7 @@ use crate::sim::oracle::Simulated;
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
 use crate::{
-    ClockKind, Command, Guarantees, Level, Node, NodeId, Outcome, Policy, Request, RequestError,
-    Session,
+    ClockKind, Command, Guarantees, Level, NodeId, Outcome, Policy, Request, RequestError, Session,
 };
 
 /// The number of sessions that are open at a time.
@@ -218,11 +217,7 @@ impl<M: Model> Clients<M> {
     /// Removes all keys, and checks that the replicas then keep nothing.
     fn check_collection(simulation: &mut Simulation<M::Policy>, keys: &[Bytes]) -> Option<String> {
         // The request of a client whose node has crashed can take effect until it times out.
-        let nodes = simulation.node_ids().filter_map(|n| simulation.node(n));
-        if nodes
-            .flat_map(Node::partitions)
-            .any(|(_, p)| p.status().pending > 0)
-        {
+        if simulation.has_pending() {
             simulation.run_for(simulation.config().request_timeout_ms);
         }
         let end_ms = simulation.now_ms() + COLLECTION_MS;
@@ -236,8 +231,7 @@ impl<M: Model> Clients<M> {
                 simulation.wait(ticket).is_err()
             });
             simulation.run_for(simulation.config().sync_interval_ms);
-            let nodes = simulation.node_ids().filter_map(|n| simulation.node(n));
-            let (_, left) = nodes.flat_map(Node::partitions).find(|(_, partition)| {
+            let left = simulation.running_partitions().find(|partition| {
                 partition.replica().map().entry_count() > 0 || partition.has_fences_or_histories()
             })?;
             // A hybrid clock reaches a timestamp beyond its drift bound only with a later write.
@@ -341,8 +335,7 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
             }
         }
         if has_replies {
-            let nodes = simulation.node_ids().filter_map(|n| simulation.node(n));
-            for (_, partition) in nodes.flat_map(Node::partitions) {
+            for partition in simulation.running_partitions() {
                 let cells = partition.replica().map().entries();
                 (self.violations).extend(cells.filter_map(|(_, cell)| M::check_cell(cell).err()));
             }
