@@ -118,51 +118,41 @@ pub fn check_failed_commit<S: Storage>(
     mut fail: impl FnMut(&mut S),
     mut reopen: impl FnMut(S) -> S,
 ) -> Result<(), Breaches> {
-    let wrong = |detail| breach(Rule::FailedCommit, "a commit that fails", detail);
+    let wrong = |detail| Breach {
+        rule: Rule::FailedCommit,
+        case: "a commit that fails",
+        detail,
+    };
     let mut run = || -> Result<(), Breach> {
-        let mut storage = make();
-        let (first, second) = (numbered(1), numbered(2));
-        let mut before = Contents::default();
-        commit(
-            &mut storage,
-            &first,
-            &mut before,
-            "a commit before the failure",
-        )?;
-        fail(&mut storage);
-        if storage.commit(&second).is_ok() {
+        let mut case = Case::new("a commit before the failure", make());
+        case.commit(numbered(1).changes)?;
+        fail(&mut case.storage);
+        let second = numbered(2);
+        if case.storage.commit(&second).is_ok() {
             return Err(wrong(
                 "the commit succeeded although `fail` was called".into(),
             ));
         }
-        let mut after = before.clone();
+        let (before, mut after) = (case.expected.clone(), case.expected.clone());
         after.apply(&second);
-        let shown = read(&storage, "a scan after a failed commit")?;
+        case.name = "a scan after a failed commit";
+        let shown = case.read()?;
         if shown != before {
             let differs = shown.differs_from(&before);
             return Err(wrong(format!(
                 "the batch is visible before reopening: {differs}"
             )));
         }
-        let mut storage = reopen(storage);
-        let left = read(&storage, "a scan after a failed commit and a crash")?;
+        case.name = "a scan after a failed commit and a crash";
+        case.storage = reopen(case.storage);
+        let left = case.read()?;
         if left != before && left != after {
             let differs = left.differs_from(&before);
             return Err(wrong(format!("only part of the batch survived: {differs}")));
         }
-        let (third, mut expected) = (numbered(3), left);
-        commit(
-            &mut storage,
-            &third,
-            &mut expected,
-            "a commit after reopening",
-        )?;
-        expect(
-            &storage,
-            &expected,
-            Rule::Durable,
-            "a commit after reopening",
-        )
+        (case.name, case.expected) = ("a commit after reopening", left);
+        case.commit(numbered(3).changes)?;
+        case.expect(Rule::Durable)
     };
     collect([run()])
 }
@@ -178,21 +168,78 @@ pub fn check_failed_scan<S: Storage>(
     mut make: impl FnMut() -> S,
     mut fail: impl FnMut(&mut S),
 ) -> Result<(), Breaches> {
-    let case = "a scan that cannot read";
     let mut run = || -> Result<(), Breach> {
-        let mut storage = make();
-        let mut contents = Contents::default();
-        commit(&mut storage, &numbered(1), &mut contents, case)?;
-        fail(&mut storage);
+        let mut case = Case::new("a scan that cannot read", make());
+        case.commit(numbered(1).changes)?;
+        fail(&mut case.storage);
         for table in Table::ALL {
-            if storage.scan(table, &mut |_, _| Ok(())).is_ok() {
+            if case.storage.scan(table, &mut |_, _| Ok(())).is_ok() {
                 let detail = format!("the scan of {table:?} did not fail");
-                return Err(breach(Rule::Scan, case, detail));
+                return Err(case.breach(Rule::Scan, detail));
             }
         }
         Ok(())
     };
     collect([run()])
+}
+
+/// The storage of one test case, and the contents that it should have.
+struct Case<S> {
+    name: &'static str,
+    storage: S,
+    expected: Contents,
+}
+
+impl<S: Storage> Case<S> {
+    fn new(name: &'static str, storage: S) -> Self {
+        Self {
+            name,
+            storage,
+            expected: Contents::default(),
+        }
+    }
+
+    /// Reads all tables, and checks the order of each.
+    fn read(&self) -> Result<Contents, Breach> {
+        let mut contents = Contents::default();
+        for table in Table::ALL {
+            let mut keys: Vec<Vec<u8>> = Vec::new();
+            let scanned = self.storage.scan(table, &mut |key, value| {
+                contents.0.insert((table, key.to_vec()), value.to_vec());
+                keys.push(key.to_vec());
+                Ok(())
+            });
+            scanned.map_err(|error| self.breach(Rule::Scan, error.to_string()))?;
+            if let Some(pair) = keys.windows(2).find(|pair| pair[0] >= pair[1]) {
+                let (first, second) = (shown(&pair[0]), shown(&pair[1]));
+                let detail =
+                    format!("the scan of {table:?} is out of order: {first} before {second}");
+                return Err(self.breach(Rule::Scan, detail));
+            }
+        }
+        Ok(contents)
+    }
+
+    /// Reports a breach of `rule` unless the storage has the expected contents.
+    fn expect(&self, rule: Rule) -> Result<(), Breach> {
+        let found = self.read()?;
+        if found == self.expected {
+            return Ok(());
+        }
+        Err(self.breach(rule, found.differs_from(&self.expected)))
+    }
+
+    const fn breach(&self, rule: Rule, detail: String) -> Breach {
+        let case = self.name;
+        Breach { rule, case, detail }
+    }
+
+    fn commit(&mut self, changes: Vec<Change>) -> Result<(), Breach> {
+        let batch = WriteBatch { changes };
+        self.expected.apply(&batch);
+        let committed = self.storage.commit(&batch);
+        committed.map_err(|error| self.breach(Rule::AnyBytes, error.to_string()))
+    }
 }
 
 struct Subject<M, R> {
@@ -202,17 +249,14 @@ struct Subject<M, R> {
 
 impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
     fn a_new_store_is_empty(&mut self) -> Result<(), Breach> {
-        let case = "a new store";
-        let storage = (self.make)();
-        expect(&storage, &Contents::default(), Rule::Scan, case)?;
-        let storage = (self.reopen)(storage);
-        expect(&storage, &Contents::default(), Rule::Scan, case)
+        let mut case = Case::new("a new store", (self.make)());
+        case.expect(Rule::Scan)?;
+        case.storage = (self.reopen)(case.storage);
+        case.expect(Rule::Scan)
     }
 
     fn changes_apply_in_order(&mut self) -> Result<(), Breach> {
-        let case = "overwriting and removing";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("overwriting and removing", (self.make)());
         let batches = [
             vec![put("a", "1"), put("b", "1"), put("c", "1")],
             vec![put("a", "2"), remove("b"), remove("never there")],
@@ -221,16 +265,17 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             vec![remove("a"), put("a", "3"), put("e", "1"), remove("e")],
         ];
         for changes in batches {
-            commit(&mut storage, &WriteBatch { changes }, &mut contents, case)?;
-            expect(&storage, &contents, Rule::AnyBytes, case)?;
+            case.commit(changes)?;
+            case.expect(Rule::AnyBytes)?;
         }
         Ok(())
     }
 
     fn scans_ascend(&mut self) -> Result<(), Breach> {
-        let case = "a scan of keys that are prefixes of each other";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new(
+            "a scan of keys that are prefixes of each other",
+            (self.make)(),
+        );
         let keys: [&[u8]; 12] = [
             b"b",
             b"",
@@ -247,16 +292,13 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
         ];
         for table in Table::ALL {
             let changes = keys.map(|key| (table, key.to_vec(), Some(key.to_vec())));
-            let changes = changes.into();
-            commit(&mut storage, &WriteBatch { changes }, &mut contents, case)?;
+            case.commit(changes.into())?;
         }
-        expect(&storage, &contents, Rule::Scan, case)
+        case.expect(Rule::Scan)
     }
 
     fn tables_are_apart(&mut self) -> Result<(), Breach> {
-        let case = "one key in all tables";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("one key in all tables", (self.make)());
         let entry = |table, value: Option<&str>| {
             (table, b"key".to_vec(), value.map(|v| v.as_bytes().to_vec()))
         };
@@ -266,18 +308,15 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             entry(Table::Meta, Some("meta")),
         ];
         for last in Table::ALL {
-            let batch = WriteBatch { changes };
-            commit(&mut storage, &batch, &mut contents, case)?;
-            expect(&storage, &contents, Rule::Tables, case)?;
+            case.commit(changes)?;
+            case.expect(Rule::Tables)?;
             changes = vec![entry(last, None)];
         }
         Ok(())
     }
 
     fn any_bytes_are_kept(&mut self) -> Result<(), Breach> {
-        let case = "empty, long and binary keys and values";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("empty, long and binary keys and values", (self.make)());
         let all_bytes: Vec<u8> = (0..=u8::MAX).collect();
         let entries = [
             (Vec::new(), Vec::new()),
@@ -287,26 +326,19 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             (b"long value".to_vec(), vec![0xa5; LONG_VALUE_BYTES]),
         ];
         for (key, value) in entries {
-            let changes = vec![(Table::Cells, key, Some(value))];
-            commit(&mut storage, &WriteBatch { changes }, &mut contents, case)?;
+            case.commit(vec![(Table::Cells, key, Some(value))])?;
         }
-        expect(&storage, &contents, Rule::AnyBytes, case)?;
-        let empty = WriteBatch {
-            changes: vec![(Table::Cells, Vec::new(), None)],
-        };
-        commit(&mut storage, &empty, &mut contents, case)?;
-        expect(&storage, &contents, Rule::AnyBytes, case)
+        case.expect(Rule::AnyBytes)?;
+        case.commit(vec![(Table::Cells, Vec::new(), None)])?;
+        case.expect(Rule::AnyBytes)
     }
 
     fn the_visitors_error_stops_a_scan(&mut self) -> Result<(), Breach> {
-        let case = "a visitor that fails";
-        let mut storage = (self.make)();
-        let changes = ["a", "b", "c", "d"].map(|key| put(key, "1")).into();
-        let mut contents = Contents::default();
-        commit(&mut storage, &WriteBatch { changes }, &mut contents, case)?;
+        let mut case = Case::new("a visitor that fails", (self.make)());
+        case.commit(["a", "b", "c", "d"].map(|key| put(key, "1")).into())?;
         let error = StorageError::new("visiting", "enough");
         let mut visited = 0;
-        let result = storage.scan(Table::Cells, &mut |_, _| {
+        let result = case.storage.scan(Table::Cells, &mut |_, _| {
             visited += 1;
             match visited {
                 2 => Err(error.clone()),
@@ -317,7 +349,7 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             let detail = format!(
                 "expected the visitor's error after 2 entries, got {result:?} after {visited}"
             );
-            return Err(breach(Rule::Scan, case, detail));
+            return Err(case.breach(Rule::Scan, detail));
         }
         Ok(())
     }
@@ -325,15 +357,13 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
     /// Batches that touch keys of their own and one that all of them touch, so that the rest after a crash
     /// says what was lost.
     fn the_last_batches_survive(&mut self) -> Result<(), Breach> {
-        let case = "batches before a crash";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("batches before a crash", (self.make)());
         let batches: Vec<WriteBatch> = (1..=8).map(numbered).collect();
         for batch in &batches {
-            commit(&mut storage, batch, &mut contents, case)?;
+            case.commit(batch.changes.clone())?;
         }
-        let storage = (self.reopen)(storage);
-        let left = read(&storage, case)?;
+        case.storage = (self.reopen)(case.storage);
+        let left = case.read()?;
         let found: Vec<usize> = batches
             .iter()
             .map(|batch| own_changes(batch).filter(|put| left.shows(put)).count())
@@ -344,21 +374,19 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             found => found != own_changes(batch).count(),
         };
         if found.iter().zip(&batches).any(is_torn) {
-            return Err(breach(Rule::Atomic, case, detail));
+            return Err(case.breach(Rule::Atomic, detail));
         }
         if found.windows(2).any(|pair| pair[0] == 0 && pair[1] != 0) {
-            return Err(breach(Rule::Ordered, case, detail));
+            return Err(case.breach(Rule::Ordered, detail));
         }
         if found.contains(&0) {
-            return Err(breach(Rule::Durable, case, detail));
+            return Err(case.breach(Rule::Durable, detail));
         }
-        expect(&storage, &contents, Rule::Durable, case)
+        case.expect(Rule::Durable)
     }
 
     fn every_commit_survives(&mut self) -> Result<(), Breach> {
-        let case = "a crash after each commit";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("a crash after each commit", (self.make)());
         for n in 1..=10 {
             let mut batch = numbered(n);
             if n > 2 {
@@ -368,50 +396,44 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
                     .map(|(table, key, _)| (table, key, None));
                 batch.changes.extend(removals.skip(1));
             }
-            commit(&mut storage, &batch, &mut contents, case)?;
-            storage = (self.reopen)(storage);
-            expect(&storage, &contents, Rule::Durable, case)?;
+            case.commit(batch.changes)?;
+            case.storage = (self.reopen)(case.storage);
+            case.expect(Rule::Durable)?;
         }
         Ok(())
     }
 
     fn many_small_commits_survive(&mut self) -> Result<(), Breach> {
-        let case = "many small commits before a crash";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("many small commits before a crash", (self.make)());
         for n in 0..MANY_COMMITS {
             let table = Table::ALL[n as usize % Table::ALL.len()];
             let value = (n % 7 != 6).then(|| n.to_be_bytes().to_vec());
             let key = (n % 50).to_be_bytes().to_vec();
-            let changes = vec![(table, key, value)];
-            commit(&mut storage, &WriteBatch { changes }, &mut contents, case)?;
+            case.commit(vec![(table, key, value)])?;
         }
-        expect(&storage, &contents, Rule::Scan, case)?;
-        let storage = (self.reopen)(storage);
-        expect(&storage, &contents, Rule::Durable, case)
+        case.expect(Rule::Scan)?;
+        case.storage = (self.reopen)(case.storage);
+        case.expect(Rule::Durable)
     }
 
     fn a_large_batch_survives(&mut self) -> Result<(), Breach> {
-        let case = "a large batch before a crash";
-        let mut storage = (self.make)();
-        let mut contents = Contents::default();
+        let mut case = Case::new("a large batch before a crash", (self.make)());
         let entry = |n: u32| {
             let table = Table::ALL[n as usize % Table::ALL.len()];
             let key = n.wrapping_mul(0x9e37_79b9).to_be_bytes().to_vec();
             (table, key, Some(vec![n as u8; 100]))
         };
-        let changes = (0..MANY_CHANGES).map(entry).collect();
-        commit(&mut storage, &WriteBatch { changes }, &mut contents, case)?;
-        let storage = (self.reopen)(storage);
-        let left = read(&storage, case)?;
-        if left == contents {
+        case.commit((0..MANY_CHANGES).map(entry).collect())?;
+        case.storage = (self.reopen)(case.storage);
+        let left = case.read()?;
+        if left == case.expected {
             return Ok(());
         }
         let rule = match left.0.is_empty() {
             true => Rule::Durable,
             false => Rule::Atomic,
         };
-        Err(breach(rule, case, left.differs_from(&contents)))
+        Err(case.breach(rule, left.differs_from(&case.expected)))
     }
 }
 
@@ -437,55 +459,6 @@ fn numbered(n: u8) -> WriteBatch {
 /// The changes of a numbered batch to keys of its own.
 fn own_changes(batch: &WriteBatch) -> impl Iterator<Item = &Change> {
     batch.changes.iter().skip(1)
-}
-
-fn commit(
-    storage: &mut impl Storage,
-    batch: &WriteBatch,
-    contents: &mut Contents,
-    case: &'static str,
-) -> Result<(), Breach> {
-    contents.apply(batch);
-    storage
-        .commit(batch)
-        .map_err(|error| breach(Rule::AnyBytes, case, error.to_string()))
-}
-
-/// Reads all tables, and checks the order of each.
-fn read(storage: &impl Storage, case: &'static str) -> Result<Contents, Breach> {
-    let mut contents = Contents::default();
-    for table in Table::ALL {
-        let mut keys: Vec<Vec<u8>> = Vec::new();
-        let scanned = storage.scan(table, &mut |key, value| {
-            contents.0.insert((table, key.to_vec()), value.to_vec());
-            keys.push(key.to_vec());
-            Ok(())
-        });
-        scanned.map_err(|error| breach(Rule::Scan, case, error.to_string()))?;
-        if let Some(pair) = keys.windows(2).find(|pair| pair[0] >= pair[1]) {
-            let (first, second) = (shown(&pair[0]), shown(&pair[1]));
-            let detail = format!("the scan of {table:?} is out of order: {first} before {second}");
-            return Err(breach(Rule::Scan, case, detail));
-        }
-    }
-    Ok(contents)
-}
-
-fn expect(
-    storage: &impl Storage,
-    expected: &Contents,
-    rule: Rule,
-    case: &'static str,
-) -> Result<(), Breach> {
-    let found = read(storage, case)?;
-    if found == *expected {
-        return Ok(());
-    }
-    Err(breach(rule, case, found.differs_from(expected)))
-}
-
-const fn breach(rule: Rule, case: &'static str, detail: String) -> Breach {
-    Breach { rule, case, detail }
 }
 
 fn collect(results: impl IntoIterator<Item = Result<(), Breach>>) -> Result<(), Breaches> {
