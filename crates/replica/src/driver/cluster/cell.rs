@@ -1,6 +1,6 @@
 //! One partition of one node, with the locks around it.
 
-use std::sync::{PoisonError, TryLockError, TryLockResult};
+use std::sync::{PoisonError, TryLockError};
 
 use super::subscription::Subscribers;
 use super::waiting::Waiting;
@@ -111,13 +111,8 @@ impl<P: Policy> NodeState<P> {
     }
 }
 
-/// A lock that was asked for without waiting.
-pub(super) enum Entered<'a, P: Policy> {
-    /// It is held.
-    Guard(RwLockWriteGuard<'a, NodeState<P>>),
-    /// Someone else holds it and will look into the inbox.
-    Busy,
-}
+/// The write lock of a cell.
+pub(super) type Guard<'a, P> = RwLockWriteGuard<'a, NodeState<P>>;
 
 impl<P: Policy> NodeCell<P> {
     /// Creates a cell without a state machine.
@@ -139,28 +134,29 @@ impl<P: Policy> NodeCell<P> {
     }
 
     /// Takes the lock, however long it takes.
-    pub(super) fn enter(&self) -> RwLockWriteGuard<'_, NodeState<P>> {
+    pub(super) fn enter(&self) -> Guard<'_, P> {
         self.state
             .write()
             .unwrap_or_else(|poisoned| self.bury(poisoned))
     }
 
     /// Takes the lock unless another writer holds it for longer than a moment.
-    pub(super) fn try_enter(&self) -> Entered<'_, P> {
+    pub(super) fn try_enter(&self) -> Option<Guard<'_, P>> {
         for _ in 0..SPINS {
-            if let Some(guard) = self.unpoisoned(self.state.try_write()) {
-                return Entered::Guard(guard);
+            match self.state.try_write() {
+                Ok(guard) => return Some(guard),
+                Err(TryLockError::Poisoned(poisoned)) => return Some(self.bury(poisoned)),
+                Err(TryLockError::WouldBlock) => spin_loop(),
             }
-            spin_loop();
         }
         match self.state.try_read() {
-            Err(TryLockError::WouldBlock) => Entered::Busy,
+            Err(TryLockError::WouldBlock) => None,
             // Only readers hold it. They do not look into the inbox, and are gone in a moment.
             Ok(reader) => {
                 drop(reader);
-                Entered::Guard(self.enter())
+                Some(self.enter())
             }
-            Err(TryLockError::Poisoned(_)) => Entered::Guard(self.enter()),
+            Err(TryLockError::Poisoned(_)) => Some(self.enter()),
         }
     }
 
@@ -211,23 +207,9 @@ impl<P: Policy> NodeCell<P> {
         std::mem::take(&mut *lock(&self.inbox))
     }
 
-    fn unpoisoned<'a>(
-        &self,
-        tried: TryLockResult<RwLockWriteGuard<'a, NodeState<P>>>,
-    ) -> Option<RwLockWriteGuard<'a, NodeState<P>>> {
-        match tried {
-            Ok(guard) => Some(guard),
-            Err(TryLockError::Poisoned(poisoned)) => Some(self.bury(poisoned)),
-            Err(TryLockError::WouldBlock) => None,
-        }
-    }
-
     /// The state machine has panicked under a thread that held the lock: nobody knows what state it is
     /// in, so the node has failed. The others go on.
-    fn bury<'a>(
-        &self,
-        poisoned: PoisonError<RwLockWriteGuard<'a, NodeState<P>>>,
-    ) -> RwLockWriteGuard<'a, NodeState<P>> {
+    fn bury<'a>(&self, poisoned: PoisonError<Guard<'a, P>>) -> Guard<'a, P> {
         let mut guard = poisoned.into_inner();
         self.state.clear_poison();
         self.end(&mut guard);

@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use super::background::{Background, SHORT_TIMER_MS};
 use super::builder::ClusterError;
-use super::cell::{Delivery, Entered, NodeCell, NodeState};
+use super::cell::{Delivery, Guard, NodeCell};
 use super::latency::Latency;
 use super::links::Links;
 use super::machine::Machine;
 use super::topology::Topology;
 use super::waiting::Answer;
-use crate::driver::threading::{
-    AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, RwLockWriteGuard, unix_ms,
-};
+use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, unix_ms};
 use crate::layout::Layout;
 use crate::protocol::is_for_stand_in;
 use crate::{
@@ -218,7 +216,7 @@ impl<P: Policy> Engine<P> {
         let Some(cell) = self.cell(delivery.to, delivery.partition) else {
             return self.deliver_to_stand_in(delivery, work);
         };
-        let Entered::Guard(mut state) = cell.try_enter() else {
+        let Some(mut state) = cell.try_enter() else {
             work.queue.extend(cell.leave(delivery));
             return;
         };
@@ -260,13 +258,18 @@ impl<P: Policy> Engine<P> {
         if due.is_none_or(|due| due > self.now().elapsed_ms) {
             return;
         }
-        let Entered::Guard(mut state) = cell.try_enter() else {
+        let Some(mut state) = cell.try_enter() else {
             return;
         };
         let now = self.now();
         if let Some(partition) = &mut state.partition {
             partition.handle_timeout(now);
         }
+        self.release_and_run(cell, state);
+    }
+
+    /// Releases a cell's lock, and delivers the resulting messages.
+    pub(super) fn release_and_run(&self, cell: &NodeCell<P>, state: Guard<'_, P>) {
         let mut work = Work::default();
         self.release(cell, state, &mut work);
         self.run(&mut work);
@@ -277,7 +280,7 @@ impl<P: Policy> Engine<P> {
     pub(super) fn release(
         &self,
         cell: &NodeCell<P>,
-        mut state: RwLockWriteGuard<'_, NodeState<P>>,
+        mut state: Guard<'_, P>,
         work: &mut Work<P::Cell>,
     ) {
         if let Some(partition) = &mut state.partition {

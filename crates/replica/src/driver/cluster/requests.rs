@@ -115,8 +115,7 @@ impl<P: Policy> Engine<P> {
         let mut work = Work::default();
         let mut state = cell.enter();
         if state.is_moving() {
-            self.release(cell, state, &mut work);
-            self.run(&mut work);
+            self.release_and_run(cell, state);
             return ControlFlow::Continue(request);
         }
         state.last_request += 1;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::RecoverError;
 use super::cell::{NodeCell, lock};
-use super::engine::{Engine, Work};
+use super::engine::Engine;
 use super::layouts::Chunk;
 use super::machine::Machine;
 use super::subscription::Queue;
@@ -40,10 +40,8 @@ impl<P: Policy> Engine<P> {
     /// Drops a node's state machine. Nobody waits for it any longer.
     fn take_down(&self, cell: &NodeCell<P>) {
         let mut state = cell.enter();
-        let mut work = Work::default();
         cell.end(&mut state);
-        self.release(cell, state, &mut work);
-        self.run(&mut work);
+        self.release_and_run(cell, state);
     }
 
     pub(super) fn recover(&self, node: NodeId, accepts_loss: bool) -> Result<(), RecoverError> {
@@ -123,9 +121,7 @@ impl<P: Policy> Engine<P> {
             let recovered = Partition::recover(cell.config.clone(), self.random(), self.now());
             state.start(recovered.expect("the configuration was valid at the start"));
         }
-        let mut work = Work::default();
-        self.release(cell, state, &mut work);
-        self.run(&mut work);
+        self.release_and_run(cell, state);
     }
 
     /// Tells the subscribers of all that a partition shows which has outlived another of its node: they have heard that
@@ -133,9 +129,7 @@ impl<P: Policy> Engine<P> {
     fn tell_of_all(&self, cell: &NodeCell<P>) {
         let mut state = cell.enter();
         state.tell_subscribers_of_all();
-        let mut work = Work::default();
-        self.release(cell, state, &mut work);
-        self.run(&mut work);
+        self.release_and_run(cell, state);
     }
 
     /// A queue of the keys with a prefix that change at a node.
@@ -158,9 +152,7 @@ impl<P: Policy> Engine<P> {
                 partition.watch_changes(true);
             }
             // Messages may have been left in front of the node meanwhile.
-            let mut work = Work::default();
-            self.release(cell, state, &mut work);
-            self.run(&mut work);
+            self.release_and_run(cell, state);
         }
         queue
     }
@@ -271,9 +263,7 @@ impl<P: Policy> Engine<P> {
         let mut state = cell.enter();
         let now = self.now();
         let result = state.partition.as_mut().map(|p| feed(p, now));
-        let mut work = Work::default();
-        self.release(cell, state, &mut work);
-        self.run(&mut work);
+        self.release_and_run(cell, state);
         result
     }
 }
