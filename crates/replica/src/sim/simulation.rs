@@ -2,16 +2,17 @@
 
 mod batching;
 mod checks;
+mod events;
 mod lags;
 mod layouts;
 mod machine;
+mod requests;
 mod stalls;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
-use twox_hash::XxHash3_128;
 
 use lags::{Asked, Lags};
 use layouts::Layouts;
@@ -20,13 +21,13 @@ use machine::SimNode;
 pub use lags::Lag;
 pub(super) use layouts::open;
 
-use super::history::{Action, History, Operation};
+use super::history::{History, Operation};
 use super::mints::Mints;
 use super::network::Network;
 use super::oracle::Simulated;
 use crate::{
-    Command, Config, Counters, Level, Lww, MemoryStorage, Message, MessageOf, Node, NodeId,
-    NodeOutput, Now, Outcome, Partition, PartitionId, Request, RequestError, RequestId, Start,
+    Config, Counters, Lww, MemoryStorage, MessageOf, Node, NodeId, Now, Outcome, Partition,
+    PartitionId, RequestError, RequestId, Start,
 };
 
 /// Where virtual time starts, as nodes see it: some moment in 2024.
@@ -324,243 +325,6 @@ impl<P: Simulated> Simulation<P> {
         all
     }
 
-    /// Submits a client request to `node` without recording it in the history.
-    pub fn ask(&mut self, node: NodeId, request: Request<P::Write>) -> Ticket {
-        self.next_request += 1;
-        let id = RequestId(self.next_request);
-        self.asked
-            .insert(id, self.lags.ask(node, &request, self.now_ms));
-        self.start(node, id, request);
-        Ticket(id)
-    }
-
-    /// Returns the staleness of each completed read at level `One`.
-    pub fn lags(&self) -> &[Lag] {
-        self.lags.measured()
-    }
-
-    /// From now on takes note of what is answered.
-    pub(super) fn watch_answers(&mut self) {
-        self.watched = Some(Vec::new());
-    }
-
-    /// What was answered since, and no further.
-    pub(super) fn take_watched(&mut self) -> Vec<Watched> {
-        self.watched.take().unwrap_or_default()
-    }
-
-    fn start(&mut self, node: NodeId, id: RequestId, request: Request<P::Write>) {
-        let Some(request) = self.hold_request(node, id, request) else {
-            return;
-        };
-        let now = self.now_of(node);
-        match self.nodes.get_mut(&node).and_then(|n| n.node.as_mut()) {
-            Some(started) => {
-                started.handle_request(id, request, now);
-                self.after_input(node);
-            }
-            None => self.note_reply(id, Err(RequestError::NodeFailed(node))),
-        }
-    }
-
-    /// Takes the result of a request, or returns `None` if the request is still pending. Each
-    /// result can be taken only once.
-    pub fn take_reply(&mut self, ticket: Ticket) -> Option<Result<Outcome<P::Cell>, RequestError>> {
-        self.replies.remove(&ticket.0)
-    }
-
-    /// Runs the simulation until the request completes, and returns its result.
-    ///
-    /// # Panics
-    /// Panics if the request does not complete within twice the request timeout. The protocol must
-    /// reply to every request.
-    pub fn wait(&mut self, ticket: Ticket) -> Result<Outcome<P::Cell>, RequestError> {
-        let end_ms = self.now_ms + 2 * self.config.node.request_timeout_ms;
-        loop {
-            if let Some(result) = self.replies.remove(&ticket.0) {
-                return result;
-            }
-            assert!(
-                self.now_ms <= end_ms && self.step(end_ms + 1),
-                "{} is never answered",
-                ticket.0
-            );
-        }
-    }
-
-    /// Runs the simulation for `ms` virtual milliseconds.
-    pub fn run_for(&mut self, ms: u64) {
-        let end_ms = self.now_ms + ms;
-        while self.step(end_ms) {}
-        self.now_ms = end_ms;
-    }
-
-    /// Handles the next event that is due before `end_ms`; false if there is none.
-    fn step(&mut self, end_ms: u64) -> bool {
-        let (at_ms, id) = match self.queue.peek() {
-            Some(&Reverse((at_ms, id))) if at_ms < end_ms => (at_ms, id),
-            _ => return false,
-        };
-        self.queue.pop();
-        self.now_ms = at_ms;
-        match self.queued.remove(&id) {
-            Some(Queued::Deliver { from, to, message }) => {
-                if let Some(message) = self.hold_message(from, to, message) {
-                    self.deliver(from, to, *message);
-                }
-            }
-            // It is asked what is due when it goes on.
-            Some(Queued::Wake(node)) if self.is_paused(node) => {}
-            Some(Queued::Wake(node)) => {
-                let due = self.nodes.get_mut(&node).and_then(|n| {
-                    let is_current = n.wakes_at == Some(at_ms);
-                    n.wakes_at = n.wakes_at.filter(|_| !is_current);
-                    n.node.as_ref().and_then(Node::deadline)
-                });
-                match due {
-                    Some(due) if due <= self.now_ms => {
-                        self.input(node, |node, now| node.handle_timeout(now));
-                    }
-                    _ => self.schedule_wake(node),
-                }
-            }
-            None => {}
-        }
-        true
-    }
-
-    fn deliver(&mut self, from: NodeId, to: NodeId, message: MessageOf<P>) {
-        let replicated = message.envelope().map(|(_, envelope)| &envelope.message);
-        self.mints.is_applying_hint = matches!(replicated, Some(Message::Hint(_)));
-        self.input(to, |node, now| node.handle_message(from, message, now));
-        self.mints.is_applying_hint = false;
-    }
-
-    fn input(&mut self, node: NodeId, feed: impl FnOnce(&mut Node<P>, Now)) {
-        let (now, hedges) = (self.now_of(node), self.batches_and_hedges());
-        if let Some(up) = self.nodes.get_mut(&node).and_then(|n| n.node.as_mut()) {
-            up.hedge_reads(hedges);
-            feed(up, now);
-            self.after_input(node);
-        }
-    }
-
-    /// Releases what an input has brought about, and checks the node.
-    fn after_input(&mut self, id: NodeId) {
-        let Some(sim_node) = self.nodes.get_mut(&id) else {
-            return;
-        };
-        let Some(node) = sim_node.node.as_mut() else {
-            return;
-        };
-        if sim_node.is_damaged {
-            sim_node.is_damaged = counters_of(node).all(|of| of.damages_given_up == 0);
-        }
-        let mut ready = node.take_ready();
-        // A failed commit discards the messages, although its writes may have reached the disk.
-        if self.is_ever_upgraded {
-            self.note_sent(&ready.outputs);
-        }
-        let sim_node = self.nodes.get_mut(&id).expect("the node was found above");
-        let is_durable = sim_node.commit_all(&mut ready);
-        sim_node.note_dropped(&mut self.past);
-        if let Some(node) = &sim_node.node {
-            self.mints.note(node, &ready.outputs, self.now_ms);
-        }
-        self.note_layout(id, is_durable);
-        match self.config.checks_every_step {
-            true => self.check_step(id),
-            false => self.note_minted(id),
-        }
-        for output in ready.outputs {
-            match output {
-                NodeOutput::Send { to, message } => self.post(id, to, message),
-                NodeOutput::Reply { request, result } => self.note_reply(request, result),
-            }
-        }
-        self.schedule_wake(id);
-    }
-
-    fn post(&mut self, from: NodeId, to: NodeId, message: MessageOf<P>) {
-        self.messages += 1;
-        self.bytes += self.note_trace(&(self.now_ms, from, to, &message));
-        let arrivals = self.network.arrivals(from, to, &mut self.rng);
-        if arrivals.len() == 1 && self.join_batch((from, to), &message) {
-            return;
-        }
-        let copies = std::iter::repeat_n(Box::new(message), arrivals.len());
-        for (message, after_ms) in copies.zip(arrivals) {
-            let delivery = Queued::Deliver { from, to, message };
-            self.queue_at(self.now_ms + after_ms, delivery);
-        }
-    }
-
-    fn queue_at(&mut self, at_ms: u64, queued: Queued<P>) {
-        self.next_event += 1;
-        self.queue.push(Reverse((at_ms, self.next_event)));
-        self.queued.insert(self.next_event, queued);
-    }
-
-    fn schedule_wake(&mut self, node: NodeId) {
-        let Some(sim_node) = self.nodes.get_mut(&node) else {
-            return;
-        };
-        let Some(due) = sim_node.node.as_ref().and_then(Node::deadline) else {
-            return;
-        };
-        if sim_node.wakes_at.is_none_or(|at| at > due) {
-            let at_ms = due.max(self.now_ms);
-            sim_node.wakes_at = Some(at_ms);
-            self.queue_at(at_ms, Queued::Wake(node));
-        }
-    }
-
-    fn note_reply(&mut self, request: RequestId, result: Result<Outcome<P::Cell>, RequestError>) {
-        let moment = self.history.tick();
-        self.note_trace(&(request.0, format!("{result:?}")));
-        let Some(asked) = self.asked.remove(&request) else {
-            return;
-        };
-        if let Some(watched) = &mut self.watched {
-            let result = result.as_ref().map(drop).map_err(Clone::clone);
-            watched.push((asked.node, result));
-        }
-        if let (Some(layouts), Err(error)) = (&mut self.layouts, &result) {
-            layouts.errors.push((asked.node, error.clone()));
-        }
-        if let Ok(outcome) = &result {
-            self.lags.note::<P>(asked, outcome, self.now_ms);
-        }
-        let Some(mut operation) = self.pending.remove(&request) else {
-            self.replies.insert(request, result);
-            return;
-        };
-        match (&result, &mut operation.action) {
-            (Ok(Outcome::Read { cell, .. }), Action::Read(read)) => {
-                *read = P::shown(cell);
-                operation.completed = Some(moment);
-                self.history.push(operation);
-            }
-            (Ok(_), _) => {
-                operation.completed = Some(moment);
-                self.history.push(operation);
-            }
-            (Err(error), Action::Write(_)) if error.may_take_effect() => {
-                self.history.push(operation);
-            }
-            (Err(_), _) => {}
-        }
-        self.replies.insert(request, result);
-    }
-
-    /// Adds what happened to the trace; returns how many bytes it takes.
-    fn note_trace(&mut self, happened: &impl serde::Serialize) -> u64 {
-        let bytes = postcard::to_stdvec(happened).expect("messages serialise into memory");
-        let chained = (self.trace >> 64) as u64 ^ self.trace as u64;
-        self.trace = XxHash3_128::oneshot_with_seed(chained, &bytes);
-        bytes.len() as u64
-    }
-
     fn node_config(&self, node: NodeId) -> Config {
         self.config.node.of_node(node, &self.config.peers)
     }
@@ -579,46 +343,6 @@ impl<P: Simulated> Simulation<P> {
             elapsed_ms: self.now_ms,
             unix_ms: (START_UNIX_MS + self.now_ms).saturating_add_signed(skew_ms),
         }
-    }
-}
-
-impl Simulation {
-    /// Submits a client request to `node` at level `Quorum`, and records it in the history.
-    pub fn request(&mut self, node: NodeId, command: Command) -> Ticket {
-        self.request_at(node, command, Level::Quorum)
-    }
-
-    /// Submits and records a request at `level`, which must be `Quorum` or stronger.
-    pub(super) fn request_at(&mut self, node: NodeId, command: Command, level: Level) -> Ticket {
-        let operation = self.invoke(node, &command);
-        // The node may reply before `ask` returns.
-        let id = RequestId(self.next_request + 1);
-        self.pending.insert(id, operation);
-        self.ask(node, Request::new(command, level))
-    }
-
-    /// Returns the record of a command that a client invokes now.
-    pub(super) fn invoke(&mut self, node: NodeId, command: &Command) -> Operation {
-        let written = command.written().map(|write| write.value.clone());
-        Operation {
-            node,
-            key: command.key().clone(),
-            action: written.map_or(Action::Read(None), Action::Write),
-            invoked: self.history.tick(),
-            completed: None,
-        }
-    }
-
-    /// Submits a write to `node` at level `One`, and records it in the history with an unknown
-    /// outcome.
-    ///
-    /// Level `One` does not guarantee that later reads see the write, so the history check allows
-    /// the write to take effect at any time.
-    pub fn write_one(&mut self, node: NodeId, command: Command) {
-        let operation = self.invoke(node, &command);
-        self.history.push(operation);
-        let ticket = self.ask(node, Request::new(command, Level::One));
-        let _answered = self.take_reply(ticket);
     }
 }
 
