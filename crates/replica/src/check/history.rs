@@ -9,7 +9,6 @@ use std::io::{self, BufRead, Write};
 
 use super::shown;
 use crate::NodeId;
-use crate::sim::Action;
 
 /// Identifies a client session: a client that issues operations one at a time, with or without a
 /// session token.
@@ -355,30 +354,6 @@ impl History {
             }
         }
         Ok(history)
-    }
-}
-
-impl From<&crate::sim::History> for History {
-    /// Converts a simulator history. Each operation gets its own session and has no version,
-    /// because the simulator does not record versions.
-    fn from(simulated: &crate::sim::History) -> Self {
-        let mut history = Self::default();
-        for (session, operation) in (0..).zip(simulated.operations()) {
-            let version = None;
-            let call = match operation.action.clone() {
-                Action::Write(value) => Call::Write { value, version },
-                Action::Read(value) => Call::Read { value, version },
-            };
-            history.push(Operation {
-                session: SessionId(session),
-                node: Some(operation.node),
-                key: operation.key.clone(),
-                invoked: operation.invoked,
-                completed: operation.completed,
-                call,
-            });
-        }
-        history
     }
 }
 

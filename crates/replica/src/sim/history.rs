@@ -4,6 +4,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 use crate::NodeId;
+use crate::check::{self, Call, SessionId};
 
 /// One client operation in a simulator [`History`].
 ///
@@ -95,6 +96,30 @@ impl History {
         } else {
             Err(violations)
         }
+    }
+}
+
+impl From<&History> for check::History {
+    /// Converts a simulator history. Each operation gets its own session and has no version,
+    /// because the simulator does not record versions.
+    fn from(simulated: &History) -> Self {
+        let mut history = Self::default();
+        for (session, operation) in (0..).zip(simulated.operations()) {
+            let version = None;
+            let call = match operation.action.clone() {
+                Action::Write(value) => Call::Write { value, version },
+                Action::Read(value) => Call::Read { value, version },
+            };
+            history.push(check::Operation {
+                session: SessionId(session),
+                node: Some(operation.node),
+                key: operation.key.clone(),
+                invoked: operation.invoked,
+                completed: operation.completed,
+                call,
+            });
+        }
+        history
     }
 }
 
