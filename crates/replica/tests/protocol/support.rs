@@ -1,26 +1,18 @@
 //! Partitions driven message by message: a bag of messages in flight, nothing random, and the checks
 //! of I1, I3 and I4 after every step.
 
+#[path = "../common/bench.rs"]
+mod bench;
 mod registers;
+
+pub(crate) use bench::{Bench, Flight, Mode};
 
 use bytes::Bytes;
 use crdt::{Dot, Timestamp};
 use replica::{
-    Command, Config, Envelope, Floor, Level, Lww, MemoryStorage, Message, NodeId, Now, Outcome,
-    Output, Partition, Policy, Request, RequestError, RequestId, State, Storage as _, StoredCell,
+    Command, Config, Envelope, Floor, Level, Lww, MemoryStorage, Message, NodeId, Outcome,
+    Partition, Policy, Request, RequestError, State,
 };
-use std::collections::BTreeMap;
-
-/// Deliveries after which a run that has not come to rest counts as a flood.
-const FLOOD: usize = 5_000;
-
-/// A message in flight.
-#[derive(Debug, Clone)]
-pub(crate) struct Flight<C = StoredCell> {
-    pub(crate) from: u32,
-    pub(crate) to: u32,
-    pub(crate) envelope: Envelope<C>,
-}
 
 impl<C> Flight<C> {
     /// The kind of message, as a word.
@@ -50,11 +42,6 @@ impl<C> Flight<C> {
         }
     }
 
-    /// Whether both ends are among these nodes.
-    pub(crate) fn among(&self, nodes: &[u32]) -> bool {
-        nodes.contains(&self.from) && nodes.contains(&self.to)
-    }
-
     /// Whether it goes from one node to another.
     pub(crate) fn goes(&self, from: u32, to: u32) -> bool {
         (self.from, self.to) == (from, to)
@@ -63,42 +50,6 @@ impl<C> Flight<C> {
 
 /// A node that the network does not reach, with its disk.
 pub(crate) type Twin<P = Lww> = (Partition<P>, MemoryStorage);
-
-/// The protocol features that every node turns on at every start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// Upgraded and with hedged reads, as the runtime and the server run a new cluster.
-    Shipped,
-    /// Upgraded, and every read queries all replicas.
-    Unhedged,
-    /// Neither upgraded nor with hedged reads.
-    BeforeUpgrade,
-}
-
-/// The nodes, their disks, and the messages in flight in the order in which they were sent.
-#[derive(Debug)]
-pub(crate) struct Bench<P: Policy = Lww> {
-    config: Config,
-    /// The mode of the nodes that start from now on.
-    pub(crate) mode: Mode,
-    nodes: BTreeMap<u32, Partition<P>>,
-    disks: BTreeMap<u32, MemoryStorage>,
-    pub(crate) bag: Vec<Flight<P::Cell>>,
-    replies: BTreeMap<u64, Result<Outcome<P::Cell>, RequestError>>,
-    now_ms: u64,
-    /// How far clocks are off, in milliseconds.
-    skews: BTreeMap<u32, i64>,
-    starts: u64,
-    /// The random number of each node's present start.
-    lives: BTreeMap<u32, u64>,
-    requests: u64,
-    /// Times that a node had something to make durable.
-    pub(crate) commits: u64,
-    /// The size of all keys and values in those commits.
-    pub(crate) committed_bytes: usize,
-    /// Whether a disk has changed what it holds, so that I3 need not hold.
-    pub(crate) are_damaged: bool,
-}
 
 impl Bench {
     /// A new cluster of a store by time.
@@ -119,29 +70,7 @@ impl<P: Policy> Bench<P> {
         (config.resend_ms, config.request_timeout_ms) = (1 << 40, 1 << 40);
         config.restart_patience_ms = 0;
         change(&mut config);
-        let mut bench = Self {
-            config,
-            mode,
-            nodes: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            bag: Vec::new(),
-            replies: BTreeMap::new(),
-            now_ms: 0,
-            skews: BTreeMap::new(),
-            starts: 0,
-            lives: BTreeMap::new(),
-            requests: 0,
-            commits: 0,
-            committed_bytes: 0,
-            are_damaged: false,
-        };
-        for NodeId(node) in bench.config.placement().owners(bench.config.partition) {
-            let (config, random, now) = bench.start(node);
-            let partition =
-                Partition::bootstrap(config, random, now).expect("a valid configuration");
-            bench.install(node, partition);
-        }
-        bench
+        Self::bootstrap(config, mode, MemoryStorage::default)
     }
 
     /// Creates a cluster of durable nodes in the shipped mode.
@@ -152,38 +81,9 @@ impl<P: Policy> Bench<P> {
         })
     }
 
-    /// Connects a node that has just started, in the cluster's mode.
-    fn install(&mut self, node: u32, mut partition: Partition<P>) {
-        if self.mode != Mode::BeforeUpgrade {
-            partition.handle_upgraded();
-        }
-        partition.hedge_reads(self.mode == Mode::Shipped);
-        self.nodes.insert(node, partition);
-        self.release(node);
-    }
-
-    fn start(&mut self, node: u32) -> (Config, u64, Now) {
-        self.starts += 1;
-        let random = self.starts << 32;
-        self.lives.insert(node, random);
-        let config = Config {
-            node: NodeId(node),
-            ..self.config.clone()
-        };
-        (config, random, self.now(node))
-    }
-
     /// The number by which a node tells answers to its questions from those to its earlier ones.
     pub(crate) fn life(&self, node: u32) -> u64 {
         self.lives[&node]
-    }
-
-    fn now(&self, node: u32) -> Now {
-        let skew_ms = self.skews.get(&node).copied().unwrap_or_default();
-        Now {
-            elapsed_ms: self.now_ms,
-            unix_ms: (1_720_000_000_000 + self.now_ms).saturating_add_signed(skew_ms),
-        }
     }
 
     /// Sets the clock of a node this many milliseconds before or behind the right time.
@@ -194,72 +94,6 @@ impl<P: Policy> Bench<P> {
     /// The nodes that own the partition, ascending.
     pub(crate) fn owners(&self) -> Vec<u32> {
         self.nodes.keys().copied().collect()
-    }
-
-    pub(crate) fn node(&self, node: u32) -> &Partition<P> {
-        &self.nodes[&node]
-    }
-
-    /// Feeds an input, releases what it brings about, and checks.
-    pub(crate) fn feed(&mut self, node: u32, input: impl FnOnce(&mut Partition<P>, Now)) {
-        let now = self.now(node);
-        input(self.nodes.get_mut(&node).expect("a node"), now);
-        self.release(node);
-    }
-
-    fn release(&mut self, node: u32) {
-        let ready = self.nodes.get_mut(&node).expect("a node").take_ready();
-        if let Some(batch) = &ready.persist {
-            self.commits += 1;
-            for (_, key, value) in &batch.changes {
-                self.committed_bytes += key.len() + value.as_ref().map_or(0, Vec::len);
-            }
-            let disk = self.disks.entry(node).or_default();
-            disk.commit(batch).expect("memory takes everything");
-        }
-        for output in ready.outputs {
-            match output {
-                Output::Send { to, envelope } => {
-                    self.bag.push(Flight {
-                        from: node,
-                        to: to.0,
-                        envelope,
-                    });
-                }
-                Output::Reply { request, result } => {
-                    assert!(
-                        self.replies.insert(request.0, result).is_none(),
-                        "{request} answered twice"
-                    );
-                }
-                _ => {}
-            }
-        }
-        self.check(node);
-    }
-
-    fn check(&self, node: u32) {
-        let this = self.node(node).replica();
-        assert_eq!(this.check_invariants(), Ok(()), "at {node}");
-        for (other, that) in self.nodes.iter().filter(|(other, _)| **other != node) {
-            let that = that.replica();
-            if that.knowledge() == this.knowledge() && !self.are_damaged {
-                assert!(
-                    this.map().visible().eq(that.map().visible()),
-                    "I3: {node} and {other} know the same and show different entries"
-                );
-            }
-        }
-    }
-
-    /// A request as a client makes it; the reply is found under the number that is returned.
-    pub(crate) fn ask(&mut self, node: u32, request: Request<P::Write>) -> u64 {
-        self.requests += 1;
-        let id = self.requests;
-        self.feed(node, |p, now| {
-            p.handle_request(RequestId(id), request, now);
-        });
-        id
     }
 
     /// A read at this level.
@@ -307,29 +141,12 @@ impl<P: Policy> Bench<P> {
 
     /// Delivers what is in flight now and matches, in order; says how many messages that were.
     pub(crate) fn deliver(&mut self, matches: impl Fn(&Flight<P::Cell>) -> bool) -> usize {
-        let (now, later) = std::mem::take(&mut self.bag)
-            .into_iter()
-            .partition(|f| matches(f));
-        self.bag = later;
-        let now: Vec<Flight<P::Cell>> = now;
+        let now = self.take(matches);
         let count = now.len();
         for flight in now {
             self.arrive(flight);
         }
         count
-    }
-
-    /// Delivers a message, or a copy of one.
-    pub(crate) fn arrive(&mut self, flight: Flight<P::Cell>) {
-        let from = NodeId(flight.from);
-        self.feed(flight.to, |p, now| {
-            p.handle_message(from, flight.envelope, now);
-        });
-    }
-
-    /// An operator lets a node serve with what it has.
-    pub(crate) fn accept_loss(&mut self, node: u32) {
-        self.feed(node, |p, now| p.handle_accept_loss(now));
     }
 
     /// Takes messages out of the bag: lost, or to arrive later.
@@ -347,18 +164,6 @@ impl<P: Policy> Bench<P> {
     /// Loses everything in flight.
     pub(crate) fn lose_all(&mut self) {
         self.bag.clear();
-    }
-
-    /// Delivers what matches until nothing that matches is in flight.
-    pub(crate) fn run(&mut self, matches: impl Fn(&Flight<P::Cell>) -> bool) -> usize {
-        let mut delivered = 0;
-        while let Some(at) = self.bag.iter().position(&matches) {
-            let flight = self.bag.remove(at);
-            self.arrive(flight);
-            delivered += 1;
-            assert!(delivered < FLOOD, "the nodes never come to rest");
-        }
-        delivered
     }
 
     /// A sync interval passes at a node.

@@ -4,10 +4,12 @@ use bytes::Bytes;
 use replica::sim::{Action, History, Operation};
 use replica::storage::{CommitFault, CrashFault, FaultyStorage};
 use replica::{
-    Command, Config, Envelope, Level, MemoryStorage, NodeId, Now, Outcome, Output, Partition,
-    Request, RequestId, State, Storage, StorageError, Table, WriteBatch,
+    Command, Config, Level, Lww, MemoryStorage, NodeId, Now, Outcome, Partition, Request, State,
+    Storage, StorageError, Table, WriteBatch,
 };
 use std::collections::BTreeMap;
+
+use crate::bench::{Bench, Mode};
 
 /// Number of nodes.
 pub(crate) const NODES: u32 = 3;
@@ -29,146 +31,68 @@ pub(crate) struct Tally {
     pub(crate) noticed: u64,
 }
 
-struct Flight {
-    from: u32,
-    to: u32,
-    envelope: Envelope,
-}
-
 /// Three nodes, their disks, what is in flight, and what clients have seen.
 pub(crate) struct World {
-    config: Config,
-    /// Whether the nodes are upgraded and hedge their reads.
-    is_as_shipped: bool,
-    /// `None` while the node is down.
-    nodes: BTreeMap<u32, Option<Partition>>,
-    disks: BTreeMap<u32, FaultyStorage>,
-    bag: Vec<Flight>,
+    bench: Bench<Lww, FaultyStorage>,
     pub(crate) history: History,
     pending: BTreeMap<u64, Operation>,
-    now_ms: u64,
-    starts: u64,
-    requests: u64,
     pub(crate) tally: Tally,
 }
 
 impl World {
     /// Creates nodes that are upgraded and hedge their reads, as in the runtime and the server.
     pub(crate) fn new() -> Self {
-        Self::bootstrap(true)
+        Self::bootstrap(Mode::Shipped)
     }
 
     /// Creates nodes that are not upgraded and do not hedge their reads.
     pub(crate) fn before_upgrade() -> Self {
-        Self::bootstrap(false)
+        Self::bootstrap(Mode::BeforeUpgrade)
     }
 
-    fn bootstrap(is_as_shipped: bool) -> Self {
+    fn bootstrap(mode: Mode) -> Self {
         let mut config = Config::new(NodeId(1), NODES);
         config.durable = true;
         // What these scripts show is what a node notices by itself.
         config.restart_patience_ms = 0;
-        let mut world = Self {
-            config,
-            is_as_shipped,
-            nodes: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            bag: Vec::new(),
+        let new_disk = || FaultyStorage::new(MemoryStorage::default()).expect("an empty disk");
+        let mut bench = Bench::bootstrap(config, mode, new_disk);
+        // The invariants need not hold on disks that break their contract.
+        (bench.checks, bench.max_deliveries) = (false, FLOOD);
+        for disk in bench.disks.values_mut() {
+            disk.flush().expect("memory takes everything");
+        }
+        Self {
+            bench,
             history: History::default(),
             pending: BTreeMap::new(),
-            now_ms: 0,
-            starts: 0,
-            requests: 0,
             tally: Tally::default(),
-        };
-        for node in 1..=NODES {
-            let disk = FaultyStorage::new(MemoryStorage::default()).expect("an empty disk");
-            world.disks.insert(node, disk);
-            let (config, random, now) = world.start(node);
-            let partition = Partition::bootstrap(config, random, now).expect("it is valid");
-            world.install(node, partition);
-            world.disk(node).flush().expect("memory takes everything");
-        }
-        world
-    }
-
-    /// Connects a node that has just started, in the cluster's mode.
-    fn install(&mut self, node: u32, mut partition: Partition) {
-        if self.is_as_shipped {
-            partition.handle_upgraded();
-            partition.hedge_reads(true);
-        }
-        self.nodes.insert(node, Some(partition));
-        self.release(node);
-    }
-
-    fn start(&mut self, node: u32) -> (Config, u64, Now) {
-        self.starts += 1;
-        let node = NodeId(node);
-        let config = Config {
-            node,
-            ..self.config.clone()
-        };
-        (config, self.starts << 32, self.now())
-    }
-
-    fn now(&self) -> Now {
-        Now {
-            elapsed_ms: self.now_ms,
-            unix_ms: 1_720_000_000_000 + self.now_ms,
         }
     }
 
     pub(crate) fn disk(&mut self, node: u32) -> &mut FaultyStorage {
-        self.disks.get_mut(&node).expect("a disk for each node")
+        self.bench
+            .disks
+            .get_mut(&node)
+            .expect("a disk for each node")
     }
 
     /// The node's state machine; `None` while it is down.
     pub(crate) fn node(&self, node: u32) -> Option<&Partition> {
-        self.nodes[&node].as_ref()
+        self.bench.nodes.get(&node)
     }
 
     pub(crate) fn is_up(&self, node: u32) -> bool {
         self.node(node).is_some_and(|p| p.state() == State::Up)
     }
 
-    fn feed(&mut self, node: u32, input: impl FnOnce(&mut Partition, Now)) {
-        let now = self.now();
-        if let Some(Some(partition)) = self.nodes.get_mut(&node) {
-            input(partition, now);
-            self.release(node);
-        }
-    }
-
-    /// Makes durable what is to be made durable, and releases the rest.
-    fn release(&mut self, node: u32) {
-        let Some(Some(partition)) = self.nodes.get_mut(&node) else {
-            return;
-        };
-        let mut ready = partition.take_ready();
-        let disk = self.disks.get_mut(&node).expect("a disk for each node");
-        if let Some(batch) = &ready.persist
-            && let Err(error) = disk.commit(batch)
-        {
-            self.tally.failed_commits += 1;
-            partition.handle_storage_failure(&error, &ready.outputs);
-            ready = partition.take_ready();
-            assert!(ready.persist.is_none(), "a failed node stores nothing");
-        }
-        for output in ready.outputs {
-            match output {
-                Output::Send { to, envelope } => self.bag.push(Flight {
-                    from: node,
-                    to: to.0,
-                    envelope,
-                }),
-                Output::Reply { request, result } => {
-                    let operation = self.pending.remove(&request.0);
-                    let operation = operation.unwrap_or_else(|| panic!("{request} answered twice"));
-                    self.record(operation, result.ok());
-                }
-                _ => {}
-            }
+    /// Records the replies and the failed commits since the last call.
+    fn collect(&mut self) {
+        self.tally.failed_commits += std::mem::take(&mut self.bench.failed_commits);
+        for (request, result) in std::mem::take(&mut self.bench.replies) {
+            let operation = self.pending.remove(&request);
+            let operation = operation.unwrap_or_else(|| panic!("{request} answered twice"));
+            self.record(operation, result.ok());
         }
     }
 
@@ -212,8 +136,8 @@ impl World {
         if self.node(node).is_none() {
             return;
         }
-        self.requests += 1;
-        let (id, invoked) = (self.requests, self.history.tick());
+        let invoked = self.history.tick();
+        let id = self.bench.ask(node, Request::new(command, Level::Quorum));
         let operation = Operation {
             node: NodeId(node),
             key,
@@ -222,74 +146,59 @@ impl World {
             completed: None,
         };
         self.pending.insert(id, operation);
-        self.feed(node, |partition, now| {
-            partition.handle_request(RequestId(id), Request::new(command, Level::Quorum), now);
-        });
+        self.collect();
     }
 
     /// Delivers one of the messages in flight; with `keep`, a copy of it.
     pub(crate) fn deliver(&mut self, which: usize, keep: bool) {
-        if self.bag.is_empty() {
+        if self.bench.bag.is_empty() {
             return;
         }
-        let at = which % self.bag.len();
-        let flight = self.bag.remove(at);
+        let at = which % self.bench.bag.len();
+        let flight = self.bench.bag.remove(at);
         if keep {
-            self.bag.push(Flight {
-                envelope: flight.envelope.clone(),
-                ..flight
-            });
+            self.bench.bag.push(flight.clone());
         }
-        self.arrive(flight);
-    }
-
-    fn arrive(&mut self, flight: Flight) {
-        self.feed(flight.to, |partition, now| {
-            partition.handle_message(NodeId(flight.from), flight.envelope, now);
-        });
+        self.bench.arrive(flight);
+        self.collect();
     }
 
     /// Delivers what goes between these nodes until nothing does.
     pub(crate) fn run(&mut self, among: &[u32]) {
-        let goes = |f: &Flight| among.contains(&f.from) && among.contains(&f.to);
-        for _ in 0..FLOOD {
-            let Some(at) = self.bag.iter().position(goes) else {
-                return;
-            };
-            let flight = self.bag.remove(at);
-            self.arrive(flight);
-        }
-        panic!("the nodes never come to rest");
+        self.bench.run(|flight| flight.among(among));
+        self.collect();
     }
 
     /// Loses one of the messages in flight.
     pub(crate) fn lose(&mut self, which: usize) {
-        if !self.bag.is_empty() {
-            self.bag.remove(which % self.bag.len());
+        if !self.bench.bag.is_empty() {
+            self.bench.bag.remove(which % self.bench.bag.len());
         }
     }
 
     /// Loses everything in flight, and gives up on all requests.
     pub(crate) fn give_up(&mut self) {
         for _ in 0..2 {
-            self.bag.clear();
-            self.pass(2 * self.config.request_timeout_ms);
+            self.bench.bag.clear();
+            self.pass(2 * self.bench.config.request_timeout_ms);
         }
-        self.bag.clear();
+        self.bench.bag.clear();
         assert!(self.pending.is_empty(), "a request was never answered");
     }
 
     /// Time passes.
     pub(crate) fn pass(&mut self, ms: u64) {
-        self.now_ms += ms;
+        self.bench.now_ms += ms;
         for node in 1..=NODES {
-            self.feed(node, Partition::handle_timeout);
+            self.bench.feed(node, Partition::handle_timeout);
         }
+        self.collect();
     }
 
     /// The node stops; its disk keeps, for now, what it has in its cache.
     pub(crate) fn stop(&mut self, node: u32) {
-        self.nodes.insert(node, None);
+        self.bench.nodes.remove(&node);
+        self.bench.down.insert(node);
         let (lost, kept) = std::mem::take(&mut self.pending)
             .into_iter()
             .partition(|(_, operation)| operation.node == NodeId(node));
@@ -328,12 +237,13 @@ impl World {
                 .expect("memory is read and takes everything");
         }
         let disk = FaultyStorage::new(copy).expect("it is read");
-        self.disks.insert(to, disk);
+        self.bench.disks.insert(to, disk);
     }
 
     /// An operator accepts loss at a node.
     pub(crate) fn accept_loss(&mut self, node: u32) {
-        self.feed(node, Partition::handle_accept_loss);
+        self.bench.accept_loss(node);
+        self.collect();
     }
 
     fn come_back(
@@ -344,15 +254,16 @@ impl World {
     ) -> Result<(), StorageError> {
         self.stop(node);
         self.disk(node).crash(fault)?;
-        let (config, random, now) = self.start(node);
-        let disk = self.disks.get(&node).expect("a disk for each node");
+        let (config, random, now) = self.bench.start(node);
+        let disk = self.bench.disks.get(&node).expect("a disk for each node");
         let restored = start(config.clone(), disk, random, now)?;
         let partition = match restored {
             Some(restored) => restored,
             None => Partition::recover(config, random, now).expect("it is valid"),
         };
         self.tally.restarts += 1;
-        self.install(node, partition);
+        self.bench.install(node, partition);
+        self.collect();
         Ok(())
     }
 
@@ -363,13 +274,13 @@ impl World {
 
     /// Commits that were to fail no longer will.
     pub(crate) fn heal_disks(&mut self) {
-        self.disks.values_mut().for_each(FaultyStorage::heal);
+        self.bench.disks.values_mut().for_each(FaultyStorage::heal);
     }
 
     /// Every node that is up talks to the others for some intervals.
     pub(crate) fn talk(&mut self, rounds: usize) {
         for _ in 0..rounds {
-            self.pass(self.config.sync_interval_ms);
+            self.pass(self.bench.config.sync_interval_ms);
             self.run(&[1, 2, 3]);
         }
     }
