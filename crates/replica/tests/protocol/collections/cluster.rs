@@ -5,17 +5,13 @@ use crdt::counter::Count;
 use replica::policies::expiring::{self, Condition, Expiry, KeyStep};
 use replica::policies::table::{KeyRange, Operation, Reply, Scan, Step, Table};
 use replica::{Cluster, Command, Level, NodeId, Outcome, Policy, Request};
-use std::time::Duration;
 
 use crate::collections::RecordWrite::{Add, Increment};
 use crate::collections::Records;
 use crate::collections::table::put;
+use crate::support::in_process::{cluster, eventually, is_empty};
 
 const SOON: KeyStep = KeyStep::Expire(Expiry::AfterMs(20), Condition::Always);
-
-fn cluster<P: Policy>() -> Cluster<P> {
-    Cluster::builder(3).build_for().expect("a valid cluster")
-}
 
 fn send<P: Policy>(
     cluster: &Cluster<P>,
@@ -30,18 +26,6 @@ fn send<P: Policy>(
 fn run(cluster: &Cluster<Table>, node: u32, steps: impl IntoIterator<Item = Step>) -> Vec<Reply> {
     let command = Operation::from_iter(steps).into_command("k");
     Reply::from_outcome(&send(cluster, node, command)).expect("a reply of a table")
-}
-
-#[expect(clippy::disallowed_methods, reason = "the cluster uses the real clock")]
-fn eventually(holds: impl Fn() -> bool) -> bool {
-    (0..6_000).any(|_| {
-        std::thread::sleep(Duration::from_millis(10));
-        holds()
-    })
-}
-
-fn is_empty<P: Policy>(cluster: &Cluster<P>) -> bool {
-    (1..=3).all(|node| cluster.status(NodeId(node)).is_some_and(|s| s.entries == 0))
 }
 
 #[test]

@@ -3,12 +3,11 @@
 use replica::layout::{ApplyError, Change, Layout, Stage};
 use replica::policies::register::{Register, RegisterCell, RegisterWrite};
 use replica::{
-    Bytes, Command, Config, Level, MemoryStorage, Message, MessageOf, Node, NodeId, NodeMessage,
-    NodeOutput, Now, Outcome, PartitionId, Request, RequestError, RequestId, Start, State, Storage,
-    Table,
+    Bytes, Command, Config, Level, Message, MessageOf, Node, NodeId, NodeMessage, Now, Outcome,
+    PartitionId, Request, RequestError, RequestId, Start, State, Storage, Table,
 };
-use std::collections::BTreeMap;
-use std::sync::Arc;
+
+use crate::support::nodes::{Nodes, Sent};
 
 pub(crate) const EVERYONE: &str = "ABCDEF";
 pub(crate) const KEY: &str = "data";
@@ -30,22 +29,12 @@ const STEP_MS: u64 = 25;
 /// A set of kinds of messages.
 pub(crate) type Kinds = u8;
 pub(crate) type Answer = Result<Outcome<RegisterCell>, RequestError>;
-type Sent = (char, char, MessageOf<Register>);
 
 /// Which messages a network delivers: those whose sender, receiver and kind match any rule.
 pub(crate) type Rules<'r> = [(&'r str, &'r str, Kinds)];
 
 pub(crate) struct World {
-    config: Config,
-    nodes: BTreeMap<char, Node<Register>>,
-    pub(crate) disks: BTreeMap<(char, PartitionId), MemoryStorage>,
-    wire: Vec<Sent>,
-    answers: BTreeMap<RequestId, Answer>,
-    applied: BTreeMap<RequestId, Result<u32, ApplyError>>,
-    /// Every layout that any node has adopted.
-    layouts: BTreeMap<u32, Arc<Layout>>,
-    pub(crate) now: Now,
-    last_id: u64,
+    pub(crate) nodes: Nodes<Register>,
 }
 
 pub(crate) fn id(name: char) -> NodeId {
@@ -94,6 +83,13 @@ fn kind_of(message: &MessageOf<Register>) -> Kinds {
     }
 }
 
+fn allows(rules: &Rules<'_>, (from, to, message): &Sent<Register>) -> bool {
+    let kind = kind_of(message);
+    rules.iter().any(|(senders, receivers, kinds)| {
+        senders.contains(name(*from)) && receivers.contains(name(*to)) && kinds & kind != 0
+    })
+}
+
 impl World {
     /// Starts a cluster with one partition on `members` nodes. The other nodes have no seat.
     pub(crate) fn new(members: u32) -> Self {
@@ -104,23 +100,14 @@ impl World {
 
     /// Starts the members of layout 0. Requests stay open for a minute.
     pub(crate) fn before_upgrade(config: Config) -> Self {
-        let mut world = Self {
-            config: Config {
-                durable: true,
-                request_timeout_ms: 60_000,
-                sync_interval_ms: 100,
-                resend_ms: 100,
-                ..config
-            },
-            nodes: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            wire: Vec::new(),
-            answers: BTreeMap::new(),
-            applied: BTreeMap::new(),
-            layouts: BTreeMap::new(),
-            now: Now::default(),
-            last_id: 0,
-        };
+        let nodes = Nodes::new(Config {
+            durable: true,
+            request_timeout_ms: 60_000,
+            sync_interval_ms: 100,
+            resend_ms: 100,
+            ..config
+        });
+        let mut world = Self { nodes };
         for name in EVERYONE.chars().take(config.nodes as usize) {
             world.start(name, Start::Bootstrap);
         }
@@ -129,15 +116,18 @@ impl World {
 
     /// Upgrades the members, and starts the other nodes.
     pub(crate) fn upgrade(&mut self) {
-        self.nodes.values_mut().for_each(Node::handle_upgraded);
-        for name in EVERYONE.chars().skip(self.config.nodes as usize) {
+        self.nodes
+            .running
+            .values_mut()
+            .for_each(Node::handle_upgraded);
+        for name in EVERYONE.chars().skip(self.nodes.config.nodes as usize) {
             self.start(name, Start::Restore);
         }
         self.pass(300, EVERYONE, ALL);
     }
 
     pub(crate) fn node(&self, name: char) -> &Node<Register> {
-        &self.nodes[&name]
+        &self.nodes.running[&id(name)]
     }
 
     pub(crate) fn layout(&self, name: char) -> &Layout {
@@ -158,8 +148,9 @@ impl World {
     pub(crate) fn rows(&self, name: char, partition: PartitionId) -> usize {
         let mut rows = 0;
         for (disk, table) in self
+            .nodes
             .disks
-            .get(&(name, partition))
+            .get(&(id(name), partition))
             .into_iter()
             .flat_map(|d| Table::ALL.map(|t| (d, t)))
         {
@@ -173,47 +164,36 @@ impl World {
     }
 
     pub(crate) fn answer(&self, request: RequestId) -> Option<&Answer> {
-        self.answers.get(&request)
+        self.nodes.answers.get(&request)
     }
 
     pub(crate) fn applied(&self, plan: RequestId) -> Option<&Result<u32, ApplyError>> {
-        self.applied.get(&plan)
+        self.nodes.applied.get(&plan)
     }
 
     pub(crate) fn start(&mut self, name: char, start: Start) {
-        let config = Config {
-            node: id(name),
-            ..self.config.clone()
-        };
-        let random = self.next_id().0.wrapping_mul(0x2545_f491_4f6c_dd1d);
-        let disk = |p| self.disks.get(&(name, p)).map(|d| d as &dyn Storage);
-        let node = Node::open(config, start, disk, random, self.now);
-        let mut node = node.expect("the node starts");
-        node.batch_writes(true);
-        node.hedge_reads(true);
-        self.nodes.insert(name, node);
-        self.collect(name);
+        self.nodes.start(id(name), start, |node| {
+            node.batch_writes(true);
+            node.hedge_reads(true);
+        });
     }
 
     pub(crate) fn kill(&mut self, name: char) {
-        self.nodes.remove(&name);
+        self.nodes.running.remove(&id(name));
     }
 
     /// Restarts a node with an empty disk.
     pub(crate) fn wipe(&mut self, name: char) {
-        self.disks.retain(|(node, _), _| *node != name);
+        self.nodes.disks.retain(|(node, _), _| *node != id(name));
         self.start(name, Start::Restore);
     }
 
     pub(crate) fn input(&mut self, name: char, input: impl FnOnce(&mut Node<Register>, Now)) {
-        input(self.nodes.get_mut(&name).expect("the node runs"), self.now);
-        self.collect(name);
+        self.nodes.input(id(name), input);
     }
 
     pub(crate) fn submit(&mut self, name: char, request: Request<RegisterWrite>) -> RequestId {
-        let id = self.next_id();
-        self.input(name, |node, now| node.handle_request(id, request, now));
-        id
+        self.nodes.submit(id(name), request)
     }
 
     pub(crate) fn put(&mut self, name: char, value: &str, level: Level) -> RequestId {
@@ -239,15 +219,12 @@ impl World {
             let write = Command::write("other".into(), RegisterWrite::put("x"));
             self.submit(name, Request::new(write, Level::One));
         }
-        self.wire.clear();
+        self.nodes.wire.clear();
     }
 
     /// Starts to apply `change` through one node.
     pub(crate) fn propose(&mut self, name: char, change: &Change) -> RequestId {
-        let (id, plan) = (self.next_id(), self.layout(name).plan(change));
-        let plan = plan.expect("the change is possible");
-        self.input(name, |node, now| node.handle_plan(id, plan, now));
-        id
+        self.nodes.propose(id(name), change)
     }
 
     /// Applies `change` through the first node of `group`, and lets the group's newcomers copy the
@@ -274,11 +251,9 @@ impl World {
         self.run_until(&rules, |w| {
             informed.chars().all(|name| has_switched(w, name))
         });
-        for name in self.nodes.keys().filter(|name| !informed.contains(**name)) {
-            assert!(
-                !has_switched(self, *name),
-                "{name} has learnt of the switch"
-            );
+        let running = self.nodes.ids().into_iter().map(name);
+        for name in running.filter(|name| !informed.contains(*name)) {
+            assert!(!has_switched(self, name), "{name} has learnt of the switch");
         }
     }
 
@@ -287,7 +262,7 @@ impl World {
         for _ in 0..2 {
             self.deliver(&[(group, group, kinds)]);
         }
-        self.wire.clear();
+        self.nodes.wire.clear();
     }
 
     /// Lets the requests within `group` run, with enough time for retransmissions.
@@ -306,10 +281,10 @@ impl World {
 
     pub(crate) fn run(&mut self, ms: u64, rules: &Rules<'_>) {
         for _ in 0..ms.div_ceil(STEP_MS) {
-            self.flow(rules);
+            self.nodes.flow(|sent| allows(rules, sent));
             self.advance();
         }
-        self.flow(rules);
+        self.nodes.flow(|sent| allows(rules, sent));
     }
 
     pub(crate) fn run_until(&mut self, rules: &Rules<'_>, is_done: impl Fn(&Self) -> bool) {
@@ -319,10 +294,10 @@ impl World {
             }
             self.run(STEP_MS, rules);
         }
-        let status = |node: &Node<Register>| node.layout_status(self.now);
+        let status = |node: &Node<Register>| node.layout_status(self.nodes.now);
         panic!(
             "no progress: {:#?}",
-            self.nodes.values().map(status).collect::<Vec<_>>()
+            self.nodes.running.values().map(status).collect::<Vec<_>>()
         );
     }
 
@@ -341,7 +316,11 @@ impl World {
 
     /// Asserts that every running owner holds `expected`.
     pub(crate) fn assert_holds(&self, expected: Option<&str>) {
-        let partitions = self.nodes.values().filter_map(|node| node.partition(DATA));
+        let partitions = self
+            .nodes
+            .running
+            .values()
+            .filter_map(|node| node.partition(DATA));
         let held = |p: &replica::Partition<Register>| {
             let cell = p.cell_local(KEY.as_bytes()).expect("the owner serves");
             cell.and_then(|cell| cell.value().cloned())
@@ -354,8 +333,9 @@ impl World {
     }
 
     pub(crate) fn is_at_rest(&self, group: &str) -> bool {
-        let last = self.layouts.values().next_back().expect("layout 0");
-        let mut nodes = self.nodes.iter().filter(|(name, _)| group.contains(**name));
+        let last = self.nodes.layouts.values().next_back().expect("layout 0");
+        let nodes = self.nodes.running.iter();
+        let mut nodes = nodes.filter(|(node, _)| group.contains(name(**node)));
         !last.is_changing()
             && nodes.all(|(_, node)| {
                 node.layout() == Some(last)
@@ -366,76 +346,16 @@ impl World {
     /// Delivers each message in flight that `rules` allow, and drops the others. The replies stay in
     /// flight.
     pub(crate) fn deliver(&mut self, rules: &Rules<'_>) {
-        for (from, to, message) in std::mem::take(&mut self.wire) {
-            let kind = kind_of(&message);
-            let allows = |(senders, receivers, kinds): &(&str, &str, Kinds)| {
-                senders.contains(from) && receivers.contains(to) && kinds & kind != 0
-            };
-            if rules.iter().any(allows) && self.nodes.contains_key(&to) {
-                self.input(to, |node, now| node.handle_message(id(from), message, now));
-            }
-        }
+        self.nodes.deliver(|sent| allows(rules, sent));
     }
 
     /// Advances the time by one step, and runs the timers.
     pub(crate) fn advance(&mut self) {
-        self.now.elapsed_ms += STEP_MS;
-        self.now.unix_ms += STEP_MS;
-        for name in self.nodes.keys().copied().collect::<Vec<_>>() {
-            if self
-                .node(name)
-                .deadline()
-                .is_some_and(|due| due <= self.now.elapsed_ms)
-            {
-                self.input(name, Node::handle_timeout);
-            }
-        }
+        self.nodes.advance(STEP_MS);
     }
 
     pub(crate) fn in_flight(&self) -> impl Iterator<Item = &MessageOf<Register>> {
-        self.wire.iter().map(|(_, _, message)| message)
-    }
-
-    fn flow(&mut self, rules: &Rules<'_>) {
-        for _ in 0..200 {
-            if self.wire.is_empty() {
-                return;
-            }
-            self.deliver(rules);
-        }
-        panic!("the messages never end: {:?}", self.wire.first());
-    }
-
-    fn collect(&mut self, from: char) {
-        let node = self.nodes.get_mut(&from).expect("the node runs");
-        let ready = node.take_ready();
-        for (partition, batch) in ready.persist {
-            let disk = self.disks.entry((from, partition)).or_default();
-            disk.commit(&batch).expect("memory is writable");
-        }
-        self.applied.extend(node.take_applied());
-        for output in ready.outputs {
-            match output {
-                NodeOutput::Send { to, message } => self.wire.push((from, name(to), message)),
-                NodeOutput::Reply { request, result } => {
-                    assert!(
-                        self.answers.insert(request, result).is_none(),
-                        "two replies"
-                    );
-                }
-            }
-        }
-        let layout = node.layout().expect("the node was opened");
-        let first = self
-            .layouts
-            .entry(layout.version())
-            .or_insert_with(|| Arc::clone(layout));
-        assert_eq!(first, layout, "two layouts have one version");
-    }
-
-    const fn next_id(&mut self) -> RequestId {
-        self.last_id += 1;
-        RequestId(self.last_id)
+        self.nodes.wire.iter().map(|(_, _, message)| message)
     }
 }
 

@@ -2,13 +2,10 @@
 
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step, StepResult};
 use replica::{ClockKind, Cluster, Command, Level, NodeId, Outcome, Request, RequestError};
-use std::time::Duration;
+
+use crate::support::in_process::{cluster, eventually, is_empty};
 
 const HOUR_MS: u64 = 3_600_000;
-
-fn cluster() -> Cluster<Register> {
-    Cluster::builder(3).build_for().unwrap()
-}
 
 fn try_run(
     cluster: &Cluster<Register>,
@@ -27,7 +24,7 @@ fn run(cluster: &Cluster<Register>, node: u32, write: impl Into<RegisterWrite>) 
 
 #[test]
 fn compare_and_set_sees_a_put_that_its_coordinator_missed() {
-    let cluster = cluster();
+    let cluster = cluster::<Register>();
     cluster.partition(&[NodeId(1), NodeId(2)], &[NodeId(3)]);
     run(&cluster, 1, RegisterWrite::put_with_ttl("a", HOUR_MS));
     let deadline_ms = run(&cluster, 2, Step::Exists).deadline_ms;
@@ -53,7 +50,7 @@ fn compare_and_set_sees_a_put_that_its_coordinator_missed() {
 
 #[test]
 fn deadline_changes_through_different_nodes_apply_in_order() {
-    let cluster = cluster();
+    let cluster = cluster::<Register>();
     run(&cluster, 1, RegisterWrite::put("a"));
     let far = u64::MAX / 2;
     for (node, deadline_ms) in [
@@ -77,7 +74,7 @@ fn deadline_changes_through_different_nodes_apply_in_order() {
 
 #[test]
 fn concurrent_increments_return_distinct_numbers() {
-    let cluster = &cluster();
+    let cluster = &cluster::<Register>();
     let increments = |node| {
         let results = (0..20).filter_map(|_| try_run(cluster, node, Step::increment(1)).ok());
         results
@@ -96,18 +93,12 @@ fn concurrent_increments_return_distinct_numbers() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the cluster uses the real clock")]
 fn expired_key_is_removed_from_every_node_without_a_client() {
-    let cluster = cluster();
+    let cluster = cluster::<Register>();
     let put = RegisterWrite::put_with_ttl("a", 20).into_command("k");
     let node = cluster.node(NodeId(1));
     node.execute(Request::new(put, Level::All)).unwrap();
-    let is_empty = |node| cluster.status(NodeId(node)).unwrap().entries == 0;
-    let is_purged = (0..6_000).any(|_| {
-        std::thread::sleep(Duration::from_millis(10));
-        (1..=3).all(is_empty)
-    });
-    assert!(is_purged);
+    assert!(eventually(|| is_empty(&cluster)));
     let read = node.execute(Request::new(Command::get("k".into()), Level::All));
     assert!(matches!(read, Ok(Outcome::Read { cell, .. }) if cell.value().is_none()));
 }
