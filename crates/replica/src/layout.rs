@@ -39,8 +39,8 @@ pub(crate) const MAX_VERSION: u32 = (1 << 22) - 1;
 
 /// The nodes of a cluster, and the replicas and quorums of each partition.
 ///
-/// Layout 0 follows from the [`Config`] with which the cluster was created. The nodes agree on
-/// every later version by compare-and-set.
+/// The first layout, version 0, is computed from the [`Config`] with which the cluster was created.
+/// The nodes agree on every later version by compare-and-set.
 #[doc(alias = "membership", alias = "topology", alias = "ring")]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
@@ -144,7 +144,8 @@ impl Quorums {
 }
 
 impl Layout {
-    /// Returns layout 0, which places the partitions as [`Config::placement`] does.
+    /// Returns the initial layout of a cluster. It has version 0, and places the partitions as
+    /// [`Config::placement`] does.
     ///
     /// # Panics
     /// Panics if [`Config::partitions`] is 0.
@@ -190,7 +191,8 @@ impl Layout {
         self.members.get(&node)
     }
 
-    /// Returns whether the running change removes `node`, which must keep running until then.
+    /// Returns whether the running change removes `node`. A leaving node must keep running until it
+    /// has handed over its data.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.leaving.contains(&node)
     }
@@ -239,7 +241,7 @@ impl Layout {
         self.assignment(partition).map(Assignment::stage)
     }
 
-    /// Returns whether any partition is not settled.
+    /// Returns whether a layout change is still running in any partition.
     pub fn is_changing(&self) -> bool {
         self.assignments().any(|(_, a)| !a.is_settled())
     }

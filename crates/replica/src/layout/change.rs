@@ -43,7 +43,8 @@ pub struct Change {
 }
 
 impl Change {
-    /// Creates an empty change. Planned as it is, it evens out the partitions among all nodes.
+    /// Creates an empty change. If you add nothing to it, its plan rebalances the partitions among
+    /// all nodes.
     ///
     /// Any other change leaves an existing imbalance in place.
     #[doc(alias = "rebalance")]
@@ -71,7 +72,7 @@ impl Change {
 
     /// Removes `node`. It must keep running until it has handed over its partitions.
     ///
-    /// The emptiest nodes take the partitions.
+    /// The nodes with the fewest partitions for their weight take over its partitions.
     #[doc(alias = "decommission")]
     pub fn remove(mut self, node: impl Into<NodeId>) -> Self {
         self.removed.push(node.into());

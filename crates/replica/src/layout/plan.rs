@@ -49,8 +49,9 @@ impl Plan {
         &self.change
     }
 
-    /// Returns the layout that the nodes agree on when the plan is applied. Its
-    /// [owners](Layout::owners) are still the current ones, because no partition has switched.
+    /// Returns the layout that the nodes adopt when the plan is applied. Its
+    /// [owners](Layout::owners) are still the current replicas, because the new ones must first
+    /// copy the data.
     pub const fn layout(&self) -> &Layout {
         &self.next
     }

@@ -102,10 +102,10 @@ pub(super) fn record(
     (report, Some(schedule))
 }
 
-/// Nodes of a gossip store, if it is not said how many.
+/// The default number of nodes of a gossip store.
 pub(super) const GOSSIPING: u32 = 30;
 
-/// One write in a large cluster whose network loses messages throughout: how it spreads.
+/// Measures how one write spreads through a large cluster on a lossy network.
 fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Report {
     let mut config = Config::new(NodeId(1), campaign.nodes.unwrap_or(GOSSIPING));
     configure(&mut config, campaign, seed);
@@ -119,7 +119,7 @@ fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Re
     };
     simulation.network.loss = campaign.loss.unwrap_or(0.1);
     let mut workload = Gossips::default();
-    // Nodes gossip at moments of their own, and the write comes at any of them.
+    // The write arrives at a random point of the nodes' gossip intervals.
     let pause_ms = simulation.rng().random_range(500..1_000);
     simulation.run_for(pause_ms);
     let (bytes, messages) = (simulation.bytes(), simulation.messages());

@@ -15,9 +15,10 @@ use super::system::System;
 ///
 /// Runs have the faults of [`run_seed`](super::run_seed), three or five replicas of each key, and
 /// nodes that forward requests. In a third of the runs, the nodes are upgraded one by one while
-/// clients use them. Every run ends by removing all keys, after which no replica may keep an entry,
-/// a tombstone, a fence or the history of a value. In a run without faults, no request may fail,
-/// except that an atomic operation may preempt a plain write at level `Linearizable`.
+/// clients use them. Unless its variant says otherwise, a run ends by removing all keys. No replica
+/// may then keep any entry, tombstone or other state of those keys. In a run without faults, no
+/// request may fail, except that an atomic operation may preempt a plain write at level
+/// `Linearizable`.
 ///
 /// ```
 /// use replica::sim::{Campaign, Feature};
@@ -28,23 +29,26 @@ use super::system::System;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Feature {
-    /// Compare-and-set and increments race with puts, deletes and reads. Each key is linearizable.
+    /// Compare-and-set and increments race with puts, deletes and reads. Each key must be
+    /// linearizable, except that a put at level `Quorum` may take effect more than once.
     Atomic,
     /// Registers, sets and counters get deadlines, extensions and deletes. No value expires early,
     /// no deleted value returns, and no increment is lost or counted twice.
     Expiry,
-    /// Sets grow and shrink through the size from which they replicate as deltas. No acknowledged
-    /// change is lost, and sessions keep their guarantees.
+    /// Sets grow above and shrink below the size at which replicas send deltas instead of whole
+    /// values. No acknowledged change is lost, and sessions keep their guarantees.
     Deltas,
     /// Tables get batches of writes and paged range reads. Every replica has all of a batch or none
     /// of it, and a sequence of pages misses no entry that exists throughout.
     Tables,
     /// The clients of [`System::Siblings`] write values that replicate as deltas, with causal
-    /// contexts and idempotency keys. The runs have the checks of that system, and keep their keys.
+    /// contexts and idempotency keys. A run has the checks of that store, and does not remove its
+    /// keys at the end.
     Siblings,
     /// Devices and server code edit a document through any node. No edit that was reported as
-    /// stored is lost, no reader sees a causal gap, and a deleted document stays deleted. The runs
-    /// keep their keys. This needs the Cargo feature `documents`.
+    /// stored is lost, no reader sees an edit without the edits that it depends on, and a deleted
+    /// document stays deleted. A run does not remove its keys at the end. This variant needs the
+    /// Cargo feature `documents`.
     #[cfg(feature = "documents")]
     Documents,
 }

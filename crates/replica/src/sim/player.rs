@@ -26,16 +26,16 @@ use crate::{NodeId, Partition, PartitionId, State};
 /// The keys that clients use.
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// With more nodes than this a run is large: there are more keys.
+/// The most nodes of a small run. A larger run uses more keys.
 pub(super) const SMALL: u32 = 30;
 
-/// With more owners of a partition than this not every step is checked.
+/// The highest replication factor at which every step is checked.
 const CHECKED_OWNERS: u32 = 30;
 
 /// Keys of a large run.
 const MANY_KEYS: usize = 64;
 
-/// The keys that clients use in a cluster of so many nodes.
+/// Returns the keys that clients use in a cluster of this size.
 pub(super) fn keys(nodes: u32) -> Vec<Bytes> {
     match nodes <= SMALL {
         true => KEYS.map(|key| Bytes::from_static(key.as_bytes())).to_vec(),
@@ -47,23 +47,23 @@ pub(super) fn keys(nodes: u32) -> Vec<Bytes> {
 #[derive(Debug, Clone, Copy)]
 struct Down {
     node: NodeId,
-    /// Whether it had all its data when it went down: otherwise its disk may hold no more than part of its data.
+    /// Whether the node had all its data when it crashed.
     was_up: bool,
-    /// Whether its disk must not be taken from it.
+    /// Whether the node must restart with its disk.
     keeps_disk: bool,
 }
 
-/// A run under way: the cluster, its clients, and who is down.
+/// A run in progress: the cluster, its clients and its faults.
 pub(super) struct Player<P: Simulated> {
     pub(super) simulation: Simulation<P>,
     workload: Box<dyn Workload<P>>,
-    /// What has happened so far.
+    /// The settings of the run, and the steps so far.
     schedule: Schedule,
     down: Vec<Down>,
     images: BTreeMap<NodeId, Disk>,
-    /// Who was rolled back while it was under way, and must not serve in these partitions as who it was.
+    /// The replicas that were rolled back in an active cluster, and must not serve under these IDs.
     rolled_back: Vec<(NodeId, PartitionId, ReplicaId)>,
-    /// Who was told that another cannot be reached.
+    /// The pairs of a node and a peer about which it has had a reachability hint.
     misled: BTreeSet<(NodeId, NodeId)>,
     /// How many names were given to writes.
     names: u32,
@@ -71,9 +71,9 @@ pub(super) struct Player<P: Simulated> {
     /// How many audits have failed while a disk was damaged.
     audits_of_damages: u64,
     course: Course,
-    /// Who has come back and does not serve yet.
+    /// The nodes that have restarted and do not serve yet.
     returning: BTreeSet<NodeId>,
-    /// Whose clocks stand still.
+    /// The nodes whose clocks are frozen.
     frozen: BTreeSet<NodeId>,
     /// The highest horizon of a node.
     horizon: u64,
@@ -84,7 +84,7 @@ pub(super) struct Player<P: Simulated> {
 }
 
 impl<P: Simulated> Player<P> {
-    /// Before the first step; `schedule` has none yet.
+    /// Starts the cluster. `schedule` must have no steps.
     pub(super) fn new(schedule: Schedule, mut workload: Box<dyn Workload<P>>) -> Self {
         workload.set_up(&schedule);
         let mut config = SimConfig::new(schedule.node.clone(), schedule.seed);
@@ -115,7 +115,7 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// Plays the steps and judges the run. A panic ends it, and is what is wrong with it.
+    /// Plays the steps and judges the run. A panic ends the run and counts as a violation.
     pub(super) fn play(
         mut self,
         setting: &str,
@@ -129,7 +129,7 @@ impl<P: Simulated> Player<P> {
         (report, self.schedule)
     }
 
-    /// Takes the next step, and keeps it, whatever comes of it.
+    /// Records a step and then applies it, so that the schedule includes a step that panics.
     pub(super) fn take(&mut self, step: Step) {
         let random = self.simulation.rng().get_word_pos() as u64;
         let taken = step.clone();
@@ -172,7 +172,7 @@ impl<P: Simulated> Player<P> {
         self.horizon
     }
 
-    /// A name that no write has had.
+    /// Returns an unused idempotency key.
     pub(super) const fn next_name(&mut self) -> u32 {
         self.names += 1;
         self.names
@@ -234,7 +234,7 @@ impl<P: Simulated> Player<P> {
             Step::LoseTail(node) => self.lose_tail(*node),
             Step::FailCommit { node, fault } => self.fail_commit(*node, *fault),
             Step::Image(node) => {
-                // A disk with a torn commit on it is no image of anything.
+                // The disk of a node that is down may hold a torn commit.
                 let is_whole = simulation.config().durable && simulation.node(*node).is_some();
                 if let Some(disk) = simulation.disk(*node).filter(|_| is_whole) {
                     self.images.insert(*node, disk);
@@ -306,7 +306,7 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// Takes note of who serves again.
+    /// Counts the nodes that resume serving while a link is blocked.
     fn note_returns(&mut self) {
         let is_cut = !self.simulation.network.cut.is_empty();
         for node in self.simulation.node_ids() {
@@ -335,7 +335,7 @@ impl<P: Simulated> Player<P> {
         self.simulation.node(node)?.partition(partition)
     }
 
-    /// What the other owners of a node's partitions hold.
+    /// Iterates over the other replicas of a node's partitions.
     fn others(&self, node: NodeId) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
         let others = self.simulation.node_ids().filter(move |n| *n != node);
         let others = others.filter_map(|other| self.simulation.node(other));
@@ -348,7 +348,7 @@ impl<P: Simulated> Player<P> {
         self.violations.push(format!("at {now_ms} ms: {what}"));
     }
 
-    /// Runs until something is so; false if that takes longer than `limit_ms`.
+    /// Runs until `is_so` holds. Returns `false` if that takes longer than `limit_ms`.
     fn run_until(&mut self, limit_ms: u64, is_so: impl Fn(&Self) -> bool) -> bool {
         let end_ms = self.simulation.now_ms() + limit_ms;
         while !is_so(self) {

@@ -1,4 +1,4 @@
-//! The rare paths of runs: which there are, and which a system can take.
+//! Counts the rare code paths that runs take, and knows which ones each store can take.
 
 use super::feature::Feature;
 use super::report::{Course, DiskFaults, LayoutChanges, NamedWrites, Report};
@@ -208,20 +208,20 @@ fn applies(system: System, path: &str) -> bool {
         // The nodes of a system are not upgraded.
         _ if Feature::ALL.iter().any(|f| paths_of(*f).contains(&path)) => false,
         _ if is_of_layouts(path) || DOCUMENT_PATHS.contains(&path) => false,
-        // Only clients of C have sessions; those of D write above what they have read.
+        // Only the causal store has sessions. Sibling clients also wait for the writes that they
+        // have read.
         "session waits" => matches!(system, System::Causal | System::Siblings),
-        // Only level `Linearizable` writes back, which the callers' timestamps, sessions, siblings and gossip
-        // do not use; system A uses it at the end of each run.
+        // Only level `Linearizable` writes back. The majority store uses it in its liveness check.
         "write backs" => matches!(system, System::Majority | System::Linearizable),
-        // Only the callers' timestamps need one.
+        // Only the timestamped store has a watermark that operators raise.
         "horizons raised" => system == System::Timestamped,
-        // A write is minted again only where nodes give it a time and it may be repeated; siblings never lose to
-        // each other, and a linearizable write happens once.
+        // A write is reissued only if its node chose the timestamp and it may take effect twice.
+        // Siblings never lose to each other, and a linearizable write takes effect once.
         "writes minted again" => matches!(system, System::Majority | System::Causal),
         "superseded answers" => !matches!(system, System::Siblings | System::Gossip),
-        // Whoever gossips does without all that needs to know the owners.
+        // Only gossip nodes compare digests with random peers.
         "gossip that differed" => system == System::Gossip,
-        // No clock has a part in B and D.
+        // The timestamped and sibling stores use no node clocks.
         "times ahead" => !matches!(system, System::Timestamped | System::Siblings),
         "writes refused by clocks" => {
             matches!(
@@ -257,15 +257,16 @@ fn applies(system: System, path: &str) -> bool {
         | "retries that ask for the write"
         | "retries that begin the write" => match system {
             System::Gossip => false,
-            // A write whose name was forgotten is two writes of one value, which are hard to put in order.
+            // A forgotten idempotency key repeats a value, which makes the checker's search too
+            // slow.
             System::Linearizable => path != "names forgotten",
             _ => true,
         },
-        // A torn commit of siblings might show less than its node knows; and what deletes them leaves no tombstone.
+        // The sibling store cannot detect every torn commit, and its deletes leave no tombstones.
         "torn stores refused" | "tombstones purged" => {
             !matches!(system, System::Siblings | System::Gossip)
         }
-        // All nodes of D own all keys, and no clock has a part in it. Those of E do too, and no clock stops them.
+        // In these stores, no node forwards a request and no clock rejects a write.
         "the same, made again" => !matches!(system, System::Siblings | System::Gossip),
         _ => true,
     }

@@ -1,4 +1,4 @@
-//! How a run went.
+//! The results and statistics of a run.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -58,7 +58,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// What a run reports; if it panics, that, and nothing else.
+    /// Calls `run`. If it panics, returns a report whose only violation is the panic.
     pub(super) fn of_run(
         seed: u64,
         system: System,
@@ -174,8 +174,9 @@ pub struct Course {
     pub live_retries: u64,
     /// Counts of the events of layout changes.
     pub layouts: LayoutChanges,
-    /// Number of writes and acknowledgements that travelled in a batch with an earlier one. Nodes
-    /// batch in the [shipped mode](super::Shipped), and once upgraded from seed 1,000,000 on.
+    /// Number of writes and acknowledgements that were sent in a batch with an earlier one. Nodes
+    /// batch in all [`Shipped`](super::Shipped) runs. In other runs they batch only if they are
+    /// upgraded and the seed is at least 1,000,000.
     pub batched: u64,
     /// The count of each of the `DOCUMENT_PATHS`.
     pub(super) documents: [u64; DOCUMENT_PATHS.len()],
@@ -216,19 +217,22 @@ counts! {
         pub plans_refused: u64 => "plans refused",
         /// Number of plans whose outcome the operator did not learn.
         pub plans_unknown: u64 => "plans of unknown outcome",
-        /// Number of times that a partition of keys got new replicas or quorums.
+        /// Number of *switches*: times that a partition of keys got new replicas or quorums.
         pub switches: u64 => "switches",
         /// Number of times that the partition that stores the layout got new replicas.
         pub layout_partition_switches: u64 => "switches of the layout partition",
-        /// Number of switches while a request for the partition was in flight.
+        /// Number of times that a partition got new replicas or quorums while a request for it was
+        /// in flight.
         pub switches_with_requests: u64 => "switches with requests in flight",
-        /// Number of switches while a node was down or a link was blocked.
+        /// Number of times that a partition got new replicas or quorums while a node was down or a
+        /// link was blocked.
         pub switches_with_faults: u64 => "switches during faults",
-        /// Number of switches that changed the replication factor or a quorum.
+        /// Number of times that the replication factor or a quorum of a partition changed.
         pub quorum_changes: u64 => "switches to other quorums",
-        /// Number of partitions whose change was cancelled before the switch.
+        /// Number of partitions whose change was cancelled while their new replicas were copying.
         pub copies_cancelled: u64 => "copies cancelled",
-        /// Number of partitions that settled without the confirmation of a dead replica.
+        /// Number of partitions that finished a change although a leaving replica was dead and had
+        /// not handed over its writes.
         pub settled_without_dead: u64 => "settled without a dead replica",
         /// Number of nodes that were removed from the layout.
         pub nodes_removed: u64 => "nodes removed",
@@ -236,7 +240,7 @@ counts! {
         pub members_destroyed: u64 => "members destroyed",
         /// Number of times that a node lost data while a change was running.
         pub losses_during_changes: u64 => "losses of data during changes",
-        /// Number of times that a running node adopted a layout without the one before it.
+        /// Number of times that a running node adopted a layout and skipped the previous version.
         pub versions_skipped: u64 => "layout versions skipped",
     }
 }

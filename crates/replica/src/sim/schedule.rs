@@ -207,10 +207,11 @@ pub enum Step {
     UpgradeAll,
     /// A new machine starts without data, and forwards requests until a plan gives it partitions.
     ///
-    /// This step and all later ones are skipped unless the nodes manage a layout.
+    /// The simulator skips this step unless the nodes manage a [layout](crate::layout). The same
+    /// holds for `Destroy`, `Plan`, `Apply` and `FailAdoption`.
     Boot(NodeId),
-    /// A current or former member stops for good. Skipped if the cluster could not remove it
-    /// afterwards.
+    /// The machine of a current or former cluster member stops permanently. Skipped if too few
+    /// replicas would remain to remove the node from the layout.
     Destroy(NodeId),
     /// An operator plans a change. Skipped if the node is down or the planner refuses the change.
     Plan {
@@ -229,11 +230,12 @@ pub enum Step {
         /// The number of the plan.
         name: u32,
     },
-    /// A node commits only some of its batches when it next adopts a layout, and then crashes.
+    /// A node crashes while it stores its next new layout. The node has one write batch for each
+    /// affected partition, and only some of the batches reach its disk.
     FailAdoption {
         /// The node whose commits fail.
         node: NodeId,
-        /// A bit for each batch, from the lowest, that is set if the batch reaches the disk.
+        /// A bit mask. Batch `i` reaches the disk if bit `i % 8` is set.
         committed: u8,
     },
     /// Virtual time advances until the first node has adopted a new layout.
@@ -348,7 +350,7 @@ impl Schedule {
             })
     }
 
-    /// The cluster and its network in one line.
+    /// Describes the cluster and its network in one line.
     pub(super) fn setting(&self) -> String {
         let (config, network) = (&self.node, &self.network);
         let feature = self.feature.map(|feature| format!("{feature}, "));

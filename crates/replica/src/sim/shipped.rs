@@ -7,8 +7,9 @@ use super::report::Report;
 use super::run::{Steps, run};
 use super::schedule::Schedule;
 
-/// A campaign whose nodes run as those of `replica-runtime` and `replicad` do. See
-/// [`Simulation::shipped`](super::Simulation::shipped).
+/// A series of random simulation runs whose nodes use the same protocol options as deployed nodes
+/// of `replica-runtime` and `replicad`. [`Simulation::shipped`](super::Simulation::shipped) lists
+/// the options.
 ///
 /// ```no_run
 /// use replica::sim::{Campaign, Feature, Shipped};

@@ -52,7 +52,7 @@ struct Shrinker<F> {
 }
 
 impl<F: FnMut(&Report) -> bool> Shrinker<F> {
-    /// Whether a candidate still fails; then it is the best.
+    /// Returns whether a candidate still fails, and keeps it if so.
     fn accepts(&mut self, candidate: Schedule) -> bool {
         if self.runs_left == 0 || candidate.node.validate().is_err() {
             return false;
@@ -65,14 +65,14 @@ impl<F: FnMut(&Report) -> bool> Shrinker<F> {
         has_failed
     }
 
-    /// Tries a change of the best; false if it changes nothing.
+    /// Tries a change of the best schedule, and returns whether it was kept.
     fn try_change(&mut self, change: impl FnOnce(&mut Schedule)) -> bool {
         let mut candidate = self.best.clone();
         change(&mut candidate);
         candidate != self.best && self.accepts(candidate)
     }
 
-    /// Tries everything once; whether anything helped.
+    /// Tries each reduction once, and returns whether any was kept.
     fn pass(&mut self) -> bool {
         let steps = self.drop_steps() | self.drop_edits();
         let nodes = self.drop_nodes();
@@ -120,8 +120,7 @@ impl<F: FnMut(&Report) -> bool> Shrinker<F> {
         has_helped
     }
 
-    /// Takes the cluster down to fewer nodes: without what happens at the others, or with that at those
-    /// that are left.
+    /// Tries fewer nodes. The steps of removed nodes are dropped, or moved to the remaining nodes.
     fn drop_nodes(&mut self) -> bool {
         [3, 5, 7, 15].into_iter().any(|nodes| {
             // Plans name the nodes of layout 0.
@@ -182,7 +181,7 @@ impl<F: FnMut(&Report) -> bool> Shrinker<F> {
         has_helped
     }
 
-    /// One key, and less time.
+    /// Tries a single key and shorter waits.
     fn shorten(&mut self) -> bool {
         let mut has_helped = self.try_change(|schedule| {
             for (_, step) in &mut schedule.steps {

@@ -1,4 +1,4 @@
-//! The simulation itself: nodes, a queue of events in virtual time, and the checks after every step.
+//! The state of a simulated cluster, its construction and its accessors.
 
 mod batching;
 mod checks;
@@ -107,12 +107,12 @@ pub struct Simulation<P: Simulated = Lww> {
     pub(super) mints: Mints,
     /// Requests that have not been answered.
     asked: BTreeMap<RequestId, Asked>,
-    /// Operations of the history among them.
+    /// The requests in flight that the history records.
     pending: BTreeMap<RequestId, Operation>,
     replies: BTreeMap<RequestId, Result<Outcome<P::Cell>, RequestError>>,
     next_request: u64,
     lags: Lags,
-    /// What was answered since somebody began to look.
+    /// The replies since `watch_answers`.
     watched: Option<Vec<Watched>>,
     violations: Vec<String>,
     trace: u128,
@@ -122,7 +122,7 @@ pub struct Simulation<P: Simulated = Lww> {
     past: Vec<Counters>,
     /// Virtual milliseconds of the pauses that have ended.
     paused_ms: u64,
-    /// What has waited for nodes that were paused.
+    /// The number of inputs that were queued for paused nodes.
     held: u64,
     batched: u64,
     /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
@@ -131,7 +131,7 @@ pub struct Simulation<P: Simulated = Lww> {
     is_shipped: bool,
 }
 
-/// The node that was asked, and what it has answered.
+/// The node that received a request, and its result.
 pub(super) type Watched = (NodeId, Result<(), RequestError>);
 
 type QueuedId = u64;
@@ -160,9 +160,10 @@ impl<P: Simulated> Simulation<P> {
 
     /// Creates a new cluster whose nodes run as those of `replica-runtime` and `replicad` do.
     ///
-    /// The nodes are [upgraded](Node::handle_upgraded), batch their writes and hedge their reads.
-    /// Unless they gossip, they also manage a [layout](crate::layout). They keep their data over a
-    /// restart only if [`Config::durable`] is set.
+    /// The nodes are [upgraded](Node::handle_upgraded), [batch their writes](Node::batch_writes)
+    /// and [hedge their reads](Node::hedge_reads). Unless they gossip, they also manage a
+    /// [layout](crate::layout). They keep their data over a restart only if [`Config::durable`] is
+    /// set.
     ///
     /// # Panics
     /// Panics if the configuration is invalid.
@@ -259,7 +260,7 @@ impl<P: Simulated> Simulation<P> {
         self.running_partitions().any(|p| p.status().pending > 0)
     }
 
-    /// The owners of a partition that are up, with what they hold of it.
+    /// Iterates over the running replicas of a partition.
     fn up_owners(&self, partition: PartitionId) -> impl Iterator<Item = &Partition<P>> + '_ {
         let owners = self.owners.get(&partition).into_iter().flatten();
         owners.filter_map(move |owner| self.node(*owner)?.partition(partition))

@@ -1,4 +1,4 @@
-//! What a seed draws: a cluster, its faults, and one action after the other.
+//! Draws a cluster, its faults and its actions from a seed.
 
 use bytes::Bytes;
 use rand::RngExt as _;
@@ -15,20 +15,20 @@ use super::system::System;
 use crate::storage::CommitFault;
 use crate::{ClockKind, Config, Gossip, Lww, NodeId};
 
-/// Which faults a seed has on.
+/// The faults that a run enables.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     pub(super) partitions: bool,
     pub(super) crashes: bool,
     skew: bool,
     durable: bool,
-    /// Hints that say of any node that it can or cannot be reached, true or not.
+    /// Reachability hints, which may be wrong.
     hints: bool,
-    /// All operations on one key, in bursts: what races there is.
+    /// Bursts of operations on one key, which provoke races.
     hot_spot: bool,
     /// Commits that fail or are torn, and disks that are rolled back.
     pub(super) disks: bool,
-    /// Clients that name their writes, and ask again for them.
+    /// Writes with idempotency keys, and their retries.
     retries: bool,
     /// Nodes that pause, and clocks that stand still.
     stalls: bool,
@@ -91,19 +91,19 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         straggler: *[0.0, 0.1].choose(rng).unwrap_or(&0.0),
         ..Network::default()
     };
-    // Drawn last: what was drawn before stays the same for seeds that are kept.
+    // New draws go last, so that the recorded seeds keep their settings.
     faults.disks = faults.durable && rng.random_bool(0.5);
     let (names_writes, remembers_few) = (rng.random_bool(0.4), rng.random_bool(0.25));
     let few = *[2, 4, 16].choose(rng).unwrap_or(&2);
     // A gossip store refuses names.
     faults.retries = campaign.retries.unwrap_or(names_writes) && config.gossip.is_none();
-    // A write whose name was forgotten is two writes of one value, which are hard to put in order.
+    // A forgotten idempotency key repeats a value, which makes the checker's search too slow.
     if faults.retries && remembers_few && campaign.system != System::Linearizable {
         config.operation_memory = few;
     }
     let (stalls, mixes) = (rng.random_bool(0.4), rng.random_bool(0.75));
     faults.stalls = campaign.stalls.unwrap_or(stalls);
-    // Where disks may be rolled back, only the word of others makes a node serve again.
+    // If disks can be rolled back, a restarted node must wait for its peers' confirmation.
     let patience_ms = *[100, 1_000, u64::MAX].choose(rng).unwrap_or(&u64::MAX);
     config.restart_patience_ms = match faults.disks {
         true => u64::MAX,
@@ -117,7 +117,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     (schedule, faults)
 }
 
-/// What a system changes of the configuration that was drawn.
+/// Adapts the drawn configuration to the campaign's store.
 pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
     let nodes = config.nodes;
     match campaign.system {
@@ -140,7 +140,7 @@ pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
         System::Gossip => {
             let (fanout, peers) = (campaign.fanout, Vec::new());
             config.gossip = Some(Gossip { fanout, peers });
-            // The log is all that can name what a peer lacks: without one every difference is a transfer.
+            // Without a log, every difference between peers needs a full state transfer.
             config.max_log_events = config.max_log_events.max(20);
             if nodes > player::SMALL {
                 // A round of all nodes is many messages.
@@ -174,7 +174,8 @@ pub(super) fn act<P: Simulated>(player: &mut Player<P>, faults: &Faults, action:
     }
 }
 
-/// A step by lot; `None` if it cannot be, or is more than one and has been taken.
+/// Draws a step. Returns `None` if the step is impossible, or if this function has taken the steps
+/// itself.
 fn draw_step<P: Simulated>(
     player: &mut Player<P>,
     faults: &Faults,
@@ -317,7 +318,7 @@ fn hurry<P: Simulated>(
     }
 }
 
-/// Takes a step; most writes of clients who name theirs get a name, and with it a value of their own.
+/// Takes a step. In a run with retries, most writes get an idempotency key and a unique value.
 fn take<P: Simulated>(player: &mut Player<P>, faults: &Faults, step: Step) {
     let step = match step {
         Step::Write { node, key, value }
@@ -337,7 +338,7 @@ fn take<P: Simulated>(player: &mut Player<P>, faults: &Faults, step: Step) {
     player.take(step);
 }
 
-/// Now and then a client asks again for a write: mostly for one that was not answered yet, or not well.
+/// Sometimes draws a retry, usually of a write that has not succeeded.
 fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step> {
     if player.names() == 0 || !player.simulation.rng().random_bool(0.2) {
         return None;
@@ -353,7 +354,7 @@ fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<S
     Some(Step::Retry { node, name })
 }
 
-/// Now and then a node pauses or a clock stops, and they go on.
+/// Sometimes draws the start or the end of a pause or of a frozen clock.
 fn stall<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step> {
     let (paused, frozen) = (player.paused(), player.frozen());
     let rng = player.simulation.rng();
@@ -367,7 +368,7 @@ fn stall<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step>
     }
 }
 
-/// What takes more bad luck than single steps would ever bring together.
+/// Injects a compound fault that single random steps would almost never produce.
 fn mishap<P: Simulated>(
     player: &mut Player<P>,
     faults: &Faults,
@@ -381,7 +382,7 @@ fn mishap<P: Simulated>(
     let key = keys.choose(rng).cloned().unwrap_or_default();
     let ms = rng.random_range(0..8 * interval_ms);
     let steps = match rng.random_range(0..4) {
-        // A write is on one disk alone. That is lost, and found again.
+        // The only disk that has a write is lost, and later restored.
         0 | 1 if faults.disks => {
             let value = rng.random_bool(0.7).then(|| value(rng, action));
             let (one, other) = (vec![node], nodes);

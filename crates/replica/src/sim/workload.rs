@@ -1,4 +1,4 @@
-//! What the clients of each system do, and what must be true of what they saw.
+//! The clients of each store and feature, and the guarantees that their results must meet.
 
 use bytes::Bytes;
 
@@ -40,7 +40,7 @@ pub(super) use siblings::Siblings;
 pub(super) use tables::Tables;
 pub(super) use timestamped::Timestamped;
 
-/// An operation that is drawn, whatever the system.
+/// A client operation, independent of the store.
 #[derive(Debug, Clone)]
 pub(super) enum Operation {
     Put(Bytes),
@@ -126,7 +126,7 @@ pub(super) trait Workload<P: Simulated> {
         None
     }
 
-    /// Tells the history what is left of the named writes: nobody asks for them any more.
+    /// Records the named writes that remain open, once the clients have stopped retrying.
     fn close(&mut self, _: &mut Simulation<P>) {}
 
     /// Lets time pass. Clients that act on their own do so meanwhile.
@@ -137,7 +137,7 @@ pub(super) trait Workload<P: Simulated> {
     /// Adds the counts of the paths that only the clients see.
     fn count_paths(&self, _: &mut Course) {}
 
-    /// Takes the answers that have come.
+    /// Processes the replies that have arrived.
     fn poll(&mut self, simulation: &mut Simulation<P>);
 
     /// Observes the converged cluster before the liveness check writes to it.
@@ -148,19 +148,19 @@ pub(super) trait Workload<P: Simulated> {
         Vec::new()
     }
 
-    /// What must be true once all is quiet.
+    /// Returns the violations of the guarantees. The cluster must have converged.
     fn check(&mut self, simulation: &mut Simulation<P>, keys: &[Bytes]) -> Vec<String>;
 
-    /// Operations that succeeded, and all.
+    /// Returns the number of successful operations, and the number of all operations.
     fn tally(&self, simulation: &Simulation<P>) -> (usize, usize);
 
-    /// Keys that [`check`](Self::check) could not judge in reasonable time.
+    /// Returns the number of keys that [`check`](Self::check) could not decide in reasonable time.
     fn unjudged(&self) -> usize {
         0
     }
 }
 
-/// Answers that have not come yet, each with what its operation was, and how many have.
+/// The requests in flight, each with the workload's record of it.
 #[derive(Debug)]
 struct Open<T> {
     tickets: Vec<(Ticket, T)>,
@@ -168,7 +168,7 @@ struct Open<T> {
     asked: usize,
 }
 
-/// What a request was answered with.
+/// The result of a request.
 type Answer<P> = Result<Outcome<<P as crate::Policy>::Cell>, RequestError>;
 
 impl<T> Default for Open<T> {
@@ -187,7 +187,7 @@ impl<T> Open<T> {
         self.tickets.push((ticket, operation));
     }
 
-    /// The operations that were answered since the last call.
+    /// Removes and returns the requests that have got their replies.
     fn take<P: Simulated>(&mut self, simulation: &mut Simulation<P>) -> Vec<(T, Answer<P>)> {
         let mut answered = Vec::new();
         let mut open = Vec::new();

@@ -354,8 +354,8 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
         Ok(())
     }
 
-    /// Batches that touch keys of their own and one that all of them touch, so that the rest after a crash
-    /// says what was lost.
+    /// Each batch changes its own keys and one common key, so the contents after a crash show which
+    /// batches were lost.
     fn the_last_batches_survive(&mut self) -> Result<(), Breach> {
         let mut case = Case::new("batches before a crash", (self.make)());
         let batches: Vec<WriteBatch> = (1..=8).map(numbered).collect();

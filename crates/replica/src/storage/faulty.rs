@@ -104,7 +104,7 @@ pub struct FaultRates {
 #[derive(Debug)]
 pub struct FaultyStorage<S = MemoryStorage> {
     durable: S,
-    /// What scans show: all that was committed with `Ok`.
+    /// The contents that scans see: all commits that returned `Ok`.
     volatile: MemoryStorage,
     /// Commits that the storage below does not have, oldest first.
     cached: VecDeque<WriteBatch>,
@@ -312,7 +312,7 @@ impl<S: Storage> Storage for FaultyStorage<S> {
     }
 }
 
-/// What a storage holds.
+/// Copies the contents of a storage into memory.
 fn copy(storage: &impl Storage) -> Result<MemoryStorage, StorageError> {
     let mut batch = WriteBatch::default();
     for table in Table::ALL {

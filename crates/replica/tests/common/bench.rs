@@ -52,7 +52,7 @@ pub(crate) struct Bench<P: Policy = Lww, S = MemoryStorage> {
     /// The random number of each node's present start.
     pub(crate) lives: BTreeMap<u32, u64>,
     requests: u64,
-    /// Times that a node had something to make durable.
+    /// The number of commits on all nodes.
     pub(crate) commits: u64,
     /// The size of all keys and values in those commits.
     pub(crate) committed_bytes: usize,
@@ -61,7 +61,7 @@ pub(crate) struct Bench<P: Policy = Lww, S = MemoryStorage> {
     pub(crate) max_deliveries: usize,
     /// Whether the invariants are checked after every input.
     pub(crate) checks: bool,
-    /// Whether a disk has changed what it holds, so that I3 need not hold.
+    /// Whether a disk is corrupt, so that I3 need not hold.
     pub(crate) are_damaged: bool,
 }
 
@@ -132,7 +132,7 @@ impl<P: Policy, S: Storage> Bench<P, S> {
         &self.nodes[&node]
     }
 
-    /// Feeds an input, releases what it brings about, and checks.
+    /// Passes an input to a node, commits its batch, collects its outputs, and checks it.
     pub(crate) fn feed(&mut self, node: u32, input: impl FnOnce(&mut Partition<P>, Now)) {
         if self.down.contains(&node) {
             return;
@@ -195,7 +195,7 @@ impl<P: Policy, S: Storage> Bench<P, S> {
         }
     }
 
-    /// A request as a client makes it; the reply is found under the number that is returned.
+    /// Submits a client request, and returns the number of its reply.
     pub(crate) fn ask(&mut self, node: u32, request: Request<P::Write>) -> u64 {
         self.requests += 1;
         let id = self.requests;
@@ -218,7 +218,7 @@ impl<P: Policy, S: Storage> Bench<P, S> {
         self.feed(node, |p, now| p.handle_accept_loss(now));
     }
 
-    /// Delivers what matches until nothing that matches is in flight.
+    /// Delivers matching messages until none is in flight, and returns their number.
     pub(crate) fn run(&mut self, matches: impl Fn(&Flight<P::Cell>) -> bool) -> usize {
         let mut delivered = 0;
         while let Some(at) = self.bag.iter().position(&matches) {

@@ -9,11 +9,11 @@ use crate::driver::threading::{
 };
 use crate::{Config, Envelope, NodeId, Partition, PartitionId, Policy, State};
 
-/// How often a busy lock is tried again before its node is left a message: about as long as joining a
-/// write takes.
+/// The attempts to take a busy lock before a message goes into the inbox. They take about as long
+/// as joining a write.
 const SPINS: usize = tries(200);
 
-/// Messages that may lie in front of a busy node. More are lost, as on a network, and sent again.
+/// The capacity of an inbox. Further messages are dropped, as on a network, and resent.
 const MAX_INBOX: usize = 1 << 16;
 
 /// A message on its way.
@@ -25,22 +25,21 @@ pub(super) struct Delivery<C> {
     /// The sender's epoch. Hints belong to no epoch, and carry 0.
     pub(super) epoch: u32,
     pub(super) envelope: Envelope<C>,
-    /// Whether it has taken its time on the way.
+    /// Whether the simulated latency has passed.
     pub(super) has_travelled: bool,
 }
 
 /// One partition of one node.
 ///
-/// Whoever leaves a message in the inbox afterwards tries the lock, and whoever gives up the lock
-/// afterwards looks into the inbox: so a message left in front of a busy node is always seen by one of
-/// the two.
+/// A thread tries the lock after it has put a message into the inbox, and checks the inbox after it
+/// has released the lock. So the sender or the lock holder sees every queued message.
 #[derive(Debug)]
 pub(super) struct NodeCell<P: Policy> {
     pub(super) node: NodeId,
     pub(super) config: Config,
     /// The other replicas of the partition in layout 0.
     pub(super) peers: Vec<NodeId>,
-    /// Held for the time of some inputs, never while another node's is waited for.
+    /// A thread never waits for another node's lock while it holds this one.
     state: RwLock<NodeState<P>>,
     inbox: Mutex<Vec<Delivery<P::Cell>>>,
     pub(super) waiting: Waiting<P::Cell>,
@@ -53,7 +52,7 @@ pub(super) struct NodeState<P: Policy> {
     pub(super) partition: Option<Partition<P>>,
     pub(super) has_failed: bool,
     pub(super) last_request: u64,
-    /// How often the state machine has been dropped. Requests of an earlier life are never answered.
+    /// How often the state machine has been dropped. A dropped one replies to no request.
     pub(super) ends: u64,
     pub(super) subscribers: Subscribers,
 }
@@ -79,8 +78,8 @@ impl<P: Policy> NodeState<P> {
         }
     }
 
-    /// Tells the subscribers what has changed, once the node serves: before that they could not read it.
-    /// The lock is still held, so whoever reads because of it sees the change.
+    /// Reports the changed keys, once the node serves reads. The lock is still held, so a
+    /// subscriber's read sees the change.
     pub(super) fn tell_subscribers(&mut self) {
         if self.subscribers.is_empty() {
             return;
@@ -140,7 +139,8 @@ impl<P: Policy> NodeCell<P> {
             .unwrap_or_else(|poisoned| self.bury(poisoned))
     }
 
-    /// Takes the lock unless another writer holds it for longer than a moment.
+    /// Takes the lock, or returns `None` if another writer holds it for long. That writer will
+    /// check the inbox.
     pub(super) fn try_enter(&self) -> Option<Guard<'_, P>> {
         for _ in 0..SPINS {
             match self.state.try_write() {
@@ -185,7 +185,7 @@ impl<P: Policy> NodeCell<P> {
         }
     }
 
-    /// Leaves a message in front of a busy node. If it is not busy any more, returns all that was left.
+    /// Puts a message into the inbox. If the node is no longer busy, takes all queued messages.
     pub(super) fn leave(&self, delivery: Delivery<P::Cell>) -> Vec<Delivery<P::Cell>> {
         let mut inbox = lock(&self.inbox);
         if inbox.len() < MAX_INBOX {
@@ -193,7 +193,7 @@ impl<P: Policy> NodeCell<P> {
         }
         drop(inbox);
         match self.peek() {
-            // Whoever else reads does not look into the inbox.
+            // Readers do not check the inbox.
             Some(reader) => {
                 drop(reader);
                 self.take_left()
@@ -202,13 +202,12 @@ impl<P: Policy> NodeCell<P> {
         }
     }
 
-    /// What was left in front of the node while it was busy.
+    /// Empties the inbox.
     pub(super) fn take_left(&self) -> Vec<Delivery<P::Cell>> {
         std::mem::take(&mut *lock(&self.inbox))
     }
 
-    /// The state machine has panicked under a thread that held the lock: nobody knows what state it is
-    /// in, so the node has failed. The others go on.
+    /// Fails the node after a panic under its lock, which leaves its state unknown.
     fn bury<'a>(&self, poisoned: PoisonError<Guard<'a, P>>) -> Guard<'a, P> {
         let mut guard = poisoned.into_inner();
         self.state.clear_poison();
@@ -224,7 +223,8 @@ impl<P: Policy> NodeCell<P> {
         self.waiting.answer_all(&self.failed());
     }
 
-    /// What is said of a request that the node has failed under. Whoever has asked knows whether it was a write.
+    /// Returns the error for a request in flight when the node fails. The waiting thread corrects
+    /// it for a read.
     pub(super) const fn failed(&self) -> super::waiting::Answer<P::Cell> {
         Err(crate::RequestError::NodeFailedUnderWrite(self.node))
     }

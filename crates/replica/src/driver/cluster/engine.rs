@@ -45,7 +45,7 @@ pub(super) struct Engine<P: Policy> {
     seed: AtomicU64,
 }
 
-/// What one call has to do.
+/// The messages and replies that one thread has yet to deliver.
 #[derive(Debug)]
 pub(super) struct Work<C> {
     pub(super) queue: VecDeque<Delivery<C>>,
@@ -235,7 +235,7 @@ impl<P: Policy> Engine<P> {
         self.release(cell, state, work);
     }
 
-    /// The next message, if it is for the same node and no bulk.
+    /// Takes the next message if it is for the same cell and can be delivered now.
     fn next_for(
         &self,
         cell: &NodeCell<P>,
@@ -250,7 +250,7 @@ impl<P: Policy> Engine<P> {
         if fits { queue.pop_front() } else { None }
     }
 
-    /// Does what is due at a node, unless it is busy: then it is due at the next tick too.
+    /// Runs a cell's timers. A busy cell runs them at the next tick.
     pub(super) fn tick(&self, cell: &NodeCell<P>) {
         let Some(state) = cell.peek() else { return };
         let due = state.partition.as_ref().and_then(Partition::deadline);
@@ -275,8 +275,7 @@ impl<P: Policy> Engine<P> {
         self.run(&mut work);
     }
 
-    /// Gives up a node's lock and takes over what its inputs have brought about, with what was left in
-    /// front of it meanwhile.
+    /// Releases a cell's lock, and moves its outputs and its inbox into `work`.
     pub(super) fn release(
         &self,
         cell: &NodeCell<P>,
@@ -339,7 +338,7 @@ impl<P: Policy> Engine<P> {
         }
     }
 
-    /// The time, read under the lock of the node it is for, so that it never goes back there.
+    /// Returns the time. Call this under a node's lock, so that its time never decreases.
     pub(super) fn now(&self) -> Now {
         let elapsed_ms = self.start.elapsed().as_millis() as u64;
         let unix_ms = self.start_unix_ms.load(Ordering::Relaxed) + elapsed_ms;

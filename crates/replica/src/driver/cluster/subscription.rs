@@ -1,4 +1,4 @@
-//! Who wants to know which keys change at a node.
+//! Subscriptions to the keys that change on a node.
 
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
@@ -77,8 +77,9 @@ pub enum SubscriptionError {
     /// The cluster has been dropped, so no more notifications will arrive.
     #[error("the subscription is closed because the cluster was dropped")]
     Closed,
-    /// This node and all other replicas of some keys do not report their changes. The error repeats
-    /// while that lasts. Afterwards the subscription reports the changes, or [`Missed`](Self::Missed).
+    /// Some keys are not being watched, because none of their replicas, including the given node,
+    /// is reachable and upgraded. The error repeats while that lasts. Afterwards the subscription
+    /// reports the changes, or [`Missed`](Self::Missed).
     #[error(
         "the subscription does not cover the keys of {0}, which is unreachable or needs an upgrade"
     )]

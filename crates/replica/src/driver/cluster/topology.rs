@@ -37,7 +37,7 @@ impl<P: Policy> Engine<P> {
         self.announce(&mut topology);
     }
 
-    /// Drops a node's state machine. Nobody waits for it any longer.
+    /// Drops a cell's state machine, and fails its requests.
     fn take_down(&self, cell: &NodeCell<P>) {
         let mut state = cell.enter();
         cell.end(&mut state);
@@ -124,8 +124,8 @@ impl<P: Policy> Engine<P> {
         self.release_and_run(cell, state);
     }
 
-    /// Tells the subscribers of all that a partition shows which has outlived another of its node: they have heard that
-    /// the node has failed, and what they had not taken by then is forgotten.
+    /// Reports all keys of a partition that survived the failure of another one on its node. That
+    /// failure discarded the subscribers' pending notifications.
     fn tell_of_all(&self, cell: &NodeCell<P>) {
         let mut state = cell.enter();
         state.tell_subscribers_of_all();
@@ -151,7 +151,7 @@ impl<P: Policy> Engine<P> {
             if let Some(partition) = state.partition.as_mut().filter(|_| is_first) {
                 partition.watch_changes(true);
             }
-            // Messages may have been left in front of the node meanwhile.
+            // Messages may have arrived in the inbox meanwhile.
             self.release_and_run(cell, state);
         }
         queue
@@ -223,9 +223,8 @@ impl<P: Policy> Engine<P> {
         }
     }
 
-    /// Whether all nodes that have not failed serve and know the same of every key. Exceptions may
-    /// remain: of an event that only a lost incarnation held, others may know that it is obsolete for
-    /// some keys, and nobody can tell them of the rest.
+    /// Returns whether all running replicas serve and have equal causal contexts. Contexts for key
+    /// ranges may remain, for dots that only a lost incarnation had.
     pub(super) fn is_settled(&self) -> bool {
         let layout = self.layout();
         !layout.is_changing()

@@ -78,19 +78,21 @@ pub enum PlanError {
         /// The member with the higher ID.
         second: NodeId,
     },
-    /// Another change is running, and this one is not an amendment.
+    /// Another change is running. Until it ends, a change may only cancel it, declare nodes dead,
+    /// or set addresses or the copy rate.
     #[error("a change is still running in layout {version}; wait for it, or cancel it")]
     Running {
         /// The version of the layout.
         version: u32,
     },
-    /// Partitions are copying, and the running change does not remove the node to declare dead.
+    /// The node cannot be declared dead now. While partitions are copying, that is possible only
+    /// for a node that the running change removes.
     #[error(
         "the running change does not remove {0}; cancel the change or wait for it, then declare \
          the node dead"
     )]
     NotLeaving(NodeId),
-    /// No partition is copying.
+    /// There is nothing to cancel. A change can be cancelled only while a partition is copying.
     #[error("there is nothing to cancel: no partition is copying")]
     NothingToCancel,
     /// The layout already is as the change describes.
@@ -110,7 +112,8 @@ pub enum PlanError {
         /// The number of replicas that it needs.
         needed: u32,
     },
-    /// Without the dead nodes, the nodes could not agree on any layout.
+    /// The remaining live nodes would be no majority of the nodes that store the layout, so they
+    /// could not agree on a new one.
     #[error(
         "only {live} of the {replicas} nodes that store the layout would be alive, which is not a \
          majority; start a node again under its old ID"
@@ -147,19 +150,23 @@ pub enum ApplyError {
         /// The node's current version.
         current: u32,
     },
-    /// The plan's change leads to another layout in this cluster. Nothing was changed.
+    /// The cluster planned the same change and got a different result. The plan was edited, or made
+    /// for another cluster or by another software version. Nothing was changed.
     #[error("the plan was edited, or made for another cluster or by another version; plan again")]
     Mismatch,
     /// The change is impossible or unsafe in the current layout. Nothing was changed.
     #[error(transparent)]
     Refused(#[from] PlanError),
-    /// A node may still run version 0.1.0. Nothing was changed.
+    /// The layout cannot change yet, because some node may still run version 0.1.0. Nothing was
+    /// changed.
     #[error("the layout can change only after every node has been upgraded from version 0.1.0")]
     NotUpgraded,
-    /// The node does not manage a layout. Nothing was changed.
+    /// The node's layout cannot change, because the node gossips or was not started with
+    /// [`Node::open`](crate::Node::open). Nothing was changed.
     #[error("this node has a fixed layout; start it with `Node::open`, and not in gossip mode")]
     Fixed,
-    /// The nodes did not agree in time. The plan may still take effect.
+    /// The nodes did not agree on the new layout within the timeout. The plan may still take
+    /// effect.
     #[error(
         "a majority of the nodes that store the layout did not reply within {timeout_ms} ms; the \
          plan may still take effect, so check the layout's status"

@@ -14,14 +14,15 @@ use crate::{Config, GivenUp, NodeId};
 pub enum Warning {
     /// The write quorum needs every replica, so one failed node stops writes at level `Quorum`.
     NodeFailureStopsWrites,
-    /// The other zones hold less than a write quorum of some partitions.
+    /// The failure of one zone would stop writes at level `Quorum` in some partitions, because too
+    /// few of their replicas are in other zones.
     ZoneFailureStopsWrites {
         /// The zone.
         zone: String,
         /// The number of partitions that cannot be written while the zone is down.
         partitions: u32,
     },
-    /// The quorums give up a guarantee.
+    /// The quorums are too small to provide the given guarantee.
     GivesUp(#[serde(with = "GivenUpFormat")] GivenUp),
     /// The cluster grows, but its replication factor stays below 3.
     FewReplicas {

@@ -9,8 +9,8 @@ use crate::storage::CommitFault;
 use crate::{NodeId, Partition, State};
 
 impl<P: Simulated> Player<P> {
-    /// Whether a node has all its data, in every partition that it owns: it serves, or waits for others to confirm
-    /// what it has.
+    /// Returns whether a node has all its data: each partition serves, or is rejoining after a
+    /// restart.
     pub(super) fn has_data(&self, node: NodeId) -> bool {
         let is_older = self.rolled_back.iter().any(|(older, ..)| *older == node);
         self.simulation.node(node).is_some_and(|state| {
@@ -23,9 +23,8 @@ impl<P: Simulated> Player<P> {
         })
     }
 
-    /// Whether one more node may lose its data: fewer than make up a write quorum may be without theirs at
-    /// once; in a large cluster, of the owners of each partition. A gossip store promises nothing to those
-    /// who lose theirs.
+    /// Returns whether `node` may lose its data. Fewer nodes than a write quorum may lack their
+    /// data at once; a large cluster counts them per partition. A gossip store allows any loss.
     pub(super) fn may_lose_data(&self, node: NodeId) -> bool {
         let config = self.simulation.config();
         if config.gossip.is_some() {
@@ -53,7 +52,7 @@ impl<P: Simulated> Player<P> {
         })
     }
 
-    /// Whether a node that is up may go down: if its data goes with it, only while enough others have
+    /// Returns whether `node` may crash. If the crash loses its data, enough other nodes must have
     /// theirs.
     pub(in crate::sim) fn may_fail(&self, node: NodeId) -> bool {
         let is_there = self.simulation.node(node).is_some();
@@ -123,9 +122,9 @@ impl<P: Simulated> Player<P> {
         self.disk_faults.lost_tails += 1;
     }
 
-    /// Lets the next commit of a node fail. It is torn only where that is sure to show: a store by time
-    /// loses at most tombstones of a commit that it does not refuse, and others may show less than they
-    /// know.
+    /// Makes the next commit of a node fail. Only a last-writer-wins store gets torn commits,
+    /// because it rejects the disk or loses at most tombstones. Other stores may silently lose
+    /// values.
     pub(super) fn fail_commit(&mut self, node: NodeId, fault: CommitFault) {
         if !self.simulation.config().durable || self.simulation.node(node).is_none() {
             return;

@@ -1,4 +1,4 @@
-//! Disks that lose an entry and say nothing: an audit must find it.
+//! Disks that silently lose an entry. A checksum comparison must find the loss.
 
 use bytes::Bytes;
 use crdt::Cell as _;
@@ -8,7 +8,8 @@ use crate::NodeId;
 use crate::sim::oracle::Simulated;
 
 impl<P: Simulated> Player<P> {
-    /// Takes an entry from the disk of a node, and waits until the node has found out. It recovers under whatever faults follow.
+    /// Removes an entry from a node's disk, and waits until the node notices. The node then
+    /// recovers during the following faults.
     pub(super) fn damage(&mut self, node: NodeId, key: &Bytes) {
         let config = self.simulation.config();
         if config.durable && config.audit_interval_ms > 0 && self.is_outvoted(key) {
@@ -24,11 +25,12 @@ impl<P: Simulated> Player<P> {
 
     fn damage_at_rest(&mut self, node: NodeId, key: &Bytes) {
         let limit_ms = self.schedule.settle_ms;
-        // Whoever reads the key takes the damage for a deletion, and an owner may go on asking when its client has been answered.
+        // A read would take the missing entry for a delete, even a read that continues after its
+        // reply.
         let has_ended = self.run_until(limit_ms, |player| !player.simulation.has_pending());
         let under_way_ms = self.simulation.network.longest_ms();
         self.simulation.run_for(under_way_ms + 1);
-        // Whoever lacks something may fetch the damage with it.
+        // A replica that is behind could copy the loss.
         let (_, is_settled) = self.simulation.run_rounds(limit_ms);
         let mut held = self.simulation.held(key).into_iter();
         // Expiry would remove the entry everywhere before an audit finds the damage.
@@ -48,7 +50,7 @@ impl<P: Simulated> Player<P> {
         if !self.run_until(limit_ms, |player| !player.simulation.is_damaged(node)) {
             self.violation(&format!("{node} has lost {key:?} and has not noticed"));
         }
-        // What it has shown to others arrives.
+        // Let the damaged node's messages arrive.
         self.simulation.run_for(under_way_ms + 1);
         let after = self.simulation.counters();
         self.audits_of_damages += after.audits_failed - before.audits_failed;

@@ -1,4 +1,4 @@
-//! Whether a cluster works again after all faults: what is safe because it does nothing is of no use.
+//! Checks that a cluster serves again after all faults. A cluster that does nothing must not pass.
 
 use bytes::Bytes;
 
@@ -7,25 +7,25 @@ use crate::sim::oracle::Simulated;
 use crate::sim::workload::{Kind, Operation, Task};
 use crate::{Level, Node, NodeId, RequestError};
 
-/// Rounds within which all nodes must know the same again after new writes on a network without faults. Most
-/// need one or two; the rest is for nodes that compare themselves with one peer in each round, and learn last of
-/// what was written first.
+/// The sync intervals within which a healthy cluster must converge after new writes. Most need one
+/// or two, but a node that syncs with one peer per interval can need more.
 const MAX_ROUNDS: u64 = 40;
 
-/// How often a request is made until it must have succeeded: there are two reasons to make it again.
+/// The attempts within which a request must succeed. See `may_succeed_now` for the two reasons to
+/// retry.
 pub(super) const MAX_ATTEMPTS: usize = 3;
 
-/// Nodes through which new writes and reads are made at most, evenly spread: of a thousand writers each comparison
-/// would have to tell, and learning of their writes would take longer than all that was before.
+/// The most nodes that get new requests. Converging on the writes of a thousand nodes would take
+/// longer than the rest of the run.
 const MAX_NODES: usize = 100;
 
-/// A trial that has failed, and what was said of it, if anything.
+/// A failed request, with its error if it got a reply.
 type Failed = (Task, Option<RequestError>);
 
 impl<P: Simulated> Player<P> {
-    /// Makes a new write and a new read through each node, or through a hundred of more, at each level that the system
-    /// offers. All must succeed, a few after they were made again, and all nodes must know the same again soon after.
-    /// Returns after how many rounds they do.
+    /// Writes and reads through up to `MAX_NODES` nodes, at each level of the workload. All
+    /// requests must succeed, and the cluster must converge again. Returns the sync intervals that
+    /// this took.
     pub(super) fn check_liveness(&mut self) -> usize {
         let all = self.simulation.node_ids();
         let step = (self.schedule.node.nodes as usize).div_ceil(MAX_NODES);
@@ -48,7 +48,7 @@ impl<P: Simulated> Player<P> {
         rounds.len()
     }
 
-    /// Makes an operation through each of some nodes, each with a key of its own.
+    /// Runs one operation through each of `nodes`, each on its own key.
     fn try_all(
         &mut self,
         nodes: &[NodeId],
@@ -83,10 +83,10 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// Whether all that has failed is to be asked for once more, and waits until it can succeed. Physical clocks are
-    /// right by now, but a key, or a node, may have a time of when one was ahead. And a write that is forwarded to an owner
-    /// that has started anew since it was last asked is not carried out: the former life of the owner might have
-    /// done so. The answer says that its outcome is open.
+    /// Returns whether all failures allow a retry, and waits until the retry can succeed. A key or
+    /// a node may still have a timestamp from a clock that was ahead. Also, a replica that has
+    /// restarted reports an unknown outcome for a forwarded write, which it might have executed
+    /// before the restart.
     fn may_succeed_now(&mut self, failed: &[Failed]) -> bool {
         let mut ahead_ms = 0;
         for (_, error) in failed {
@@ -94,7 +94,8 @@ impl<P: Simulated> Player<P> {
                 Some(RequestError::TimestampAhead { ahead_ms: by, .. }) => {
                     ahead_ms = ahead_ms.max(*by);
                 }
-                // The clocks that it is ahead of may stand in the future too, and come no nearer until that is there.
+                // The other logical clocks may be ahead too. They advance only once real time
+                // reaches them.
                 Some(RequestError::ClockAhead {
                     node, ahead_ms: by, ..
                 }) => {
@@ -119,7 +120,7 @@ impl<P: Simulated> Player<P> {
         !failed.is_empty()
     }
 
-    /// Makes operations; returns those that have failed, with what was said of them.
+    /// Runs operations, and returns those that fail.
     fn try_once(&mut self, trials: Vec<Task>) -> Vec<Failed> {
         self.simulation.watch_answers();
         for trial in &trials {

@@ -1,4 +1,4 @@
-//! A break in a run, for faults of which nothing is promised while requests are under way.
+//! Makes the cluster quiescent, for faults that it tolerates only without requests in flight.
 
 use crdt::{Dot, Knows as _};
 
@@ -9,8 +9,8 @@ use crate::sim::oracle::Simulated;
 use std::sync::Arc;
 
 impl<P: Simulated> Player<P> {
-    /// Mends network and disks, lets `fault` befall a node when all have come to rest, and breaks them again as they were.
-    /// Nothing happens while a node is down or paused, nor in a gossip store.
+    /// Suspends network and disk faults, injects `fault` once the cluster is quiescent, and resumes
+    /// the faults. Does nothing while a node is down or paused, or in a gossip store.
     pub(super) fn at_rest(&mut self, node: NodeId, fault: impl FnOnce(&mut Self)) {
         let gossips = self.simulation.config().gossip.is_some();
         if gossips || !self.down.is_empty() || !self.paused().is_empty() {
@@ -25,8 +25,8 @@ impl<P: Simulated> Player<P> {
         let network = std::mem::take(&mut self.simulation.network);
         let limit_ms = self.schedule.settle_ms;
         let faults = self.simulation.heal_disks();
-        // Until it has heard from others the node would reuse the events that it has lost, for a request that is
-        // forwarded to it; and those that nobody else knows are lost with its disk.
+        // Before it hears from its peers, the node would reuse its lost dots for a forwarded
+        // request. Writes that no peer has seen would be lost with its disk.
         let is_quiet = |player: &Self| {
             let mut nodes = player.simulation.node_ids();
             player.simulation.is_layout_settled()
@@ -47,7 +47,7 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// Whether of each event of a node some other owner knows.
+    /// Returns whether each write of `node` has reached another replica.
     fn is_known_by_others(&self, node: NodeId) -> bool {
         let Some(state) = self.simulation.node(node) else {
             return false;

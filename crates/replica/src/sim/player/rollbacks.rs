@@ -1,4 +1,4 @@
-//! Disks that are rolled back: when that may happen, and who must notice.
+//! Rolls disks back, and checks that the nodes notice.
 
 use crdt::{CausalContext, Dot, Knows as _, ReplicaId};
 
@@ -9,9 +9,10 @@ use crate::sim::simulation::{Disk, open};
 use crate::{NodeId, Partition, PartitionId, Start, State};
 
 impl<P: Simulated> Player<P> {
-    /// Starts a node with an older image of its disk. Where it has written since what a write quorum knows, that may
-    /// happen at any moment, like any loss of data. Otherwise nothing can tell that it is not what it was, and what it
-    /// has acknowledged may be on its way: then all must be at rest.
+    /// Restarts a node from an older image of its disk. If a write quorum has one of its later
+    /// writes, this may happen at any time, like any loss of data. Otherwise the rollback is
+    /// undetectable and the node's acknowledgements may be in flight, so the cluster must be
+    /// quiescent.
     pub(super) fn roll_back(&mut self, node: NodeId) {
         let gossips = self.simulation.config().gossip.is_some();
         let Some(image) = self.images.get(&node).cloned() else {
@@ -61,8 +62,8 @@ impl<P: Simulated> Player<P> {
         self.rolled_back.extend(older);
     }
 
-    /// Whether an image is older than what a node has shown to a write quorum, in every partition that it owns and by
-    /// an event of the identity that it has there.
+    /// Returns whether, in each of the node's partitions, a write quorum has a write under the
+    /// node's replica ID that the image lacks.
     fn is_shown_to_be_older(&self, node: NodeId, image: &Disk) -> bool {
         let config = crate::Config {
             node,
@@ -77,7 +78,7 @@ impl<P: Simulated> Player<P> {
         let (Ok(older), Some(state)) = (restored, self.simulation.node(node)) else {
             return false;
         };
-        // Whose patience ends serves with what it has.
+        // After its restart timeout, a node serves without confirmation.
         let waits = self.simulation.config().restart_patience_ms == u64::MAX;
         let everybody_has_data = self.simulation.node_ids().all(|node| self.has_data(node));
         waits
@@ -108,7 +109,7 @@ impl<P: Simulated> Player<P> {
             })
     }
 
-    /// Checks that nobody serves as who it was before its disk was rolled back, and forgets who has noticed.
+    /// Checks that no rolled-back replica serves under its old ID, and forgets those with a new ID.
     pub(super) fn check_rolled_back(&mut self) {
         let mut serving = Vec::new();
         let simulation = &self.simulation;
@@ -128,8 +129,8 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// What each of the others knows that somebody has written. Who closes a writer counts all that it could have
-    /// written as known, and each owner closes it in its own time.
+    /// Returns the writes that each other replica has seen. Omits the lost dots of sealed
+    /// incarnations, because the replicas seal at different times.
     fn knowledge_of_others(&self, node: NodeId) -> Vec<(PartitionId, CausalContext)> {
         let written = |(partition, other): (PartitionId, &Partition<P>)| {
             let known = other.replica().knowledge().base();
@@ -147,8 +148,8 @@ impl<P: Simulated> Player<P> {
             })
     }
 
-    /// The partitions in which others know of events of this node that it does not know itself, or of a
-    /// later life of it, each with its identity.
+    /// Returns the partitions, with the node's replica IDs, in which a peer has seen later writes
+    /// or a later incarnation of `node`.
     fn must_notice(&self, node: NodeId) -> Vec<(PartitionId, ReplicaId)> {
         let Some(state) = self.simulation.node(node) else {
             return Vec::new();

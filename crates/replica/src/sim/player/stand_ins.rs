@@ -1,12 +1,12 @@
-//! Machines that are taken for dead and replaced, and then go on.
+//! Machines that are presumed dead and replaced, and then return.
 
 use super::Player;
 use crate::sim::oracle::Simulated;
 use crate::{Node, NodeId, Partition};
 
 impl<P: Simulated> Player<P> {
-    /// Lets another machine serve in the place of a node for `ms`, and waits until the node has found out. It takes a new name under
-    /// whatever faults follow.
+    /// Lets another machine serve as `node` for `ms`, and waits until the original notices. The
+    /// original takes a new replica ID during the following faults.
     pub(super) fn stand_in(&mut self, node: NodeId, ms: u64) {
         self.at_rest(node, |player| {
             // No member contacts a node outside the layout, and nobody replaces such a machine.

@@ -1,4 +1,4 @@
-//! The end of a run: the cluster settles, goes on, and all that it has promised is judged.
+//! The end of a run: the cluster converges and serves again, and its guarantees are checked.
 
 use super::liveness::MAX_ATTEMPTS;
 use super::{Player, keys};
@@ -9,8 +9,8 @@ use crate::sim::simulation::Round;
 use crate::{NodeId, RequestError};
 
 impl<P: Simulated> Player<P> {
-    /// Asks once more for all writes with a name that were not answered well, each through another node. What fails is
-    /// asked for again: a retry gives way to another of the same write, whose questions may come long after its end.
+    /// Retries the open named writes through varying nodes. This takes several attempts, because a
+    /// retry yields to the delayed queries of another retry of the same write.
     fn ask_for_what_is_open(&mut self) {
         let nodes: Vec<NodeId> = self.simulation.node_ids().collect();
         for attempt in 0..MAX_ATTEMPTS as u32 {
@@ -22,8 +22,8 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// What is wrong with the writes that have a name. Each of them is known to have happened or not by now,
-    /// unless a node has lost its data, is too far behind another's clock to write, or forgets tombstones of that time.
+    /// Returns the violations of named writes. Each must have succeeded by now, unless a node has
+    /// lost data, or a clock or the garbage-collection watermark rejects its timestamp.
     fn judge_names(&mut self, tally: &mut NamedWrites) -> Vec<String> {
         let has_lost_data = self.simulation.has_lost_data();
         let has_switched = self.simulation.layout_changes().switches > 0;
@@ -48,7 +48,7 @@ impl<P: Simulated> Player<P> {
                     may_take_effect: true,
                     ..
                 } if has_switched => true,
-                // A node that has asked more than one owner does not say for what the last of them has refused it.
+                // A node that has tried several replicas does not report why the last one refused.
                 RequestError::OutcomeUnknown { denied: 0, .. } => self.horizon > 0,
                 _ => false,
             };
@@ -80,7 +80,7 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    /// What is to be known of a cluster that has not converged.
+    /// Describes a cluster that has not converged.
     fn not_converged(&self) -> Vec<String> {
         let limit_s = self.schedule.settle_ms / 1000;
         let mut found = vec![format!(

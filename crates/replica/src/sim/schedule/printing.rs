@@ -101,7 +101,7 @@ fn option_lines(schedule: &Schedule) -> Vec<String> {
 }
 
 impl fmt::Display for Schedule {
-    /// A test, as Rust text that needs nothing but this crate.
+    /// Writes the Rust source of a test that runs this schedule. The test needs only this crate.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = format!("{:?}_{}", self.system, self.seed).to_lowercase();
         let config = config_lines(&self.node);

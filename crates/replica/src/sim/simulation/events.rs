@@ -29,7 +29,7 @@ impl<P: Simulated> Simulation<P> {
                     self.deliver(from, to, *message);
                 }
             }
-            // It is asked what is due when it goes on.
+            // A paused node runs its timers when it resumes.
             Some(Queued::Wake(node)) if self.is_paused(node) => {}
             Some(Queued::Wake(node)) => {
                 let due = self.nodes.get_mut(&node).and_then(|n| {
@@ -65,7 +65,7 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Releases what an input has brought about, and checks the node.
+    /// Commits a node's batches, checks the node, and sends its outputs.
     pub(super) fn after_input(&mut self, id: NodeId) {
         let Some(sim_node) = self.nodes.get_mut(&id) else {
             return;
@@ -135,7 +135,7 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Adds what happened to the trace; returns how many bytes it takes.
+    /// Adds an event to the trace hash, and returns its encoded size.
     pub(super) fn note_trace(&mut self, happened: &impl serde::Serialize) -> u64 {
         let bytes = postcard::to_stdvec(happened).expect("messages serialise into memory");
         let chained = (self.trace >> 64) as u64 ^ self.trace as u64;

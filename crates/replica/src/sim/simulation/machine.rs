@@ -26,13 +26,13 @@ pub(super) struct SimNode<P: Simulated> {
     pub(super) wakes_at: Option<u64>,
     /// How its next commit fails.
     pub(super) next_fault: Option<CommitFault>,
-    /// What has waited for it since it was paused.
+    /// The inputs that are queued while the node is paused.
     pub(super) pause: Option<Pause<P>>,
-    /// What its physical clock shows while it stands still.
+    /// The reading of the physical clock while it is frozen.
     pub(super) frozen_unix_ms: Option<u64>,
-    /// What its partitions held when it was checked last, if that was since it started.
+    /// The state of the partitions at the last check since the node started.
     pub(super) checked: Vec<Checked<P>>,
-    /// Whether it lacks an entry and has not found out yet: so long no invariant holds of it.
+    /// Whether the node has lost an entry without noticing. Its invariants do not hold meanwhile.
     pub(super) is_damaged: bool,
     /// Whether the machine has stopped for good.
     pub(super) is_destroyed: bool,
@@ -135,7 +135,7 @@ impl<P: Simulated> Simulation<P> {
     /// configured to be durable.
     #[doc(alias = "crash")]
     pub fn fail(&mut self, node: NodeId) {
-        // What has waited for it is lost with it.
+        // The queued inputs of a paused node are lost.
         drop(self.end_pause(node));
         let failed = self.nodes.get_mut(&node).and_then(|n| {
             (n.next_fault, n.next_adoption, n.has_failed) = (None, None, false);
@@ -236,7 +236,7 @@ impl<P: Simulated> Simulation<P> {
         Some((sim_node.node.take()?, std::mem::take(&mut sim_node.storage)))
     }
 
-    /// Lets a machine that was set aside go on. Whatever was in its place is gone.
+    /// Resumes a machine that was set aside, and discards its replacement.
     pub(in crate::sim) fn put_back(&mut self, node: NodeId, (state, disk): (Node<P>, Disk)) {
         self.fail(node);
         self.set_disk(node, disk);

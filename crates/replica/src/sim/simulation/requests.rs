@@ -21,12 +21,12 @@ impl<P: Simulated> Simulation<P> {
         self.lags.measured()
     }
 
-    /// From now on takes note of what is answered.
+    /// Starts to collect all replies.
     pub(in crate::sim) fn watch_answers(&mut self) {
         self.watched = Some(Vec::new());
     }
 
-    /// What was answered since, and no further.
+    /// Returns the collected replies, and stops collecting.
     pub(in crate::sim) fn take_watched(&mut self) -> Vec<Watched> {
         self.watched.take().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! The clients of system E.
+//! The clients of the gossip store.
 
 use bytes::Bytes;
 
@@ -6,8 +6,7 @@ use super::{Open, Task, Workload};
 use crate::sim::simulation::Simulation;
 use crate::{Level, Lww, Request};
 
-/// E: writes and reads at the node asked. Nothing is promised but convergence, to values that were
-/// written.
+/// Reads and writes at level `One`. The nodes must converge to values that were written.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Gossips {
     open: Open<()>,

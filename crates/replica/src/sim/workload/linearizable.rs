@@ -1,4 +1,4 @@
-//! The clients of level L.
+//! The clients that use level `Linearizable`.
 
 use bytes::Bytes;
 
@@ -8,12 +8,11 @@ use crate::check::linearizability::{Violation, check_within};
 use crate::sim::simulation::Simulation;
 use crate::{Level, Lww, Request};
 
-/// How many orders of operations are looked at for one key: a run with very many writes of unknown outcome
-/// at once cannot be judged in reasonable time, and is counted instead.
+/// The number of search states after which a key counts as undecided. Many concurrent writes with
+/// unknown outcomes make the search too slow.
 const MAX_CONFIGURATIONS: usize = 30_000;
 
-/// L: every operation at level `Linearizable`, values that are never written twice, and the checker of
-/// linearizability.
+/// Reads, and writes of unique values. Each key must be linearizable.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Linearizable {
     recorder: Recorder<Lww>,

@@ -1,4 +1,4 @@
-//! The clients of system A.
+//! The clients of the majority store.
 
 use bytes::Bytes;
 use rand::RngExt as _;
@@ -10,8 +10,8 @@ use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
 use crate::{Level, Lww, Request};
 
-/// A: reads and writes at level `Quorum`, and in some runs above it; the simulation keeps their history. Reads at
-/// level `One` are not in it: the invariants say that they show what their node knows.
+/// Reads and writes at level `Quorum`, and in some runs at other levels. The simulation keeps and
+/// checks their history. It omits reads at level `One`, which the invariants cover.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Majority {
     mixes: bool,

@@ -1,8 +1,9 @@
-//! Clients that name their writes, and ask again, through any node, while faults go on.
+//! The requests of a store's clients. A *named* write has an idempotency key, and its client
+//! retries it through any node.
 //!
-//! Each named write has a value of its own, so that its events are known when they are minted: however often
-//! it is asked for, it is minted once, and every answer names that event. Only a name of which the
-//! owners may have forgotten, since more names have come than they remember, may be carried out again.
+//! Each named put has a unique value, by which the simulator recognises its executions. It must
+//! execute once, and every reply must have that dot. A write may execute again only if so many
+//! other names have arrived that the replicas may have forgotten its name.
 
 use crdt::{Dot, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,16 +14,16 @@ use crate::sim::report::NamedWrites;
 use crate::sim::simulation::{Simulation, Ticket};
 use crate::{ClockKind, NodeId, OperationId, Outcome, PartitionId, Request, RequestError, node_of};
 
-/// Attempts at one write that may be under way at once.
+/// The most attempts of one write that are in flight at once.
 const MAX_OPEN: usize = 3;
 
-/// The named writes of the clients of a run, with what their workload keeps of each.
+/// The requests of a run, each with the workload's record `T`.
 #[derive(Debug)]
 pub(super) struct Requests<P: Simulated, T> {
     /// The requests without an idempotency key.
     plain: Open<T>,
     writes: BTreeMap<u32, Named<P, T>>,
-    /// When names were asked for.
+    /// All attempts of named writes.
     asks: Vec<Ask>,
     /// The names that the replicas may have forgotten, as found by [`Names::check`].
     forgotten: Vec<u32>,
@@ -36,9 +37,9 @@ struct Named<P: Simulated, T> {
     partition: PartitionId,
     kept: T,
     begun_ms: u64,
-    /// Within which what was asked before has come to an end.
+    /// The longest time that an earlier request can still be in flight.
     window_ms: u64,
-    /// The attempts that have not been answered, each with its number and the node asked.
+    /// The attempts in flight, each with its number and its node.
     open: Vec<(Ticket, u32, NodeId)>,
     attempts: u32,
     failures: usize,
@@ -66,21 +67,21 @@ pub(super) struct Reply<P: Simulated, T> {
     pub(super) timestamp: Option<Timestamp>,
 }
 
-/// What a run does with named writes, whatever its system.
+/// The player's access to the named writes of any store.
 pub(in crate::sim) trait Names<P: Simulated> {
-    /// Asks for a write again.
+    /// Sends an attempt of a write, unless it is abandoned or has too many attempts in flight.
     fn retry(&mut self, simulation: &mut Simulation<P>, node: NodeId, name: u32);
 
-    /// The names that have not been answered well, and that somebody still waits for.
+    /// Returns the names of the writes that have neither succeeded nor been abandoned.
     fn open(&self) -> Vec<u32>;
 
-    /// The same, each with what was said of it last.
+    /// Returns the last error of each [open](Self::open) write.
     fn failures(&self) -> Vec<(u32, RequestError)>;
 
-    /// All that was found wrong.
+    /// Returns the violations. The player calls this once, at the end of the run.
     fn check(&mut self, simulation: &Simulation<P>) -> Vec<String>;
 
-    /// What has happened.
+    /// Returns the statistics of the named writes.
     fn tally(&self) -> NamedWrites;
 }
 
@@ -113,7 +114,7 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
             simulation.mints.watch(name, task.key.clone(), value);
         }
         let config = simulation.config();
-        // What was asked of a node that is paused comes to its end later.
+        // A pause delays the requests to its node.
         let window_ms =
             config.request_timeout_ms + simulation.network.longest_ms() + simulation.paused_ms();
         let named = Named {
@@ -135,7 +136,7 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
         self.retry(simulation, task.node, name);
     }
 
-    /// The writes that were answered well since the last call, each once.
+    /// Returns the new replies, those to named writes first.
     pub(super) fn poll(&mut self, simulation: &mut Simulation<P>) -> Vec<Reply<P, T>> {
         let mut replies = Vec::new();
         for (name, named) in &mut self.writes {
@@ -198,7 +199,7 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
         replies
     }
 
-    /// Gives up the writes that have failed so often, and returns what was kept of them.
+    /// Abandons the writes that have failed this often, and returns their records.
     pub(super) fn give_up(&mut self, failures: usize) -> Vec<T> {
         let waiting = self.writes.values_mut();
         let waiting = waiting.filter(|n| !n.is_answered && !n.is_given_up && n.open.is_empty());
@@ -210,7 +211,7 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
         given_up.collect()
     }
 
-    /// What was kept of the writes without a good answer, and whether each may have had an effect.
+    /// Returns the named writes that have not succeeded, and whether each may have taken effect.
     pub(super) fn left(&self) -> Vec<(T, bool)> {
         let left = self.writes.values().filter(|named| !named.is_answered);
         left.map(|named| (named.kept.clone(), named.may_have_happened()))
@@ -223,15 +224,15 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
         names.map(|name| (*name, &self.writes[name].kept))
     }
 
-    /// Writes that were answered well, and all.
+    /// Returns the number of successful requests, and the number of all requests.
     pub(super) fn counts(&self) -> (usize, usize) {
         let (succeeded, sent) = self.plain.tally();
         let named = self.writes.values().filter(|named| named.is_answered);
         (succeeded + named.count(), sent + self.writes.len())
     }
 
-    /// Whether so many other names have come since that the owners may have forgotten this one, when it was
-    /// minted for the last time.
+    /// Returns whether so many other names arrived up to `last_ms` that the replicas may have
+    /// forgotten `name`.
     fn may_be_forgotten(&self, named: &Named<P, T>, name: u32, last_ms: u64, limit: usize) -> bool {
         let from_ms = named.begun_ms.saturating_sub(named.window_ms);
         let asks = self.asks.iter().filter(|ask| {
@@ -248,7 +249,7 @@ impl<P: Simulated, T> Named<P, T> {
     }
 }
 
-/// Who has carried out a write, by its answer; `None` if something else had won before.
+/// Returns the node that executed a write, or `None` if the write lost to another.
 fn judge<P: Simulated>(
     simulation: &Simulation<P>,
     name: u32,
@@ -267,7 +268,7 @@ fn judge<P: Simulated>(
     match event.filter(|dot| is_own(*dot)) {
         Some(dot) => Ok(Some(node_of(dot.replica))),
         None if !took_effect => Ok(None),
-        // With the caller's timestamps what has lost is remembered by the event that has won.
+        // With the caller's timestamps, the reply to a losing write has the winner's dot.
         None if simulation.config().clock == ClockKind::Caller => Ok(None),
         None => Err(format!(
             "write {name} was answered with {event:?}, which is none of its events {minted:?}"

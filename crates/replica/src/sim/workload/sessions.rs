@@ -1,4 +1,4 @@
-//! The clients of system C.
+//! The clients of the causal store.
 
 use bytes::Bytes;
 use rand::RngExt as _;
@@ -12,14 +12,14 @@ use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
 use crate::{Guarantees, Level, Lww, Session};
 
-/// C: sessions that go from node to node, and hand their tokens over.
+/// Sessions that move between nodes, and pass their tokens to each other.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Sessions {
     sessions: Vec<Client>,
     recorder: Recorder<Lww>,
     mixes: bool,
     guarantees: Guarantees,
-    /// The first of the clients that come when all faults have ended.
+    /// The index of the first client of the liveness check.
     first_late: Option<usize>,
 }
 
@@ -30,11 +30,10 @@ struct Client {
     is_busy: bool,
 }
 
-/// After so many failures a client gives up a write with a name, and goes on without knowing.
+/// The number of failures after which a client abandons a named write.
 const PATIENCE: usize = 6;
 
-/// What the clients of a run ask for, where they choose: half of the runs all four guarantees, and the others
-/// each of them alone, or none.
+/// Returns all four guarantees for half of the seeds, and one or none for the others.
 fn chosen(seed: u64) -> Guarantees {
     let has = |number| seed % 10 == number || seed % 10 > 4;
     Guarantees {
@@ -58,8 +57,8 @@ impl Sessions {
         }
     }
 
-    /// Draws the client of an operation, which may take over another's token before; `None` if it waits for
-    /// something else.
+    /// Draws a client, which may first import another client's token. Returns `None` if the client
+    /// is busy.
     fn client(&mut self, simulation: &mut Simulation) -> Option<usize> {
         let is_small = simulation.config().nodes <= player::SMALL;
         self.add_clients(simulation, if is_small { CLIENTS.0 } else { CLIENTS.1 });
@@ -84,7 +83,7 @@ impl Sessions {
         Some(at)
     }
 
-    /// The level of an operation.
+    /// Draws the level of an operation.
     fn level(&self, simulation: &mut Simulation, is_read: bool) -> Level {
         match self.mixes {
             true => match simulation.rng().random_range(0..100) {
@@ -154,8 +153,7 @@ impl Workload<Lww> for Sessions {
     }
 
     fn check(&mut self, _: &mut Simulation, _: &[Bytes]) -> Vec<String> {
-        // Causality comes with tokens, not with values: a store whose nodes own different keys does not
-        // order what a session has written of one key before what it has written of another.
+        // `Causality` is not checked: only tokens carry dependencies between keys, values do not.
         let asked = self.guarantees;
         let promised = [
             (asked.read_your_writes, Guarantee::ReadYourWrites),

@@ -1,4 +1,4 @@
-//! The clients of system D.
+//! The clients of the sibling store.
 
 use bytes::Bytes;
 use crdt::{CausalContext, Dot, Knows as _, MvCell};
@@ -13,10 +13,10 @@ use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
 use crate::{Command, Floor, Level, MultiValue, Outcome, Request, RequestError, SiblingWrite};
 
-/// D: concurrent values. Clients write over what they have read; the oracle knows what each node must
-/// show, and what a quorum acknowledged must be known everywhere in the end. In runs that mix levels each value
-/// is written once, clients come after what they have read, and the checker of siblings judges what they read at
-/// `Quorum` and above. In the others values repeat, and a client may replace what it has not read.
+/// Writes that replace the values that their clients have read. Every replica must end up having
+/// seen each write that a quorum acknowledged. In runs that mix levels, values are unique, a write
+/// waits for its causal context, and the sibling checker judges the reads at `Quorum` and above. In
+/// other runs, values repeat, and a client may replace values that it has not read.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Siblings {
     mixes: bool,
@@ -29,7 +29,7 @@ pub(in crate::sim) struct Siblings {
 }
 
 impl Siblings {
-    /// The request, and what the history says of it.
+    /// Returns the request for `task`, and the call that records it.
     fn request(
         &self,
         rng: &mut ChaCha8Rng,
@@ -45,7 +45,7 @@ impl Siblings {
         // Some puts have no causal context. The others have that of the latest read.
         let has_read = write.is_none() || !rng.random_bool(0.3);
         let context = self.contexts.get(&key).filter(|_| has_read).cloned();
-        // What replaces all that its coordinator holds says nothing that can be judged.
+        // The checker cannot judge a write without a context, which replaces all local values.
         let context = match self.mixes {
             true => Some(context.unwrap_or_default()),
             false => context,
@@ -68,7 +68,7 @@ impl Siblings {
         (Request::new(command, level).after(floor), call)
     }
 
-    /// Takes note of an answer; `is_own` says whether the event that it names is that of the write.
+    /// Records a successful reply. `is_own` is whether its dot is that of the write.
     fn answered(&mut self, invoked: Invoked, outcome: Outcome<MvCell<Bytes>>, is_own: bool) {
         let moment = self.recorder.tick();
         let (id, key, level, mut call) = (invoked.id, invoked.key, invoked.level, invoked.call);
@@ -85,7 +85,8 @@ impl Siblings {
             _ => {}
         }
         match level {
-            // What one node shows or holds is promised nothing. Such a write may be lost, and may be read.
+            // Level `One` guarantees nothing: omit a read, and record a write with an unknown
+            // outcome.
             Level::One => {
                 let weak = self.recorder.copy_of(id);
                 self.recorder.history.cancel(id);
@@ -99,7 +100,7 @@ impl Siblings {
         }
     }
 
-    /// What the checker says of what was read, and of what nodes show in the end.
+    /// Runs the sibling checker on the reads and on the final values.
     fn judge(&mut self, simulation: &Simulation<MultiValue>, keys: &[Bytes]) -> Vec<String> {
         for key in keys {
             for (node, cell) in simulation.held(key) {

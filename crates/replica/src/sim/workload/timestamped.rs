@@ -11,8 +11,8 @@ use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
 use crate::{Level, Lww, NodeId, Outcome, Request};
 
-/// B: the caller's timestamps. A read is never older than what was acknowledged before it started, and
-/// neither is what all nodes hold in the end.
+/// Writes with the caller's timestamps. No read and no final value may be older than a write that
+/// was acknowledged before it.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Timestamped {
     requests: Requests<Lww, (Bytes, Option<Written>, Floors)>,
@@ -21,7 +21,7 @@ pub(in crate::sim) struct Timestamped {
     sloppy: Vec<(Bytes, Written)>,
     violations: Vec<String>,
     mixes: bool,
-    /// All deletes that were asked for, whatever became of them.
+    /// All deletes, whatever their outcome.
     deletes: Vec<(Bytes, Timestamp)>,
     /// The highest horizon of a node: tombstones up to it may be gone.
     horizon: u64,
@@ -57,7 +57,7 @@ impl Timestamped {
         }
     }
 
-    /// Whether a delete that wins over a write, or is it, may have taken effect and have gone since.
+    /// Returns whether the write is, or may have lost to, a delete whose tombstone may be purged.
     fn may_be_purged(&self, key: &Bytes, (time, value): &Written) -> bool {
         let mut deletes = self.deletes.iter().filter(|(of, _)| of == key);
         deletes.any(|(_, delete)| {

@@ -53,7 +53,8 @@ impl World {
     fn bootstrap(mode: Mode) -> Self {
         let mut config = Config::new(NodeId(1), NODES);
         config.durable = true;
-        // What these scripts show is what a node notices by itself.
+        // A restarted node serves at once, so it must detect a loss without its peers'
+        // confirmation.
         config.restart_patience_ms = 0;
         let new_disk = || FaultyStorage::new(MemoryStorage::default()).expect("an empty disk");
         let mut bench = Bench::bootstrap(config, mode, new_disk);
@@ -214,7 +215,7 @@ impl World {
         self.come_back(node, fault, Partition::restore)
     }
 
-    /// The same, and the node gives up its identity: what is left is its head start.
+    /// Restarts a node like [`restart`](Self::restart), but under a new replica ID.
     pub(crate) fn restart_as_new(
         &mut self,
         node: u32,
@@ -285,8 +286,7 @@ impl World {
         }
     }
 
-    /// Everybody comes back, and all talk until they are at rest. Then all must be up and show the same, and
-    /// what they show goes into the history.
+    /// Restarts all failed nodes, asserts that they converge, and records their final values.
     pub(crate) fn settle(&mut self, keys: &[&'static str]) {
         self.heal_disks();
         self.restart_failed();
