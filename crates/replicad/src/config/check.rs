@@ -8,8 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use super::address::{host, is_loopback, is_wildcard, port};
 use super::error::{SettingsError, SettingsErrors};
-use super::settings::{Conflict, NodeEntry, Settings, SyncMode};
-use super::table;
+use super::settings::{Conflict, NodeEntry, Settings, SyncMode, find};
 use crate::model::policies::MAX_SET_BYTES;
 use replica_runtime::net::tls::expiry;
 
@@ -87,7 +86,7 @@ impl Settings {
             ("cluster.nodes", !self.cluster.nodes.is_empty()),
         ];
         for (key, _) in is_there.into_iter().filter(|(_, is_there)| !is_there) {
-            let allowed = table::find(key).map_or_else(String::new, |s| s.kind.allowed());
+            let allowed = find(key).map_or_else(String::new, |s| s.kind.allowed());
             errors.push(SettingsError::Missing { key, allowed });
         }
         let mut ids: Vec<u32> = self.cluster.nodes.iter().map(|node| node.id).collect();

@@ -8,8 +8,8 @@ use toml::{Table, Value};
 use super::args::read_password;
 use super::clients::{self, ClientOptions};
 use super::error::{SettingsError, SettingsErrors, Source};
-use super::settings::Settings;
-use super::table::{self, Kind, NODE_KEYS, SETTINGS};
+use super::settings::{SETTINGS, Settings, find};
+use super::table::{self, Initial, Kind, NODE_KEYS, Setting};
 use crate::model::password;
 
 /// Beginning of the names of environment variables.
@@ -86,8 +86,8 @@ impl Reader {
 
     /// Takes a text that means the value of `key`.
     pub(super) fn text(&mut self, source: Source, key: &str, text: &str) {
-        match table::find(key) {
-            Some(setting) => self.value(&source, setting.key, setting.kind.parse(text)),
+        match find(key) {
+            Some(setting) => self.value(&source, setting, setting.kind.parse(text)),
             None => self.unknown(source, key),
         }
     }
@@ -112,10 +112,10 @@ impl Reader {
         for (section, _) in table::SECTIONS {
             root.insert(section.into(), Value::Table(Table::new()));
         }
-        for setting in SETTINGS.iter().filter(|setting| setting.has_default) {
-            let document: Result<Table, _> = format!("value = {}", setting.value).parse();
-            let value = document.ok().and_then(|mut table| table.remove("value"));
-            if let Some(value) = value {
+        for setting in SETTINGS {
+            if let Initial::Preset(text) = setting.initial
+                && let Ok(value) = text.parse()
+            {
                 self.values.entry(setting.key).or_insert(value);
             }
         }
@@ -177,8 +177,8 @@ impl Reader {
                 "" => name,
                 _ => format!("{prefix}.{name}"),
             };
-            match (table::find(&key), value) {
-                (Some(setting), value) => self.value(source, setting.key, value),
+            match (find(&key), value) {
+                (Some(setting), value) => self.value(source, setting, value),
                 (None, Value::Table(table)) if !table.is_empty() => self.table(source, &key, table),
                 (None, Value::Table(_)) if is_section(&key) => {}
                 (None, _) => self.unknown(source.clone(), &key),
@@ -186,10 +186,8 @@ impl Reader {
         }
     }
 
-    fn value(&mut self, source: &Source, key: &'static str, mut value: Value) {
-        let Some(setting) = table::find(key) else {
-            return;
-        };
+    fn value(&mut self, source: &Source, setting: &Setting, mut value: Value) {
+        let key = setting.key;
         if let (Kind::Choice(words), Value::String(text)) = (&setting.kind, &mut value)
             && words.iter().any(|word| word.eq_ignore_ascii_case(text))
         {
@@ -285,12 +283,7 @@ fn insert(root: &mut Table, key: &str, value: Value) {
 }
 
 fn is_section(key: &str) -> bool {
-    SETTINGS.iter().any(|setting| {
-        setting
-            .key
-            .strip_prefix(key)
-            .is_some_and(|rest| rest.starts_with('.'))
-    })
+    SETTINGS.iter().any(|it| it.name_in(key).is_some())
 }
 
 /// A value as it looks in the file, shortened.

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::table::{Kind, SECTIONS, SETTINGS, Setting};
+use super::settings::SETTINGS;
+use super::table::{Initial, Kind, SECTIONS, Setting};
 
 const HEAD: &str = "\
 # Configuration of one replicad node. Each setting is shown with its default value. A setting that is commented
@@ -20,14 +21,10 @@ pub fn default_file() -> String {
     let mut file = HEAD.to_owned();
     for (section, meaning) in SECTIONS {
         let _infallible = write!(file, "\n# {meaning}\n[{section}]\n");
-        let in_section = |setting: &&Setting| {
-            setting
-                .key
-                .strip_prefix(section)
-                .is_some_and(|rest| rest.starts_with('.'))
-        };
-        for setting in SETTINGS.iter().filter(in_section) {
-            render(setting, &setting.key[section.len() + 1..], &mut file);
+        for setting in SETTINGS {
+            if let Some(name) = setting.name_in(section) {
+                render(setting, name, &mut file);
+            }
         }
     }
     file
@@ -35,8 +32,8 @@ pub fn default_file() -> String {
 
 fn render(setting: &Setting, name: &str, file: &mut String) {
     file.push('\n');
-    for line in setting.meaning.lines() {
-        let _infallible = writeln!(file, "# {line}");
+    for line in setting.meaning {
+        let _infallible = writeln!(file, "#{line}");
     }
     let range = match setting.kind {
         Kind::Boolean | Kind::Nodes | Kind::Path | Kind::Address => None,
@@ -46,9 +43,11 @@ fn render(setting: &Setting, name: &str, file: &mut String) {
         let (first, rest) = range.split_at(1);
         let _infallible = writeln!(file, "# {}{rest}.", first.to_uppercase());
     }
-    let entry = format!("{name} = {}", setting.value);
-    for line in entry.lines() {
-        let comment = if setting.has_default { "" } else { "# " };
+    let (comment, value) = match setting.initial {
+        Initial::Preset(value) => ("", value),
+        Initial::Example(value) => ("# ", value),
+    };
+    for line in format!("{name} = {value}").lines() {
         let _infallible = writeln!(file, "{comment}{line}");
     }
 }

@@ -88,7 +88,7 @@ fn the_defaults_of_the_protocol_are_those_of_its_crate() {
 fn every_setting_is_printed_and_each_example_is_valid() {
     let mut with_examples = default_file();
     let lines: Vec<&str> = with_examples.lines().collect();
-    let names: Vec<&str> = table::SETTINGS
+    let names: Vec<&str> = settings::SETTINGS
         .iter()
         .map(|setting| setting.key.split_once('.').expect("a section").1)
         .collect();
@@ -107,7 +107,7 @@ fn every_setting_is_printed_and_each_example_is_valid() {
     with_examples = uncommented.collect::<Vec<_>>().join("\n");
     let table: Table = with_examples.parse().expect("TOML");
     let mut in_file = 0;
-    for setting in table::SETTINGS {
+    for setting in settings::SETTINGS {
         let mut value = Some(&toml::Value::Table(table.clone()));
         for name in setting.key.split('.') {
             value = value
@@ -118,7 +118,7 @@ fn every_setting_is_printed_and_each_example_is_valid() {
         assert!(setting.kind.accepts(value), "{} = {value}", setting.key);
         in_file += 1;
     }
-    assert_eq!(in_file, table::SETTINGS.len());
+    assert_eq!(in_file, settings::SETTINGS.len());
     read(&with_examples)
         .expect("it is valid")
         .check()
