@@ -20,6 +20,7 @@ mod snapshots;
 mod spaces;
 mod status;
 pub(crate) mod stepped;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod trails;

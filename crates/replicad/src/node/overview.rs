@@ -3,20 +3,19 @@
 //! Unlike [`status`](super::status), a report hashes no entries, so the page can poll it. A report
 //! contains no keys or values.
 
+use replica::NodeId;
 use replica::layout::{Layout, LayoutStatus};
-use replica::{NodeId, Status};
 use replica_runtime::disk::StoreReader;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time;
 
 use super::inbox::Inbox;
 use super::network::Network;
-use super::status::lacks;
-use super::view::{SpaceView, View};
+use super::summary::Summary;
 use crate::backend::{Backend, Membership, NodeState, partitions_without_quorum};
 use crate::backpressure::memory::resident_bytes;
 use crate::telemetry::metrics::{DURATION_BOUNDS, RequestMetrics, Totals};
@@ -91,9 +90,9 @@ pub(super) async fn report(
     for impairment in inbox.impairments() {
         report.add_problem(format!("it rejects writes: {impairment}"));
     }
-    let partitions = inbox.inspect(|view: View<'_>| view.spaces.map(SpaceView::statuses).concat());
-    match time::timeout(TIMEOUT, partitions).await {
-        Ok(partitions) => report.add_replication(&partitions.unwrap_or_default()),
+    match time::timeout(TIMEOUT, inbox.inspect(|view| view.summary())).await {
+        Ok(Some(summary)) => report.add_replication(&summary),
+        Ok(None) => report.lag = Some(0),
         Err(_) => report.add_problem("it is overloaded, or its disk is slow"),
     }
     report
@@ -113,12 +112,11 @@ impl Report {
         self.problems.push(problem.into());
     }
 
-    fn add_replication(&mut self, partitions: &[Status]) {
+    fn add_replication(&mut self, summary: &Summary) {
         // A peer reports all 2^64 events of a closed incarnation, which hides the real number.
-        let lag = lacks(partitions).into_values().max().unwrap_or_default();
+        let lag = summary.lacks().into_values().max().unwrap_or_default();
         self.lag = Some(lag).filter(|lag| *lag <= u64::MAX / 2);
-        let disagreeing = partitions.iter().flat_map(|status| &status.disagreeing);
-        for peer in BTreeSet::from_iter(disagreeing) {
+        for peer in summary.disagreeing() {
             self.add_problem(format!(
                 "its data differs from that of {peer}: run `replicad verify`"
             ));
@@ -197,30 +195,25 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
             *held.entry(node).or_default() += 1;
         }
     }
-    let nodes = rows.into_iter().map(
-        |Row {
-             node,
-             address,
-             report,
-         }| {
-            let member = layout.as_ref().and_then(|layout| layout.member(node));
-            let membership = layout.as_ref().map(|layout| Membership::of(node, layout));
-            let (state, problems) = match &report {
-                Ok(report) => (report.state.clone(), report.problems.clone()),
-                Err((state, cause)) => (state.to_string(), vec![cause.clone()]),
-            };
-            json!({
-                "id": node,
-                "address": address,
-                "zone": member.and_then(|member| member.zone.as_ref()),
-                "partitions": held.get(&node).unwrap_or(&0),
-                "membership": membership.and_then(Membership::note),
-                "state": state,
-                "problems": problems,
-                "report": report.ok(),
-            })
-        },
-    );
+    let nodes = rows.into_iter().map(|row| {
+        let (node, report) = (row.node, row.report);
+        let member = layout.as_ref().and_then(|layout| layout.member(node));
+        let membership = layout.as_ref().map(|layout| Membership::of(node, layout));
+        let (state, problems) = match &report {
+            Ok(report) => (report.state.clone(), report.problems.clone()),
+            Err((state, cause)) => (state.to_string(), vec![cause.clone()]),
+        };
+        json!({
+            "id": node,
+            "address": row.address,
+            "zone": member.and_then(|member| member.zone.as_ref()),
+            "partitions": held.get(&node).unwrap_or(&0),
+            "membership": membership.and_then(Membership::note),
+            "state": state,
+            "problems": problems,
+            "report": report.ok(),
+        })
+    });
     let overview = json!({
         "cluster": backend.cluster().map(|cluster| cluster.to_string()),
         "seen_by": (!is_local).then(|| backend.info().node),

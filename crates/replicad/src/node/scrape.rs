@@ -2,20 +2,17 @@
 
 mod protocol;
 
+use replica::Status;
 use replica::layout::LayoutStatus;
-use replica::{Counters, NodeId, Status};
 use replica_runtime::disk::StoreMetrics;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time;
 
 use super::network::Network;
-use super::status::lacks;
-use super::view::{SpaceView, View};
+use super::summary::{SpaceSummary, Summary};
 use crate::backend::NodeState;
-use crate::model::store::Space;
 use crate::telemetry::metrics::{Figures, Labels};
 use protocol::PROTOCOL;
 use replica_runtime::disk::{DAMAGED_STORES, Room};
@@ -25,28 +22,6 @@ use replica_runtime::net::tcp::{
 
 /// How long the actor may take to say how it is. Its figures are left out then.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-/// What the actor says of one space.
-#[derive(Debug, Clone, Copy)]
-struct SpaceFigures {
-    entries: usize,
-    tombstones: usize,
-    expiring: usize,
-    log_events: usize,
-    exceptions: usize,
-    pending: usize,
-    forwards_sent_again: u64,
-    counters: Counters,
-}
-
-/// What the actor says.
-#[derive(Debug)]
-struct Held {
-    keys: usize,
-    removed_counters: usize,
-    spaces: [(Space, SpaceFigures); 2],
-    lacks: BTreeMap<NodeId, u64>,
-}
 
 /// All figures of a node, as text.
 pub(super) async fn scrape(network: &Network) -> String {
@@ -101,9 +76,9 @@ pub(super) async fn scrape(network: &Network) -> String {
             "1 while requests time out because the disk does not respond",
             inbox.control().disk_stall().is_some().into(),
         );
-        let held = time::timeout(PATIENCE, inbox.inspect(held)).await;
-        if let Ok(Some(held)) = held {
-            show_held(&mut figures, &held);
+        let summary = time::timeout(PATIENCE, inbox.inspect(|view| view.summary())).await;
+        if let Ok(Some(summary)) = summary {
+            show_summary(&mut figures, &summary);
             let status = time::timeout(PATIENCE, inbox.control().layout_status()).await;
             if let (Ok(Ok(status)), Some(layout)) = (status, network.host.layout()) {
                 let is_member = layout.member(network.host.node()).is_some();
@@ -130,93 +105,71 @@ fn label(name: &'static str, value: &impl ToString) -> Labels {
     vec![(name, value.to_string())]
 }
 
-fn held(view: View<'_>) -> Held {
-    let statuses = view.spaces.map(SpaceView::statuses);
-    let of = |space| {
-        (
-            space,
-            of_space(view.spaces[space as usize], &statuses[space as usize]),
-        )
-    };
-    Held {
-        keys: view.key_count(),
-        removed_counters: view.removed_counters(),
-        spaces: Space::ALL.map(of),
-        lacks: lacks(&statuses.concat()),
-    }
+/// Returns one labelled value for each keyspace.
+fn per_space(summary: &Summary, value: impl Fn(&SpaceSummary) -> u64) -> [(Labels, u64); 2] {
+    let spaces = summary.spaces.each_ref();
+    spaces.map(|it| (label("space", &it.space), value(it)))
 }
 
-fn of_space(space: &dyn SpaceView, partitions: &[Status]) -> SpaceFigures {
-    let total = |count: fn(&Status) -> usize| partitions.iter().map(count).sum();
-    SpaceFigures {
-        entries: total(|status| status.entries),
-        tombstones: total(|status| status.tombstones),
-        expiring: space.expiring_count(),
-        log_events: total(|status| status.log_events),
-        exceptions: total(|status| status.exceptions),
-        pending: total(|status| status.pending),
-        forwards_sent_again: space.forwards_sent_again(),
-        counters: space.counters(),
-    }
-}
-
-fn show_held(figures: &mut Figures, held: &Held) {
+fn show_summary(figures: &mut Figures, summary: &Summary) {
     figures.gauge(
         "keys",
         "Live keys on this node; a key that holds both a string and another type counts twice",
-        held.keys as u64,
+        summary.keys as u64,
     );
     figures.gauge(
         "removed_counters",
         "Deleted counters whose metadata is still stored",
-        held.removed_counters as u64,
+        summary.removed_records as u64,
     );
-    let mut gauge = |name, help, of: fn(&SpaceFigures) -> usize| {
-        let spaces = held.spaces.iter();
-        let values = spaces.map(|(space, held)| (label("space", &space), of(held) as u64));
-        figures.gauges(name, help, values);
+    let total = |count: fn(&Status) -> usize| {
+        per_space(summary, |space| {
+            space.partitions.iter().map(count).sum::<usize>() as u64
+        })
     };
-    gauge("entries", "Stored keys, including tombstones", |h| {
-        h.entries
-    });
-    gauge(
+    figures.gauges(
+        "entries",
+        "Stored keys, including tombstones",
+        total(|it| it.entries),
+    );
+    figures.gauges(
         "tombstones",
         "Deleted keys that are still stored as tombstones",
-        |h| h.tombstones,
+        total(|it| it.tombstones),
     );
-    gauge("keys_expiring", "Stored keys that have a deadline", |h| {
-        h.expiring
-    });
-    gauge(
+    figures.gauges(
+        "keys_expiring",
+        "Stored keys that have a deadline",
+        per_space(summary, |it| it.expiring as u64),
+    );
+    figures.gauges(
         "log_events",
         "Write events indexed in the replication logs for incremental synchronisation",
-        |h| h.log_events,
+        total(|it| it.log_events),
     );
-    gauge(
+    figures.gauges(
         "exceptions",
         "Key ranges that have causal context in addition to the context common to all keys",
-        |h| h.exceptions,
+        total(|it| it.exceptions),
     );
-    gauge("requests_pending", "Requests in flight on this node", |h| {
-        h.pending
-    });
+    figures.gauges(
+        "requests_pending",
+        "Requests in flight on this node",
+        total(|it| it.pending),
+    );
+    let lacks = summary.lacks().into_iter();
     figures.gauges(
         "lacks_events",
         "Write events that the peer has reported and this node has not received",
-        held.lacks
-            .iter()
-            .map(|(peer, events)| (label("peer", &peer.0), *events)),
+        lacks.map(|(peer, events)| (label("peer", &peer.0), events)),
     );
     for (name, help, of) in PROTOCOL {
-        let spaces = held.spaces.iter();
-        let values = spaces.map(|(space, held)| (label("space", &space), of(&held.counters)));
-        figures.counters(name, help, values);
+        figures.counters(name, help, per_space(summary, |it| of(&it.counters)));
     }
-    let spaces = held.spaces.iter();
     figures.counters(
         "protocol_forwards_sent_again",
         "Forwarded requests that were resent because no reply arrived in time",
-        spaces.map(|(space, held)| (label("space", &space), held.forwards_sent_again)),
+        per_space(summary, |it| it.forwards_sent_again),
     );
 }
 

@@ -3,10 +3,10 @@
 use crdt::Timestamp;
 use replica::{NodeId, Status};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::inbox::Inbox;
+use super::summary::Summary;
 use super::view::{PartitionView, Remains};
 use crate::backend::verification::NodeVerification;
 use crate::backend::{Lack, Membership, NodeState, NodeStatus};
@@ -66,15 +66,9 @@ pub(super) async fn status(
         Err(state) => return without_data(node, address, state),
     };
     let failed = without_data(node, address, NodeState::Failed);
-    let Some((keys, partitions, is_upgraded)) = inbox
-        .inspect(|view| (view.key_count(), view.partitions(), view.is_upgraded))
-        .await
-    else {
+    let read = inbox.inspect(|view| (view.summary(), view.partitions(), view.is_upgraded));
+    let Some((summary, partitions, is_upgraded)) = read.await else {
         return failed.with_impairments(&inbox.impairments());
-    };
-    let status = NodeStatus {
-        keys,
-        ..failed.clone()
     };
     let layout = inbox.control().layout();
     let membership = layout.map_or(Membership::Member, |it| Membership::of(node, &it));
@@ -84,7 +78,9 @@ pub(super) async fn status(
         true => Remains::Excluded,
         false => Remains::Included,
     };
-    match tokio::task::spawn_blocking(move || summarize(status, partitions, remains)).await {
+    let empty = failed.clone();
+    let work = move || with_data(empty, &summary, checksum(partitions, remains));
+    match tokio::task::spawn_blocking(work).await {
         Ok(status) => NodeStatus {
             state: inbox.state(),
             ..status
@@ -114,47 +110,35 @@ pub(super) fn without_data(node: NodeId, address: String, state: NodeState) -> N
     }
 }
 
-/// Fills in the parts of `status` that are sums over the partitions. Hashes every entry.
-fn summarize(status: NodeStatus, partitions: Vec<PartitionView>, remains: Remains) -> NodeStatus {
-    let strings = partitions
-        .iter()
-        .filter(|partition| partition.space == Space::Strings)
-        .count();
-    let (mut parts, mut checksum) = (Vec::new(), 0u128);
-    for partition in partitions {
-        // The salt makes equal entries in different partitions or keyspaces contribute differently.
-        let salt = u128::from(partition.id.0) << 1 | u128::from(partition.space as u8);
-        let sum = (partition.checksum)(remains);
-        checksum = checksum.wrapping_add(sum.wrapping_mul(salt << 1 | 1));
-        parts.push(partition.status);
-    }
-    let total = |count: fn(&Status) -> usize| parts.iter().map(count).sum();
-    let incarnation = parts.first().and_then(|status| status.incarnation);
-    let disagreeing = parts.iter().flat_map(|status| &status.disagreeing);
-    let disagreeing: BTreeSet<NodeId> = disagreeing.copied().collect();
-    let lacks = lacks(&parts).into_iter().filter(|(_, events)| *events > 0);
-    let known: Vec<_> = parts.iter().map(|status| &status.context).collect();
+/// Fills in the parts of `status` that describe the node's data.
+fn with_data(status: NodeStatus, summary: &Summary, checksum: u128) -> NodeStatus {
+    let total = |count: fn(&Status) -> usize| summary.partitions().map(count).sum();
+    let incarnation = summary.partitions().next().and_then(|it| it.incarnation);
+    let lacks = summary.lacks().into_iter().filter(|(_, count)| *count > 0);
+    let known: Vec<_> = summary.partitions().map(|status| &status.context).collect();
+    let strings = &summary.spaces[Space::Strings as usize];
     NodeStatus {
         incarnation: incarnation.map(|id| id.to_string()).unwrap_or_default(),
+        keys: summary.keys,
         tombstones: total(|status| status.tombstones),
-        context: contexts(&known, strings),
+        context: contexts(&known, strings.partitions.len()),
         exceptions: total(|status| status.exceptions),
         log_entries: total(|status| status.log_events),
-        disagreeing: disagreeing.into_iter().collect(),
+        disagreeing: summary.disagreeing().into_iter().collect(),
         lacks: lacks.map(|(from, events)| Lack { from, events }).collect(),
         checksum: Some(format!("{checksum:032x}")),
         ..status
     }
 }
 
-/// Returns, for each peer, the number of its writes that these partitions have not received.
-pub(super) fn lacks(parts: &[Status]) -> BTreeMap<NodeId, u64> {
-    let mut lacks = BTreeMap::<NodeId, u64>::new();
-    for (node, events) in parts.iter().flat_map(|status| &status.lacks) {
-        let sum = lacks.entry(*node).or_default();
-        *sum = sum.saturating_add(*events);
-    }
-    lacks
+/// Hashes every entry of the partitions.
+fn checksum(partitions: Vec<PartitionView>, remains: Remains) -> u128 {
+    let sums = partitions.into_iter().map(|partition| {
+        // The salt makes equal entries in different partitions or keyspaces contribute differently.
+        let salt = u128::from(partition.id.0) << 1 | u128::from(partition.space as u8);
+        (partition.checksum)(remains).wrapping_mul(salt << 1 | 1)
+    });
+    sums.fold(0, u128::wrapping_add)
 }
 
 /// Formats the causal contexts of one partition per keyspace, or counts those of many.

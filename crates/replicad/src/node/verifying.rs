@@ -1,8 +1,8 @@
 //! What a node says of itself to an operator who verifies the cluster.
 
 use crdt::CausalContext;
-use replica::NodeId;
 use replica::layout::Layout;
+use replica::{NodeId, Status};
 use replica_runtime::disk::StoreReader;
 use std::sync::Arc;
 use twox_hash::XxHash3_128;
@@ -27,11 +27,12 @@ pub(super) async fn verification(
         Ok(inbox) => inbox,
         Err(state) => return unchecked(state),
     };
-    let Some(partitions) = inbox.inspect(|view| view.partitions()).await else {
+    let read = inbox.inspect(|view| (view.summary(), view.partitions()));
+    let Some((summary, partitions)) = read.await else {
         return unchecked(inbox.state());
     };
     let work = move || {
-        let partitions = partitions.into_iter().map(sum).collect();
+        let partitions = summary.partitions().zip(partitions).map(sum).collect();
         let verdict = store.map(|store| match store.verify() {
             Ok(()) => StoreVerdict::Sound,
             Err(error) => StoreVerdict::Damaged(error.to_string()),
@@ -76,12 +77,12 @@ pub(super) fn compare(mut nodes: Vec<NodeVerification>, layout: &Layout) -> Clus
     ClusterVerification::compare(nodes, owners)
 }
 
-fn sum(partition: PartitionView) -> PartitionSum {
+fn sum((status, partition): (&Status, PartitionView)) -> PartitionSum {
     PartitionSum {
         space: partition.space,
         partition: partition.id.0,
-        known: known(&partition.status.context),
-        exceptions: partition.status.exceptions,
+        known: known(&status.context),
+        exceptions: status.exceptions,
         checksum: format!("{:032x}", (partition.checksum)(Remains::Included)),
     }
 }

@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use crdt::{Cut, Interval};
-use replica::{Level, Node, PartitionId, RequestError, Status, checksum, checksum_of};
+use replica::{Level, Node, PartitionId, RequestError, checksum, checksum_of};
 use replica_runtime::host::Keyspace;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::SystemTime;
 
+use super::summary::{SpaceSummary, Summary};
 use crate::backend::explanation::KeyExplanation;
 use crate::model::policies::{StorePolicy, kinds_at};
 use crate::model::store::{
@@ -51,11 +52,10 @@ impl Clock {
 /// The keys of one partition, in ascending order.
 type Keys<'a> = Box<dyn Iterator<Item = &'a Bytes> + 'a>;
 
-/// One partition at one moment.
+/// The entries of one partition at one moment.
 pub(super) struct PartitionView {
     pub(super) space: Space,
     pub(super) id: PartitionId,
-    pub(super) status: Status,
     /// Hashes every entry, so it must not run on a thread that serves clients.
     pub(super) checksum: Box<dyn FnOnce(Remains) -> u128 + Send>,
 }
@@ -86,11 +86,9 @@ pub(super) trait SpaceView: Keyspace {
 
     fn explain(&self, key: &Bytes, clock: Clock) -> KeyExplanation;
 
-    fn statuses(&self) -> Vec<Status>;
+    fn summary(&self) -> SpaceSummary;
 
     fn partition_views(&self) -> Vec<PartitionView>;
-
-    fn forwards_sent_again(&self) -> u64;
 
     /// Returns the number of keys that have a deadline.
     fn expiring_count(&self) -> usize;
@@ -106,7 +104,7 @@ impl View<'_> {
         live.saturating_sub(self.removed_counters())
     }
 
-    /// Returns the number of deleted counters whose metadata is still stored.
+    /// Returns the number of deleted counters, sets and hashes whose metadata is still stored.
     pub(super) fn removed_counters(self) -> usize {
         self.spaces[Space::Types as usize].remains_count()
     }
@@ -204,6 +202,15 @@ impl View<'_> {
             .into()
     }
 
+    pub(super) fn summary(self) -> Summary {
+        Summary {
+            keys: self.key_count(),
+            removed_records: self.removed_counters(),
+            spaces: self.spaces.map(SpaceView::summary),
+        }
+    }
+
+    /// Returns the entries of each partition, in the order of [`Summary::partitions`].
     pub(super) fn partitions(self) -> Vec<PartitionView> {
         self.spaces
             .iter()
@@ -269,10 +276,14 @@ impl<P: StorePolicy> SpaceView for Node<P> {
         KeyExplanation::of(self, key, clock.unix_ms())
     }
 
-    fn statuses(&self) -> Vec<Status> {
-        self.partitions()
-            .map(|(_, partition)| partition.status())
-            .collect()
+    fn summary(&self) -> SpaceSummary {
+        SpaceSummary {
+            space: P::SPACE,
+            partitions: self.partitions().map(|(_, it)| it.status()).collect(),
+            expiring: SpaceView::expiring_count(self),
+            forwards_sent_again: self.forwards_sent_again(),
+            counters: Keyspace::counters(self),
+        }
     }
 
     fn partition_views(&self) -> Vec<PartitionView> {
@@ -281,7 +292,6 @@ impl<P: StorePolicy> SpaceView for Node<P> {
             PartitionView {
                 space: P::SPACE,
                 id,
-                status: partition.status(),
                 checksum: Box::new(move |remains| match remains {
                     Remains::Included => checksum(&map),
                     Remains::Excluded => {
@@ -291,10 +301,6 @@ impl<P: StorePolicy> SpaceView for Node<P> {
             }
         });
         views.collect()
-    }
-
-    fn forwards_sent_again(&self) -> u64 {
-        self.forwards_sent_again()
     }
 
     fn expiring_count(&self) -> usize {

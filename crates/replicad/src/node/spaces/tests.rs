@@ -356,11 +356,8 @@ fn expired_keys_are_hidden_at_once_and_later_leave_no_entry() {
         assert!(matches!(read, Some(StoreAnswer::Values { values, .. }) if values.is_empty()));
         cluster.wait(60);
         for node in 0..3 {
-            let partitions = cluster.view(node).partitions();
-            assert!(
-                partitions.iter().all(|it| it.status.entries == 0),
-                "{steps:?}"
-            );
+            let summary = cluster.view(node).summary();
+            assert!(summary.partitions().all(|it| it.entries == 0), "{steps:?}");
         }
     }
 }
