@@ -16,9 +16,7 @@ use crate::backend::NodeState;
 use crate::telemetry::metrics::{Figures, Labels};
 use protocol::PROTOCOL;
 use replica_runtime::disk::{DAMAGED_STORES, Room};
-use replica_runtime::net::tcp::{
-    Counters as Connections, LaneCounters, PeerCounters, TcpTransport as Transport,
-};
+use replica_runtime::net::tcp::{LaneCounters, PeerCounters, TcpTransport as Transport};
 
 /// How long the actor may take to say how it is. Its figures are left out then.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -203,33 +201,27 @@ fn show_layout(figures: &mut Figures, status: &LayoutStatus, is_member: bool) {
 
 fn show_transport(figures: &mut Figures, transport: &Transport) {
     let all = transport.counters();
-    type Of = fn(&Connections) -> &std::sync::atomic::AtomicU64;
-    let counters: [(&str, &str, Of); 4] = [
-        (
-            "peer_connections_accepted",
-            "Incoming connections on the peer port",
-            |c| &c.accepted,
-        ),
-        (
-            "peer_connections_crowded",
-            "Incoming peer connections closed because too many handshakes were in progress",
-            |c| &c.crowded,
-        ),
-        (
-            "peer_connections_refused",
-            "Incoming peer connections that were rejected during the handshake or did not \
-             complete it",
-            |c| &c.refused,
-        ),
-        (
-            "peer_dropped_unknown",
-            "Messages dropped because the destination is not a known peer",
-            |c| &c.dropped_unknown,
-        ),
-    ];
-    for (name, help, of) in counters {
-        figures.counter(name, help, of(all).load(Relaxed));
-    }
+    figures.counter(
+        "peer_connections_accepted",
+        "Incoming connections on the peer port",
+        all.accepted.load(Relaxed),
+    );
+    figures.counter(
+        "peer_connections_crowded",
+        "Incoming peer connections closed because too many handshakes were in progress",
+        all.crowded.load(Relaxed),
+    );
+    figures.counter(
+        "peer_connections_refused",
+        "Incoming peer connections that were rejected during the handshake or did not \
+         complete it",
+        all.refused.load(Relaxed),
+    );
+    figures.counter(
+        "peer_dropped_unknown",
+        "Messages dropped because the destination is not a known peer",
+        all.dropped_unknown.load(Relaxed),
+    );
     figures.gauges(
         "peer_reachable",
         "1 if connections to and from the peer are both established",
@@ -238,92 +230,78 @@ fn show_transport(figures: &mut Figures, transport: &Transport) {
             (label("peer", &peer.0), reachable)
         }),
     );
-    type OfPeer = fn(&PeerCounters) -> u64;
-    let counters: [(&str, &str, OfPeer); 3] = [
-        (
-            "peer_received_frames",
-            "Frames received from the peer",
-            |c| c.frames_received.load(Relaxed),
-        ),
-        (
-            "peer_received_bytes",
-            "Bytes of frames received from the peer",
-            |c| c.bytes_received.load(Relaxed),
-        ),
-        (
-            "peer_dropped_length",
-            "Messages to the peer dropped because they were empty or too large",
-            |c| c.dropped_length.load(Relaxed),
-        ),
-    ];
-    for (name, help, of) in counters {
+    let per_peer = |value: fn(&PeerCounters) -> u64| {
         let peers = transport.peers();
-        figures.counters(name, help, peers.map(|(n, c)| (label("peer", &n.0), of(c))));
-    }
+        peers.map(move |(peer, counters)| (label("peer", &peer.0), value(counters)))
+    };
+    figures.counters(
+        "peer_received_frames",
+        "Frames received from the peer",
+        per_peer(|it| it.frames_received.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_received_bytes",
+        "Bytes of frames received from the peer",
+        per_peer(|it| it.bytes_received.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_dropped_length",
+        "Messages to the peer dropped because they were empty or too large",
+        per_peer(|it| it.dropped_length.load(Relaxed)),
+    );
     show_lanes(figures, transport);
 }
 
 fn show_lanes(figures: &mut Figures, transport: &Transport) {
-    let lanes = || {
-        transport.peers().flat_map(|(peer, counters)| {
+    let per_lane = |value: fn(&LaneCounters) -> u64| {
+        transport.peers().flat_map(move |(peer, counters)| {
             let of = move |lane: &str| vec![("peer", peer.0.to_string()), ("lane", lane.into())];
             [
-                (of("small"), &counters.small),
-                (of("large"), &counters.large),
+                (of("small"), value(&counters.small)),
+                (of("large"), value(&counters.large)),
             ]
         })
     };
-    type Of = fn(&LaneCounters) -> u64;
-    let counters: [(&str, &str, Of); 6] = [
-        (
-            "peer_sent_frames",
-            "Frames for the peer passed to the operating system",
-            |c| c.frames_sent.load(Relaxed),
-        ),
-        (
-            "peer_sent_bytes",
-            "Bytes of frames for the peer passed to the operating system",
-            |c| c.bytes_sent.load(Relaxed),
-        ),
-        (
-            "peer_dropped_full",
-            "Frames dropped because the send queue was full",
-            |c| c.dropped_full.load(Relaxed),
-        ),
-        (
-            "peer_dropped_down",
-            "Frames dropped because there was no connection or the connection broke",
-            |c| c.dropped_down.load(Relaxed),
-        ),
-        (
-            "peer_connects",
-            "Connections established to the peer",
-            |c| c.connects.load(Relaxed),
-        ),
-        (
-            "peer_connect_failures",
-            "Failed connection attempts and broken connections to the peer",
-            |c| c.failures.load(Relaxed),
-        ),
-    ];
-    for (name, help, of) in counters {
-        figures.counters(name, help, lanes().map(|(labels, c)| (labels, of(c))));
-    }
-    let gauges: [(&str, &str, Of); 2] = [
-        (
-            "peer_queued_frames",
-            "Frames for the peer that are queued or being written",
-            |c| c.queued_frames.load(Relaxed) as u64,
-        ),
-        (
-            "peer_queued_bytes",
-            "Bytes of frames for the peer that are queued or being written",
-            |c| c.queued_bytes.load(Relaxed) as u64,
-        ),
-    ];
-    for (name, help, of) in gauges {
-        figures.gauges(name, help, lanes().map(|(labels, c)| (labels, of(c))));
-    }
+    figures.counters(
+        "peer_sent_frames",
+        "Frames for the peer passed to the operating system",
+        per_lane(|it| it.frames_sent.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_sent_bytes",
+        "Bytes of frames for the peer passed to the operating system",
+        per_lane(|it| it.bytes_sent.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_dropped_full",
+        "Frames dropped because the send queue was full",
+        per_lane(|it| it.dropped_full.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_dropped_down",
+        "Frames dropped because there was no connection or the connection broke",
+        per_lane(|it| it.dropped_down.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_connects",
+        "Connections established to the peer",
+        per_lane(|it| it.connects.load(Relaxed)),
+    );
+    figures.counters(
+        "peer_connect_failures",
+        "Failed connection attempts and broken connections to the peer",
+        per_lane(|it| it.failures.load(Relaxed)),
+    );
+    figures.gauges(
+        "peer_queued_frames",
+        "Frames for the peer that are queued or being written",
+        per_lane(|it| it.queued_frames.load(Relaxed) as u64),
+    );
+    figures.gauges(
+        "peer_queued_bytes",
+        "Bytes of frames for the peer that are queued or being written",
+        per_lane(|it| it.queued_bytes.load(Relaxed) as u64),
+    );
 }
 
 fn show_store(figures: &mut Figures, network: &Network) {
