@@ -29,6 +29,8 @@ mod verifying;
 mod view;
 pub mod wire;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use data_dir::DataDirError;
 pub use local::{LocalCluster, StartError};
 pub use options::{NetworkOptions, SpaceConfigs};
@@ -38,3 +40,8 @@ pub use replica_runtime::cluster::{ClusterStanding, Offer};
 pub use replica_runtime::disk::StoreSettings;
 pub use replica_runtime::host::{BeginError, InboxLimits};
 pub use status::StatusMessage;
+
+/// Locks a map that stays consistent even if a thread has panicked while holding the lock.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

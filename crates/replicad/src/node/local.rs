@@ -10,7 +10,7 @@ use replica_runtime::disk::{
 use replica_runtime::host::{self, Actor, InboxLimits, Mailbox, OpenError, Origin, Signal};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 use tokio::sync::Semaphore;
@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use super::backend::NodeBackend;
 use super::data_dir::{DataDir, DataDirError};
 use super::layouts::Owned;
+use super::lock;
 use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
 use super::upgrade::Upgraded;
@@ -377,11 +378,6 @@ impl Inboxes {
             None => mailboxes.remove(&node),
         }
     }
-}
-
-/// A lock whose data is sound also when a thread that held it has panicked: it is a list.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl std::fmt::Debug for LocalCluster {

@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use super::inbox::Inbox;
 use super::layouts::Owned;
 use super::options::NetworkOptions;
+use super::overview::Report;
 use super::questions::{Askers, Questions};
 use super::spaces::{Spaces, Traced};
 use super::upgrade::Upgraded;
@@ -180,14 +181,14 @@ impl<S: StringPolicy> Service for Server<S> {
                 self.with_network(|it| it.send_keys(from, number, after, limit));
             }
             PeerMessage::Keys(number, page) => {
-                self.with_network(|it| it.note_keys(from, number, page));
+                self.with_network(|it| it.handle_reply(from, number, page));
             }
             PeerMessage::AskReport(number) => self.with_network(|it| it.send_report(from, number)),
             PeerMessage::Report(number, json) => {
-                let report = serde_json::from_str(&json);
+                let report = serde_json::from_str::<Report>(&json);
                 let report =
                     report.map_err(|error| InvalidMessage::Malformed(error.to_string()))?;
-                self.with_network(|it| it.note_report(from, number, report));
+                self.with_network(|it| it.handle_reply(from, number, report));
             }
         }
         Ok(())

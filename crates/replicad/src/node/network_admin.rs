@@ -9,13 +9,13 @@ use replica_runtime::disk::StoreReader;
 use replica_runtime::host::{LayoutError, Signal};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time;
 
 use super::backend::{Admin, Cluster, PeerPage, refused};
 use super::inbox::Inbox;
 use super::layouts::admin_error;
 use super::network::Network;
+use super::questions::Reply;
 use super::scans;
 use super::status::without_data;
 use super::verifying::unsaid;
@@ -100,10 +100,7 @@ impl Cluster for Network {
 
     fn verifications(self: Arc<Self>, stores: bool) -> Admin<Vec<NodeVerification>> {
         Box::pin(async move {
-            let asked: Vec<_> = self
-                .peers()
-                .map(|peer| (peer, self.ask_verification(peer, stores)))
-                .collect();
+            let asked = self.ask_peers(|peer| self.ask_verification(peer, stores));
             let patience = match stores {
                 true => STORES_PATIENCE,
                 false => SUMS_PATIENCE,
@@ -121,10 +118,7 @@ impl Cluster for Network {
 
     fn statuses(self: Arc<Self>) -> BoxFuture<Vec<NodeStatus>> {
         Box::pin(async move {
-            let asked: Vec<_> = self
-                .peers()
-                .map(|peer| (peer, self.ask_status(peer)))
-                .collect();
+            let asked = self.ask_peers(|peer| self.ask_status(peer));
             let mut nodes = vec![self.own_status().await];
             let deadline = time::Instant::now() + STATUS_PATIENCE;
             for (peer, answer) in asked {
@@ -133,7 +127,7 @@ impl Cluster for Network {
                     let address = self.options.address_of(peer);
                     without_data(peer, address, NodeState::Unreachable)
                 };
-                nodes.push(answered.ok().and_then(Result::ok).unwrap_or_else(silent));
+                nodes.push(answered.ok().flatten().unwrap_or_else(silent));
             }
             nodes
         })
@@ -168,10 +162,7 @@ impl Cluster for Network {
 
     fn raise_horizon(self: Arc<Self>, horizon: Timestamp) -> Admin<HorizonReport> {
         Box::pin(async move {
-            let asked: Vec<_> = self
-                .peers()
-                .map(|peer| (peer, self.ask_for_horizon(peer, horizon)))
-                .collect();
+            let asked = self.ask_peers(|peer| self.ask_for_horizon(peer, horizon));
             let (mut raised, mut silent) = (Vec::new(), Vec::new());
             let mut note = |node, is_raised| match is_raised {
                 true => raised.push(node),
@@ -182,7 +173,7 @@ impl Cluster for Network {
             let deadline = time::Instant::now() + STATUS_PATIENCE;
             for (peer, answer) in asked {
                 let answered = time::timeout_at(deadline, answer).await;
-                note(peer, matches!(answered, Ok(Ok(()))));
+                note(peer, matches!(answered, Ok(Some(()))));
             }
             raised.sort();
             Ok(HorizonReport {
@@ -238,12 +229,12 @@ impl Cluster for Network {
 async fn while_reachable<T>(
     network: &Network,
     node: NodeId,
-    mut answer: oneshot::Receiver<T>,
+    mut answer: Reply<T>,
     deadline: time::Instant,
 ) -> Option<T> {
     loop {
         match time::timeout(REACHABLE_INTERVAL, &mut answer).await {
-            Ok(answered) => return answered.ok(),
+            Ok(answered) => return answered,
             Err(_) if time::Instant::now() >= deadline || !network.host.is_reachable(node) => {
                 return None;
             }
@@ -257,7 +248,7 @@ async fn until_all_up(network: &Network) {
     for peer in network.peers() {
         loop {
             let asked = time::timeout(BEGIN_INTERVAL, network.ask_status(peer)).await;
-            if matches!(asked, Ok(Ok(status)) if status.state == NodeState::Up) {
+            if matches!(asked, Ok(Some(status)) if status.state == NodeState::Up) {
                 break;
             }
             time::sleep(BEGIN_INTERVAL).await;

@@ -159,7 +159,7 @@ impl Network {
             )),
             true => Ok(self.ask_report(peer)),
         };
-        let asked: Vec<_> = self.peers().map(|peer| (peer, ask(peer))).collect();
+        let asked = self.ask_peers(ask);
         let row = |node, report| Row {
             address: self.host.address_of(node).unwrap_or_default(),
             node,
@@ -170,7 +170,7 @@ impl Network {
             let silent = || ("unresponsive", "it is connected, but does not reply".into());
             let report = match asked {
                 Ok(reply) => match time::timeout_at(deadline, reply).await {
-                    Ok(Ok(report)) => Ok(report),
+                    Ok(Some(report)) => Ok(report),
                     _ => Err(silent()),
                 },
                 Err(reason) => Err(reason),

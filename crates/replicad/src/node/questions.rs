@@ -5,13 +5,15 @@ use crdt::Timestamp;
 use replica::policies::register::Register;
 use replica::{NodeId, RequestError};
 use replica_runtime::host::Signal;
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 
+use super::lock;
 use super::network::Network;
 use super::overview::Report;
 use super::status::{StatusMessage, status};
@@ -27,33 +29,19 @@ const STATUS_QUESTIONS: usize = 1 << 12;
 /// Questions of one other node that wait for their turn.
 const WAITING_QUESTIONS: usize = 64;
 
-/// Questions to other nodes that wait for their answers.
+/// A query or a reply. Its encoding does not depend on the policy.
+type Message = PeerMessage<Register>;
+
+/// A peer's reply, or `None` if the reply has the wrong type or too many queries are in flight.
+/// Dropping the future cancels the query.
+pub(super) type Reply<T> = BoxFuture<Option<T>>;
+
+/// This node's queries that wait for a reply.
 #[derive(Debug)]
 pub(super) struct Questions {
-    waiting: BTreeMap<u64, (NodeId, Waiting)>,
+    /// By the queried node and the number of the query.
+    waiting: BTreeMap<(NodeId, u64), oneshot::Sender<Box<dyn Any + Send>>>,
     next: u64,
-}
-
-/// Who waits for an answer.
-#[derive(Debug)]
-enum Waiting {
-    Status(oneshot::Sender<NodeStatus>),
-    Verification(oneshot::Sender<NodeVerification>),
-    Horizon(oneshot::Sender<()>),
-    Report(oneshot::Sender<Report>),
-    Keys(oneshot::Sender<Result<NodePage, RequestError>>),
-}
-
-impl Waiting {
-    fn is_closed(&self) -> bool {
-        match self {
-            Self::Status(waiting) => waiting.is_closed(),
-            Self::Verification(waiting) => waiting.is_closed(),
-            Self::Horizon(waiting) => waiting.is_closed(),
-            Self::Report(waiting) => waiting.is_closed(),
-            Self::Keys(waiting) => waiting.is_closed(),
-        }
-    }
 }
 
 impl Questions {
@@ -73,7 +61,7 @@ pub(super) struct Askers(Mutex<BTreeMap<NodeId, mpsc::Sender<BoxFuture<()>>>>);
 impl Askers {
     /// Answers when it is that node's turn, or not at all if too many of its questions wait.
     fn answer(&self, from: NodeId, answer: impl Future<Output = ()> + Send + 'static) {
-        let mut askers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut askers = lock(&self.0);
         let waiting = askers.entry(from).or_insert_with(|| {
             let (sender, mut waiting) = mpsc::channel::<BoxFuture<()>>(WAITING_QUESTIONS);
             tokio::spawn(async move {
@@ -99,13 +87,11 @@ impl Network {
             // It may take an hour, and is refused at once beside another.
             StatusMessage::Verify { number, store } => drop(tokio::spawn(async move {
                 let verification = Box::new(network.own_verification(store).await);
-                network.tell(
-                    from,
-                    StatusMessage::Verified {
-                        number,
-                        verification,
-                    },
-                );
+                let reply = StatusMessage::Verified {
+                    number,
+                    verification,
+                };
+                network.tell(from, reply);
             })),
             StatusMessage::RaiseHorizon { number, horizon } => {
                 self.askers.answer(from, async move {
@@ -114,19 +100,48 @@ impl Network {
                     }
                 });
             }
-            StatusMessage::Answer { number, status } => self.note_status(from, number, *status),
+            StatusMessage::Answer { number, status } if status.node == from => {
+                self.handle_reply(from, number, *status);
+            }
             StatusMessage::Verified {
                 number,
                 verification,
-            } => self.note_verification(from, number, *verification),
-            StatusMessage::HorizonRaised { number } => self.note_horizon(from, number),
+            } if verification.node == from => self.handle_reply(from, number, *verification),
+            StatusMessage::HorizonRaised { number } => self.handle_reply(from, number, ()),
+            // A node may describe only itself.
+            StatusMessage::Answer { .. } | StatusMessage::Verified { .. } => {}
+        }
+    }
+
+    /// Sends the query that `query` builds from a new number, and returns the pending reply.
+    fn ask<T: 'static>(&self, to: NodeId, query: impl FnOnce(u64) -> Message) -> Reply<T> {
+        let (sender, receiver) = oneshot::channel();
+        let mut questions = lock(&self.questions);
+        let number = questions.next;
+        questions.next = number.wrapping_add(1);
+        questions.waiting.retain(|_, sender| !sender.is_closed());
+        if questions.waiting.len() < STATUS_QUESTIONS {
+            questions.waiting.insert((to, number), sender);
+        }
+        drop(questions);
+        self.host.send(to, query(number).frame());
+        Box::pin(async { Some(*receiver.await.ok()?.downcast().ok()?) })
+    }
+
+    /// Queries all peers before any reply is awaited, and returns each peer with its pending reply.
+    pub(super) fn ask_peers<R>(&self, ask: impl Fn(NodeId) -> R) -> Vec<(NodeId, R)> {
+        self.peers().map(|peer| (peer, ask(peer))).collect()
+    }
+
+    /// Completes the query with this number, if it was sent to `from` and is still in flight.
+    pub(super) fn handle_reply(&self, from: NodeId, number: u64, reply: impl Any + Send) {
+        if let Some(sender) = lock(&self.questions).waiting.remove(&(from, number)) {
+            let _cancelled = sender.send(Box::new(reply));
         }
     }
 
     fn tell(&self, to: NodeId, message: StatusMessage) {
-        // The encoding of a status message does not depend on the policy.
-        self.host
-            .send(to, PeerMessage::<Register>::Status(message).frame());
+        self.host.send(to, Message::Status(message).frame());
     }
 
     /// How this node is.
@@ -145,23 +160,15 @@ impl Network {
     }
 
     /// Asks another node how it is. Whoever waits gives up by dropping the receiver.
-    pub(super) fn ask_status(&self, to: NodeId) -> oneshot::Receiver<NodeStatus> {
-        let (sender, receiver) = oneshot::channel();
-        let number = self.note_question(to, Waiting::Status(sender));
-        self.tell(to, StatusMessage::Ask { number });
-        receiver
+    pub(super) fn ask_status(&self, to: NodeId) -> Reply<NodeStatus> {
+        self.ask(to, |number| Message::Status(StatusMessage::Ask { number }))
     }
 
     /// Asks another node what it holds.
-    pub(super) fn ask_verification(
-        &self,
-        to: NodeId,
-        store: bool,
-    ) -> oneshot::Receiver<NodeVerification> {
-        let (sender, receiver) = oneshot::channel();
-        let number = self.note_question(to, Waiting::Verification(sender));
-        self.tell(to, StatusMessage::Verify { number, store });
-        receiver
+    pub(super) fn ask_verification(&self, to: NodeId, store: bool) -> Reply<NodeVerification> {
+        self.ask(to, |number| {
+            Message::Status(StatusMessage::Verify { number, store })
+        })
     }
 
     /// Durably raises this node's horizon. Returns `false` if the node is not running.
@@ -173,20 +180,15 @@ impl Network {
     }
 
     /// Asks another node to raise its horizon.
-    pub(super) fn ask_for_horizon(&self, to: NodeId, horizon: Timestamp) -> oneshot::Receiver<()> {
-        let (sender, receiver) = oneshot::channel();
-        let number = self.note_question(to, Waiting::Horizon(sender));
-        self.tell(to, StatusMessage::RaiseHorizon { number, horizon });
-        receiver
+    pub(super) fn ask_for_horizon(&self, to: NodeId, horizon: Timestamp) -> Reply<()> {
+        self.ask(to, |number| {
+            Message::Status(StatusMessage::RaiseHorizon { number, horizon })
+        })
     }
 
     /// Asks another node for its report. That node must speak wire version 6.
-    pub(super) fn ask_report(&self, to: NodeId) -> oneshot::Receiver<Report> {
-        let (sender, receiver) = oneshot::channel();
-        let number = self.note_question(to, Waiting::Report(sender));
-        self.host
-            .send(to, PeerMessage::<Register>::AskReport(number).frame());
-        receiver
+    pub(super) fn ask_report(&self, to: NodeId) -> Reply<Report> {
+        self.ask(to, Message::AskReport)
     }
 
     /// Replies to another node's query for this node's report.
@@ -194,17 +196,9 @@ impl Network {
         let network = Arc::clone(self);
         self.askers.answer(to, async move {
             if let Ok(json) = serde_json::to_string(&network.own_report().await) {
-                network
-                    .host
-                    .send(to, PeerMessage::<Register>::Report(number, json).frame());
+                network.host.send(to, Message::Report(number, json).frame());
             }
         });
-    }
-
-    pub(super) fn note_report(&self, from: NodeId, number: u64, report: Report) {
-        if let Some(Waiting::Report(waiting)) = self.asker(from, number) {
-            let _gone = waiting.send(report);
-        }
     }
 
     /// Asks another node for a page of its keys. That node must speak wire version 7.
@@ -213,12 +207,8 @@ impl Network {
         to: NodeId,
         after: Option<Bytes>,
         limit: usize,
-    ) -> oneshot::Receiver<Result<NodePage, RequestError>> {
-        let (sender, receiver) = oneshot::channel();
-        let number = self.note_question(to, Waiting::Keys(sender));
-        let query = PeerMessage::<Register>::AskKeys(number, after, limit);
-        self.host.send(to, query.frame());
-        receiver
+    ) -> Reply<Result<NodePage, RequestError>> {
+        self.ask(to, |number| Message::AskKeys(number, after, limit))
     }
 
     /// Replies to another node's query with at most one chunk of this node's keys.
@@ -253,81 +243,9 @@ impl Network {
                 });
                 page.truncate(fitting.count());
             }
-            let reply = PeerMessage::<Register>::Keys(number, reply);
+            let reply = Message::Keys(number, reply);
             network.host.send(to, reply.frame());
         }));
-    }
-
-    pub(super) fn note_keys(
-        &self,
-        from: NodeId,
-        number: u64,
-        page: Result<NodePage, RequestError>,
-    ) {
-        if let Some(Waiting::Keys(waiting)) = self.asker(from, number) {
-            let _gone = waiting.send(page);
-        }
-    }
-
-    /// The number of a question to another node.
-    fn note_question(&self, to: NodeId, sender: Waiting) -> u64 {
-        {
-            let mut questions = self
-                .questions
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            let number = questions.next;
-            questions.next = number.wrapping_add(1);
-            questions
-                .waiting
-                .retain(|_, (_, waiting)| !waiting.is_closed());
-            if questions.waiting.len() < STATUS_QUESTIONS {
-                questions.waiting.insert(number, (to, sender));
-            }
-            number
-        }
-    }
-
-    /// Who waits for the answer of a node to a question.
-    fn asker(&self, from: NodeId, number: u64) -> Option<Waiting> {
-        let mut questions = self
-            .questions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let is_asked = questions
-            .waiting
-            .get(&number)
-            .is_some_and(|(node, _)| *node == from);
-        match is_asked {
-            true => questions
-                .waiting
-                .remove(&number)
-                .map(|(_, waiting)| waiting),
-            false => None,
-        }
-    }
-
-    fn note_status(&self, from: NodeId, number: u64, status: NodeStatus) {
-        if status.node == from
-            && let Some(Waiting::Status(waiting)) = self.asker(from, number)
-        {
-            // Whoever asked may have gone.
-            let _gone = waiting.send(status);
-        }
-    }
-
-    fn note_horizon(&self, from: NodeId, number: u64) {
-        if let Some(Waiting::Horizon(waiting)) = self.asker(from, number) {
-            let _gone = waiting.send(());
-        }
-    }
-
-    fn note_verification(&self, from: NodeId, number: u64, held: NodeVerification) {
-        if held.node == from
-            && let Some(Waiting::Verification(waiting)) = self.asker(from, number)
-        {
-            let _gone = waiting.send(held);
-        }
     }
 }
 
