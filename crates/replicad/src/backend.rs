@@ -237,9 +237,7 @@ pub trait Backend: Send + Sync + 'static {
     /// An operator's word that the cluster is new and has never held data: it begins, with all of its
     /// nodes. Complete when this node has begun; the answer is the id of the cluster.
     fn bootstrap(&self) -> BoxFuture<Result<String, AdminError>> {
-        let refusal =
-            "this cluster runs in a single process and bootstraps itself; BOOTSTRAP is not needed";
-        Box::pin(ready(Err(AdminError::Other(refusal.into()))))
+        Box::pin(ready(Err(AdminError::Other(BOOTSTRAPS_ITSELF.into()))))
     }
 
     /// Has every node refuse writes at or below a timestamp from now on, so that what was deleted up to it can be
@@ -491,3 +489,7 @@ pub enum AdminError {
     #[error("{0}")]
     Other(String),
 }
+
+/// The reply to `BOOTSTRAP` in a cluster that runs in one process.
+pub(crate) const BOOTSTRAPS_ITSELF: &str =
+    "this cluster runs in a single process and bootstraps itself; BOOTSTRAP is not needed";

@@ -6,7 +6,6 @@ use replica::layout::{Change, Layout, LayoutStatus, Plan};
 use replica::{Config, Level, NodeId, Placement, RequestError};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{SnapshotReport, StoreReader};
-use replica_runtime::host::Signal;
 use std::future::ready;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -188,18 +187,6 @@ impl NodeBackend {
             }
         })
     }
-
-    fn inspect<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(View<'_>) -> Result<T, RequestError> + Send + 'static,
-    ) -> BoxFuture<Result<T, RequestError>> {
-        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
-        Box::pin(async move {
-            let inbox = inbox?;
-            let result = inbox.inspect(read).await;
-            result.ok_or_else(|| inbox.control().disk_stall().unwrap_or(stopped))?
-        })
-    }
 }
 
 impl Backend for NodeBackend {
@@ -271,7 +258,12 @@ impl Backend for NodeBackend {
     }
 
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
-        self.inspect(move |view| Ok(view.explain(&key)))
+        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
+        Box::pin(async move {
+            let inbox = inbox?;
+            let explained = inbox.inspect(move |view| view.explain(&key)).await;
+            explained.ok_or_else(|| inbox.control().disk_stall().unwrap_or(stopped))
+        })
     }
 
     fn scan(
@@ -345,10 +337,8 @@ impl Backend for NodeBackend {
     }
 
     fn status(&self) -> Admin<ClusterStatus> {
-        let (nodes, options) = (
-            Arc::clone(&self.cluster).statuses(),
-            Arc::clone(&self.options),
-        );
+        let nodes = Arc::clone(&self.cluster).statuses();
+        let options = Arc::clone(&self.options);
         let quorums = self.layout_or_first().quorums();
         Box::pin(async move {
             let mut nodes = nodes.await;
@@ -372,24 +362,7 @@ impl Backend for NodeBackend {
     }
 
     fn snapshot(&self, to: PathBuf) -> Admin<SnapshotReport> {
-        let (cluster, options) = (Arc::clone(&self.cluster), Arc::clone(&self.options));
-        let snapshotting = Arc::clone(&self.snapshotting);
-        Box::pin(async move {
-            let (node, allowed) = (options.node(), options.snapshot_dir.as_deref());
-            let saved = cluster.inbox(node).map(|inbox| async move {
-                // A node that has stopped has saved everything too.
-                inbox.control().apply(Signal::Save).await;
-            });
-            snapshot(
-                node,
-                cluster.store(node),
-                saved,
-                &snapshotting,
-                allowed,
-                &to,
-            )
-            .await
-        })
+        Box::pin(snapshot(self.clone(), to))
     }
 
     fn bootstrap(&self) -> Admin<String> {
@@ -420,10 +393,7 @@ impl Backend for NodeBackend {
     }
 
     fn layout_status(&self) -> Admin<LayoutStatus> {
-        let inbox = self.layout().and_then(|_| {
-            self.inbox()
-                .map_err(|error| AdminError::Other(error.to_string()))
-        });
+        let inbox = self.layout().and_then(|_| self.inbox().map_err(other));
         Box::pin(async move { inbox?.control().layout_status().await.map_err(admin_error) })
     }
 
@@ -449,4 +419,9 @@ impl Backend for NodeBackend {
 
 pub(super) fn refused<T: Send + 'static>(error: AdminError) -> Admin<T> {
     Box::pin(ready(Err(error)))
+}
+
+/// Returns an error that consists of a message.
+pub(super) fn other(reason: impl std::fmt::Display) -> AdminError {
+    AdminError::Other(reason.to_string())
 }

@@ -12,8 +12,8 @@ use super::view::View;
 use crate::backend::{Impairment, NodeState};
 use crate::model::policies::StringPolicy;
 use crate::model::store::{
-    Kinds, Operation, PendingAnswer, PendingSteps, RecordProbe, Space, StepError, StepRequest,
-    StoreAnswer, StoreRequest,
+    Kinds, NodePage, Operation, PendingAnswer, PendingSteps, RecordProbe, Space, StepError,
+    StepRequest, StoreAnswer, StoreRequest,
 };
 
 type Inspection = Box<dyn FnOnce(View<'_>) + Send>;
@@ -50,6 +50,16 @@ impl dyn Inbox {
         self.inspect_boxed(Box::new(move |view| drop(reply.send(read(view)))))
             .await;
         result.await.ok()
+    }
+
+    /// Lists up to `limit` keys after the key `after` for a peer. Returns `None` like `inspect`.
+    pub(super) async fn node_page(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> Option<Result<NodePage, RequestError>> {
+        let list = move |view: View<'_>| view.node_page(after.as_ref(), limit);
+        self.inspect(list).await
     }
 
     pub(super) fn state(&self) -> NodeState {

@@ -126,7 +126,7 @@ impl LocalCluster {
         first_port: u16,
         limits: Limits,
     ) -> Result<Self, StartError> {
-        let (dir, is_new) = DataDir::open(data_dir, nodes)?;
+        let (dir, was_new) = DataDir::open(data_dir, nodes)?;
         let shared = Arc::new(Shared {
             dir,
             limits,
@@ -140,16 +140,9 @@ impl LocalCluster {
             verifying: Semaphore::new(1),
             snapshotting: Arc::new(Semaphore::new(1)),
         });
-        let cluster = Self {
-            shared,
-            was_new: is_new,
-        };
-        cluster.shared.configs(NodeId(1)).strings.validate()?;
-        match is_new {
-            true => cluster.bootstrap()?,
-            false => cluster.come_back()?,
-        }
-        Ok(cluster)
+        shared.config(NodeId(1)).validate()?;
+        shared.start_nodes(was_new)?;
+        Ok(Self { shared, was_new })
     }
 
     /// Whether the data directory was new.
@@ -170,57 +163,46 @@ impl LocalCluster {
 
     /// Stops every node; what they have acknowledged is durable.
     pub fn stop(self) {
-        let nodes: Vec<NodeId> = self.shared.ids().collect();
         let mut threads = lock(&self.shared.threads);
-        for node in nodes {
+        for node in self.shared.ids() {
             self.shared.stop_actor(&mut threads, node);
         }
-    }
-
-    fn bootstrap(&self) -> Result<(), StartError> {
-        let shared = &self.shared;
-        let mut actors = Vec::new();
-        for node in shared.ids() {
-            // What an interrupted first start has left was never acknowledged to anyone.
-            shared.dir.remove_store(node)?;
-            let prepared = shared.prepare(node, Origin::Bootstrap)?;
-            actors.push((node, prepared));
-        }
-        shared.dir.establish(shared.nodes)?;
-        let mut threads = lock(&shared.threads);
-        for (node, prepared) in actors {
-            shared.launch(&mut threads, node, prepared)?;
-        }
-        Ok(())
-    }
-
-    fn come_back(&self) -> Result<(), StartError> {
-        let shared = &self.shared;
-        let up: Vec<NodeId> = shared
-            .ids()
-            .filter(|node| !shared.dir.is_failed(*node))
-            .collect();
-        if !up.iter().any(|node| shared.dir.has_store(*node)) {
-            return Err(StartError::AllLost {
-                data_dir: shared.dir.path().display().to_string(),
-            });
-        }
-        let mut prepared = Vec::new();
-        for node in up {
-            prepared.push((node, shared.prepare(node, Origin::Store)?));
-        }
-        let mut threads = lock(&shared.threads);
-        for (node, prepared) in prepared {
-            shared.launch(&mut threads, node, prepared)?;
-        }
-        for node in shared.ids().filter(|node| shared.dir.is_failed(*node)) {
-            shared.announce(node, false);
-        }
-        Ok(())
     }
 }
 
 impl Shared {
+    /// Starts every node that was not taken down. No thread starts until all stores are open.
+    fn start_nodes(&self, is_new: bool) -> Result<(), StartError> {
+        let is_up = |node: &NodeId| is_new || !self.dir.is_failed(*node);
+        let (up, down): (Vec<_>, Vec<_>) = self.ids().partition(is_up);
+        if !is_new && !up.iter().any(|node| self.dir.has_store(*node)) {
+            let data_dir = self.dir.path().display().to_string();
+            return Err(StartError::AllLost { data_dir });
+        }
+        let mut prepared = Vec::new();
+        for node in up {
+            let origin = if is_new {
+                // A store left by an interrupted first start holds no acknowledged write.
+                self.dir.remove_store(node)?;
+                Origin::Bootstrap
+            } else {
+                Origin::Store
+            };
+            prepared.push((node, self.prepare(node, origin)?));
+        }
+        if is_new {
+            self.dir.establish(self.nodes)?;
+        }
+        let mut threads = lock(&self.threads);
+        for (node, prepared) in prepared {
+            self.launch(&mut threads, node, prepared)?;
+        }
+        for node in down {
+            self.announce(node, false);
+        }
+        Ok(())
+    }
+
     fn backend(self: &Arc<Self>, node: NodeId) -> Arc<dyn Backend> {
         Arc::new(NodeBackend {
             cluster: Arc::<Self>::clone(self),

@@ -147,19 +147,15 @@ impl<S: StringPolicy> ProcessNode<S> {
         network.transport.get_or_init(|| Arc::clone(&transport));
         network.try_upgrade();
         network.host.connect(transport);
-        let begins = Box::pin(begin(
-            Arc::clone(&network),
-            bootstrap,
-            joined_at,
-            frame_bytes,
-        ));
-        Ok((
-            Self {
-                network,
-                policy: PhantomData,
-            },
-            begins,
-        ))
+        let begins = begin(Arc::clone(&network), bootstrap, joined_at, frame_bytes);
+        Ok((Self::of(network), Box::pin(begins)))
+    }
+
+    const fn of(network: Arc<Network>) -> Self {
+        Self {
+            network,
+            policy: PhantomData,
+        }
     }
 
     /// The node.
@@ -318,11 +314,7 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
 
 impl<S: StringPolicy> Clone for ProcessNode<S> {
     fn clone(&self) -> Self {
-        let network = Arc::clone(&self.network);
-        Self {
-            network,
-            policy: PhantomData,
-        }
+        Self::of(Arc::clone(&self.network))
     }
 }
 

@@ -227,11 +227,7 @@ impl Network {
         let chunk_bytes = config.chunk_bytes;
         tokio::spawn(time::timeout(timeout, async move {
             let reply = match network.own_inbox() {
-                Ok(inbox) => {
-                    inbox
-                        .inspect(move |view| view.node_page(after.as_ref(), limit))
-                        .await
-                }
+                Ok(inbox) => inbox.node_page(after, limit).await,
                 Err(_) => None,
             };
             let mut reply = reply.unwrap_or(Err(RequestError::NodeFailed(network.host.node())));

@@ -1,37 +1,28 @@
 //! Snapshots that clients have made of a node.
 
-use replica::NodeId;
+use replica_runtime::disk::SnapshotReport;
+use replica_runtime::host::Signal;
 use std::path::{Component, Path, PathBuf};
-use tokio::sync::Semaphore;
 
+use super::backend::{NodeBackend, other};
 use crate::backend::AdminError;
-use replica_runtime::disk::{SnapshotReport, StoreReader};
 
-/// Copies the store of a node to a new directory, in `allowed` if that is set, once all that the node holds is `saved`.
-/// `turns` lets few copies of the node be made at a time.
-pub(super) async fn snapshot(
-    node: NodeId,
-    store: Option<StoreReader>,
-    saved: Option<impl Future<Output = ()>>,
-    turns: &Semaphore,
-    allowed: Option<&Path>,
-    to: &Path,
-) -> Result<SnapshotReport, AdminError> {
-    let to = place(allowed, to).map_err(AdminError::Other)?;
-    let store = store.ok_or_else(|| {
-        let why = "the node has no store: it has not joined a cluster yet, or it has failed";
-        AdminError::Other(why.into())
+/// Saves all of a node's state, and then copies its store to the new directory `to`.
+pub(super) async fn snapshot(of: NodeBackend, to: PathBuf) -> Result<SnapshotReport, AdminError> {
+    let node = of.options.node();
+    let to = place(of.options.snapshot_dir.as_deref(), &to).map_err(other)?;
+    let store = of.cluster.store(node).ok_or_else(|| {
+        other("the node has no store: it has not joined a cluster yet, or it has failed")
     })?;
-    let Ok(_turn) = turns.try_acquire() else {
-        let refusal = "another snapshot of this node is in progress; retry when it has finished";
-        return Err(AdminError::Other(refusal.into()));
-    };
-    if let Some(saved) = saved {
-        saved.await;
+    let _permit = of.snapshotting.try_acquire().map_err(|_| {
+        other("another snapshot of this node is in progress; retry when it has finished")
+    })?;
+    // A node that has stopped has saved everything too.
+    if let Some(inbox) = of.cluster.inbox(node) {
+        inbox.control().apply(Signal::Save).await;
     }
     let made = tokio::task::spawn_blocking(move || store.snapshot(&to)).await;
-    let made = made.map_err(|error| AdminError::Other(error.to_string()))?;
-    let report = made.map_err(|error| AdminError::Other(error.to_string()))?;
+    let report = made.map_err(other)?.map_err(other)?;
     tracing::info!(%node, path = %report.path.display(), "a snapshot was made");
     Ok(report)
 }

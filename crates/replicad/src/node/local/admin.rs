@@ -11,9 +11,11 @@ use std::sync::Arc;
 
 use super::{Shared, lock};
 use crate::backend::verification::NodeVerification;
-use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
+use crate::backend::{
+    AdminError, BOOTSTRAPS_ITSELF, BoxFuture, HorizonReport, NodeState, NodeStatus,
+};
 use crate::model::store::NotUpgraded;
-use crate::node::backend::{Admin, Cluster, PeerPage, refused};
+use crate::node::backend::{Admin, Cluster, PeerPage, other, refused};
 use crate::node::inbox::Inbox;
 use crate::node::overview::{Row, overview, report};
 use crate::node::status::status;
@@ -48,12 +50,7 @@ impl Cluster for Shared {
     }
 
     fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage {
-        Box::pin(async move {
-            let inbox = self.inbox(node)?;
-            inbox
-                .inspect(move |view| view.node_page(after.as_ref(), limit))
-                .await
-        })
+        Box::pin(async move { self.inbox(node)?.node_page(after, limit).await })
     }
 
     fn plan(&self, _: &Change) -> Result<Plan, AdminError> {
@@ -92,9 +89,7 @@ impl Cluster for Shared {
     }
 
     fn bootstrap(self: Arc<Self>) -> Admin<String> {
-        refused(other(
-            "this cluster runs in a single process and bootstraps itself; BOOTSTRAP is not needed",
-        ))
+        refused(other(BOOTSTRAPS_ITSELF))
     }
 
     fn raise_horizon(self: Arc<Self>, _: Timestamp) -> Admin<HorizonReport> {
@@ -128,11 +123,6 @@ impl Shared {
         overview(&*self.backend(running.unwrap_or(NodeId(1))), rows, true).await
     }
 
-    fn state(&self, node: NodeId) -> NodeState {
-        self.inbox(node)
-            .map_or(NodeState::Failed, |mailbox| mailbox.state())
-    }
-
     fn check_known(&self, node: NodeId) -> Result<(), AdminError> {
         match (1..=self.nodes).contains(&node.0) {
             true => Ok(()),
@@ -161,10 +151,8 @@ impl Shared {
         if !self.dir.is_failed(node) {
             return self.accept_loss(node, accept_loss);
         }
-        let reconciled = self
-            .ids()
-            .filter(|other| self.state(*other) == NodeState::Up)
-            .count();
+        let running = self.ids().filter_map(|id| self.inbox(id));
+        let reconciled = running.filter(|it| it.state() == NodeState::Up).count();
         // The only node of a cluster has no source, so it needs `accept_loss`.
         let needed = self.config(node).sources_needed().max(1);
         if reconciled < needed && !accept_loss {
@@ -209,8 +197,4 @@ impl Shared {
 /// Runs work that waits for threads and files, away from the threads that serve clients.
 fn blocking(work: impl FnOnce() -> Result<(), AdminError> + Send + 'static) -> Admin<()> {
     Box::pin(async move { tokio::task::spawn_blocking(work).await.map_err(other)? })
-}
-
-fn other(error: impl std::fmt::Display) -> AdminError {
-    AdminError::Other(error.to_string())
 }
