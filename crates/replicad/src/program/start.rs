@@ -214,17 +214,8 @@ async fn run(
         signal = wait_for_signal() => signal.map_err(StartNodeError::from),
         failed = failure(begins, &node, exits_on_failure) => Err(failed),
     };
-    shut_down(
-        &node,
-        if result.is_ok() {
-            drain
-        } else {
-            Duration::ZERO
-        },
-        &stop,
-        served,
-    )
-    .await;
+    let drain = result.as_ref().map_or(Duration::ZERO, |()| drain);
+    shut_down(&node, drain, &stop, served).await;
     result
 }
 

@@ -58,7 +58,8 @@ pub fn install(log: &Log) -> io::Result<Logging> {
     let builder = SubscriberBuilder::default()
         .with_max_level(level)
         .with_writer(|| Lines);
-    let installed = match log.format {
+    // A subscriber that is already installed stays.
+    let _has_one = match log.format {
         LogFormat::Text => tracing::subscriber::set_global_default(builder.finish()),
         LogFormat::Json => {
             let builder = builder.json().flatten_event(true);
@@ -66,8 +67,6 @@ pub fn install(log: &Log) -> io::Result<Logging> {
         }
     };
     log_panics();
-    // Somebody else has said what to do with events, and that stands.
-    let _logs_already = installed;
     Ok(Logging(()))
 }
 
@@ -137,19 +136,12 @@ impl io::Write for Lines {
 }
 
 /// A key as it is logged: escaped, and cut after some bytes.
-pub(crate) fn shown(key: &[u8]) -> impl fmt::Display {
-    struct Shown<'k>(&'k [u8]);
-    impl fmt::Display for Shown<'_> {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            let cut = self.0.len().min(SHOWN_BYTES);
-            write!(f, "{}", self.0[..cut].escape_ascii())?;
-            match self.0.len() - cut {
-                0 => Ok(()),
-                more => write!(f, "... and {more} bytes"),
-            }
-        }
+pub(crate) fn shown(key: &[u8]) -> String {
+    let (start, rest) = key.split_at(key.len().min(SHOWN_BYTES));
+    match rest.len() {
+        0 => start.escape_ascii().to_string(),
+        more => format!("{}... and {more} bytes", start.escape_ascii()),
     }
-    Shown(key)
 }
 
 #[cfg(test)]
@@ -167,9 +159,9 @@ mod tests {
 
     #[test]
     fn a_key_is_escaped_and_cut() {
-        assert_eq!(shown(b"sky\n").to_string(), "sky\\n");
+        assert_eq!(shown(b"sky\n"), "sky\\n");
         let long = [b'x'; 100];
-        let text = shown(&long).to_string();
+        let text = shown(&long);
         assert_eq!(text, format!("{}... and 68 bytes", "x".repeat(32)));
     }
 }

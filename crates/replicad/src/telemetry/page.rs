@@ -1,7 +1,6 @@
 //! The status page: its embedded files, and the JSON that its script polls.
 
 use bytes::Bytes;
-use std::fmt;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
@@ -70,11 +69,5 @@ impl Page {
         let json = Bytes::from((self.collect)().await);
         *latest = Some((Instant::now(), json.clone()));
         json
-    }
-}
-
-impl fmt::Debug for Page {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Page").finish_non_exhaustive()
     }
 }

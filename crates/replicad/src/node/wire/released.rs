@@ -79,20 +79,13 @@ impl<S: StringPolicy> WireMessage<S> {
     }
 }
 
-impl<S: StringPolicy> SpaceMessage<S> {
-    /// Bytes of entries in it, about.
-    fn weight(&self) -> usize {
-        match self {
-            Self::Strings(message) => weight::<S>(message),
-            Self::Types(message) => weight::<Types>(message),
-        }
-    }
-}
-
 impl<S: StringPolicy> WireFormat for WireMessage<S> {
     fn weight(&self) -> usize {
         match self {
-            Self::Space(message) | Self::Named(_, message) => message.weight(),
+            Self::Space(message) | Self::Named(_, message) => match message {
+                SpaceMessage::Strings(message) => weight::<S>(message),
+                SpaceMessage::Types(message) => weight::<Types>(message),
+            },
             Self::Standing(_) | Self::Status(_) => 0,
         }
     }
