@@ -310,9 +310,9 @@ impl Settings {
             SyncMode::Always => {}
             SyncMode::Interval => said.push(format!(
                 "storage.sync: writes acknowledged in the last {interval} ms may be lost if a \
-                 write quorum of machines fails at once; if a write quorum of processes is \
-                 killed, those nodes do not serve until you run `replicad node recover \
-                 --accept-loss`"
+                 write quorum of processes or machines fails at once; if a write quorum of \
+                 processes is killed, those nodes do not serve until you run `replicad node \
+                 recover --accept-loss`"
             )),
             SyncMode::None => said.push(
                 "storage.sync: acknowledged writes that the operating system has not flushed may \

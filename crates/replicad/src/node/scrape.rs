@@ -117,7 +117,7 @@ fn show_summary(figures: &mut Figures, summary: &Summary) {
     );
     figures.gauge(
         "removed_counters",
-        "Deleted counters whose metadata is still stored",
+        "Deleted counters, sets and hashes whose metadata is still stored",
         summary.removed_records as u64,
     );
     let total = |count: fn(&Status) -> usize| {

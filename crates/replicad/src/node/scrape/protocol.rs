@@ -63,5 +63,5 @@ pub(super) const PROTOCOL: [ProtocolCounter; 33] = exported! {
     deltas_sent: "Writes to large values that were sent as a delta",
     deltas_refused: "Deltas that this replica could not merge because it lacked an earlier write",
     keys_expired: "Expired keys that this node removed",
-    remains_forgotten: "Deleted counters whose metadata this node removed",
+    remains_forgotten: "Deleted counters, sets and hashes whose metadata this node removed",
 };
