@@ -2,6 +2,8 @@
 //! what receives it but for the first bytes of a frame, which have been read before its length is known. Nor is a large
 //! set by the node that answers a client with it.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 use bytes::Bytes;
 use crdt::{Budget, Cut, Dot, Edit, Interval, IntervalListing, Listing, MapReplica, Timestamp};
 use replica::{

@@ -25,6 +25,7 @@ use super::status::StatusMessage;
 use crate::model::policies::{Records, StringPolicy};
 use crate::model::store::NodePage;
 
+#[expect(deprecated, reason = "the released paths stay")]
 pub use released::{SpaceMessage, WireMessage};
 pub use replica_runtime::host::wire::InvalidMessage;
 

@@ -1,5 +1,7 @@
 //! A peer that lies: a node of the cluster is replaced by one that sends what it likes.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 use bytes::Bytes;
 use crdt::{CausalContext, Cut, DotRange, Interval, IntervalListing, Listing, ReplicaId};
 use rand::rngs::ChaCha8Rng;

@@ -1,6 +1,8 @@
 //! A relay in front of a node, which makes the way to it long, or loses messages on it. Not every kernel can delay packets, and
 //! what is lost of them TCP sends again.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 use replica::MultiValue;
 use replicad::node::wire::WireMessage;
 use std::collections::BTreeSet;

@@ -1,5 +1,7 @@
 //! What nodes say to each other as bytes of somebody who lies: an error, or a message that harms nobody.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 mod layouts;
 mod upgraded;
 

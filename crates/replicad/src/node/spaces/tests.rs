@@ -1,5 +1,7 @@
 //! Counts the messages and bytes of requests in a cluster without threads.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 use bytes::Bytes;
 use replica::policies::register::{DeadlineCondition, Expiry, Register, Step};
 use replica::{ClockKind, Config, Floor, Level, Lww, Start};

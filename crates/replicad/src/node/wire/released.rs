@@ -2,6 +2,8 @@
 //!
 //! Nodes use [`PeerMessage`](super::PeerMessage), which gives these messages the same bytes.
 
+#![expect(deprecated, reason = "this module defines the deprecated messages")]
+
 use bytes::Bytes;
 use replica::{MessageOf, map_values, visit_values};
 use replica_runtime::cluster::ClusterStanding;
@@ -16,6 +18,7 @@ use crate::node::status::StatusMessage;
 /// A message between two nodes that version 0.1.0 understands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
+#[deprecated(note = "use `PeerMessage`, which decodes the messages of every wire version")]
 pub enum WireMessage<S: StringPolicy> {
     /// A message of the replication protocol.
     Space(SpaceMessage<S>),
@@ -30,6 +33,7 @@ pub enum WireMessage<S: StringPolicy> {
 /// A message of the protocol in one of the two spaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
+#[deprecated(note = "use `KeyspaceMessage`, which also carries hashes and deadlines")]
 pub enum SpaceMessage<S: StringPolicy> {
     /// A message for the keyspace of strings.
     Strings(MessageOf<S>),

@@ -1,5 +1,7 @@
 //! Decoding messages whose large value stays in the frame.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 use super::*;
 use proptest::prelude::*;
 use replica::{Command, Level, Lww, MultiValue, Request};

@@ -1,5 +1,7 @@
 //! What nodes say to each other. The handshake before it is frozen beside its code.
 
+#![expect(deprecated, reason = "uses the message types of version 0.1.0")]
+
 use crdt::{Budget, Cut, Dot, Timestamp};
 use replica::{
     Command, Envelope, Extent, Floor, Level, Lww, Message, MessageOf, Met, MultiValue, NodeId,
