@@ -5,6 +5,10 @@
 //! disk. To set up a cluster, see `docs/server/deployment.md` in the repository. For the supported
 //! commands, see `docs/server/commands.md`.
 //!
+//! To embed the server in another program, read its settings with [`config`], start a [`node`], and
+//! pass the node's [`backend`] to [`server`]. The other documented modules hold the types that
+//! these four use.
+//!
 //! # How a request is handled
 //!
 //! 1. [`server`] accepts client connections on one port per node and parses the commands.
@@ -23,25 +27,28 @@
 //! | `backpressure` | Memory budgets, and throttling of large values |
 //! | `model` | Requests and replies ([`store`]), conflict resolution ([`policies`]) and [`password`] checks |
 //! | `resp` | Parses and encodes the Redis protocol |
-//! | [`client`] | The small Redis client that the subcommands use |
+//! | `client` | The small Redis client that the subcommands use |
 //! | [`config`] | Reads and validates a node's settings |
-//! | `telemetry` | [`logs`], Prometheus [`metrics`] with health checks, and the status page |
-//! | [`backend`] | The interface to a node, and its reports ([`explanation`], [`verification`]) |
+//! | `telemetry` | `logs`, Prometheus [`metrics`] with health checks, and the status page |
+//! | [`backend`] | The interface to a node, and its reports |
 //! | [`node`] | Runs the keyspaces on [`replica_runtime`] |
 //! | `commands` | One file per data type or group of commands |
 //! | [`server`] | Accepts and serves client connections |
-//! | `program` | Runs one node of a cluster ([`start`]) or a whole cluster ([`run`]) as a process |
-//! | [`cli`] | The command line and its subcommands |
-//! | [`fuzzing`] | Entry points for the fuzz targets |
-//! | `compat` | Re-exports from the runtime: [`certificates`], [`storage`], [`terms`], [`transport`] |
+//! | `program` | Runs one node of a cluster (`start`) or a whole cluster (`run`) as a process |
+//! | `cli` | The command line and its subcommands |
+//! | `fuzzing` | Entry points for the fuzz targets |
+//! | `compat` | Re-exports from the runtime: `certificates`, [`storage`], [`terms`], [`transport`] |
 
 pub mod backend;
 mod backpressure;
+#[doc(hidden)]
 pub mod cli;
+#[doc(hidden)]
 pub mod client;
 mod commands;
 mod compat;
 pub mod config;
+#[doc(hidden)]
 pub mod fuzzing;
 #[cfg(test)]
 mod layout_tests;
@@ -53,9 +60,15 @@ mod resp;
 pub mod server;
 mod telemetry;
 
-#[doc(inline)]
-pub use backend::{explanation, verification};
-pub use compat::{certificates, storage, terms, transport};
+pub use compat::{storage, terms, transport};
 pub use model::{password, policies, store};
+pub use telemetry::metrics;
+
+#[doc(hidden)]
+pub use backend::{explanation, verification};
+#[doc(hidden)]
+pub use compat::certificates;
+#[doc(hidden)]
 pub use program::{run, start};
-pub use telemetry::{logs, metrics};
+#[doc(hidden)]
+pub use telemetry::logs;
