@@ -1,20 +1,19 @@
 //! A `replicad` process of a test: started on free ports, killed at the end.
 
 mod ports;
+pub(crate) mod running;
 
 pub(crate) use ports::free_ports;
+pub(crate) use running::Running;
 
 use replicad::client::{Client, Value};
+use std::panic::Location;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
-
-/// How long a process may take for anything; far more than it needs.
-const PATIENCE: Duration = Duration::from_secs(60);
+use std::process::{Command, Output, Stdio};
 
 /// A running cluster.
 pub(crate) struct Process {
-    child: Child,
+    child: Running,
     pub(crate) port: u16,
 }
 
@@ -47,17 +46,15 @@ impl Process {
         Self::start_with(data_dir, port, Stdio::null())
     }
 
-    /// The same with a standard output that, if it is a pipe, nobody reads.
+    /// Starts a cluster with this standard output. If that is a pipe, its reading end is closed.
     pub(crate) fn start_with(data_dir: &Path, port: u16, output: Stdio) -> Self {
         let directory = data_dir.to_str().expect("a path in UTF-8");
-        let mut child = replicad(&["--data-dir", directory, "--port", &port.to_string()])
-            .stdout(output)
-            .spawn()
-            .expect("the program starts");
-        drop(child.stdout.take());
+        let mut command = replicad(&["--data-dir", directory, "--port", &port.to_string()]);
+        let mut child = Running::start(command.stdout(output));
+        drop(child.0.stdout.take());
         let process = Self { child, port };
         for node in 1..=3 {
-            process.wait_until(|| process.is_up(node));
+            until(|| process.is_up(node));
         }
         process
     }
@@ -68,11 +65,7 @@ impl Process {
     }
 
     fn try_ask(&self, node: u16, words: &[&[u8]]) -> Option<Value> {
-        runtime().block_on(async {
-            let mut client = Client::connect(self.port + node - 1).await.ok()?;
-            client.queue(words);
-            client.receive().await.ok()
-        })
+        ask(self.port + node - 1, words)
     }
 
     /// Whether a node serves.
@@ -80,42 +73,30 @@ impl Process {
         matches!(self.try_ask(node, &[b"DBSIZE"]), Some(Value::Integer(_)))
     }
 
-    /// Waits for something to become true.
-    pub(crate) fn wait_until(&self, mut is_true: impl FnMut() -> bool) {
-        let start = Instant::now();
-        while !is_true() {
-            assert!(
-                start.elapsed() < PATIENCE,
-                "it has not become true within {PATIENCE:?}"
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// Kills the process at once, as `kill -9` does.
-    pub(crate) fn kill(mut self) {
-        self.child.kill().expect("the process is killed");
-        self.child.wait().expect("the process ends");
+    /// Kills the process as `kill -9` does.
+    pub(crate) fn kill(self) {
+        self.child.kill();
     }
 
     /// Asks the process to stop and waits until it has.
-    pub(crate) fn stop(mut self) {
-        let id = self.child.id().to_string();
-        let told = Command::new("kill")
-            .args(["-TERM", &id])
-            .status()
-            .expect("kill runs");
-        assert!(told.success());
-        assert!(self.child.wait().expect("the process ends").success());
+    pub(crate) fn stop(self) {
+        self.child.stop();
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ended = self.child.kill();
-        let _ended = self.child.wait();
-    }
+/// Sends a command over a new connection. Returns `None` if the node does not reply.
+pub(crate) fn ask(port: u16, words: &[&[u8]]) -> Option<Value> {
+    runtime().block_on(async {
+        let mut client = Client::connect(port).await.ok()?;
+        client.queue(words);
+        client.receive().await.ok()
+    })
+}
+
+/// Waits until a condition is true. A timeout reports the caller's location.
+#[track_caller]
+pub(crate) fn until(is_true: impl FnMut() -> bool) {
+    running::until(&Location::caller().to_string(), is_true);
 }
 
 pub(crate) fn runtime() -> tokio::runtime::Runtime {

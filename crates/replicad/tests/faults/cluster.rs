@@ -8,15 +8,15 @@ use replicad::certificates::{self, Authority};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::relay::Relay;
+use crate::running::{Running, all_nodes_agree, nodes_up, up_nodes_agree};
 use crate::world::{output, run};
 
-/// How long anything may take; far more than it needs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) use crate::running::{PATIENCE, until};
 
 /// How long a client waits for a connection: packets to a node that is cut off are lost.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
@@ -99,7 +99,7 @@ impl Default for Plan {
 pub(crate) struct Cluster {
     directory: tempfile::TempDir,
     plan: Plan,
-    children: BTreeMap<u32, Child>,
+    children: BTreeMap<u32, Running>,
     relays: BTreeMap<u32, Arc<Relay>>,
     /// The library that sets clocks.
     faketime: Option<String>,
@@ -126,18 +126,6 @@ fn connect_for(node: u32, patience: Duration) -> RedisResult<Connection> {
     connection.set_read_timeout(Some(patience))?;
     connection.set_write_timeout(Some(patience))?;
     Ok(connection)
-}
-
-/// Waits for something to become true.
-pub(crate) fn until(what: &str, mut is_true: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_true() {
-        assert!(
-            start.elapsed() < PATIENCE,
-            "not within {PATIENCE:?}: {what}"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// The library that sets clocks; `None` if it is not installed.
@@ -304,8 +292,7 @@ impl Cluster {
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
                 .env("DONT_FAKE_MONOTONIC", "1");
         }
-        let child = command.spawn().expect("the program starts");
-        self.children.insert(node, child);
+        self.children.insert(node, Running::start(&mut command));
     }
 
     /// Sets the clock of a node this many seconds before or behind the machine's, also while it runs.
@@ -315,27 +302,23 @@ impl Cluster {
 
     /// Kills a node as `kill -9` does.
     pub(crate) fn kill(&mut self, node: u32) {
-        let mut child = self.children.remove(&node).expect("it runs");
-        child.kill().expect("the process is killed");
-        child.wait().expect("the process ends");
+        self.children.remove(&node).expect("it runs").kill();
     }
 
     /// Stops a node as an operator does.
     pub(crate) fn stop(&mut self, node: u32) {
-        self.signal(node, "TERM");
-        let mut child = self.children.remove(&node).expect("it runs");
-        assert!(child.wait().expect("the process ends").success());
+        self.children.remove(&node).expect("it runs").stop();
     }
 
     /// Sends a signal to a node.
     pub(crate) fn signal(&self, node: u32, signal: &str) {
-        run(&format!("kill -{signal} {}", self.children[&node].id()));
+        self.children[&node].signal(signal);
     }
 
     /// Whether a node's process is there.
     pub(crate) fn is_running(&mut self, node: u32) -> bool {
         let child = self.children.get_mut(&node);
-        child.is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+        child.is_some_and(|child| matches!(child.0.try_wait(), Ok(None)))
     }
 
     /// The memory of a node, in KiB.
@@ -363,12 +346,7 @@ impl Cluster {
 
     /// How many nodes are up, as one node sees it.
     pub(crate) fn up_at(&self, node: u32) -> usize {
-        let status = self.status(node);
-        let nodes = status
-            .as_ref()
-            .and_then(|status| status["nodes"].as_array());
-        let is_up = |node: &&serde_json::Value| node["state"] == "up";
-        nodes.map_or(0, |nodes| nodes.iter().filter(is_up).count())
+        self.status(node).map_or(0, |it| nodes_up(&it).len())
     }
 
     /// Waits until every node that runs serves and reaches all that run.
@@ -399,19 +377,7 @@ impl Cluster {
         };
         until("the nodes that are up are equal", || {
             let status = self.status(*asked);
-            let nodes = status
-                .as_ref()
-                .and_then(|status| status["nodes"].as_array());
-            let up: Vec<_> = nodes
-                .into_iter()
-                .flatten()
-                .filter(|node| node["state"] == "up")
-                .collect();
-            let is_equal = |node: &&serde_json::Value| {
-                let lacks = node["lacks"].as_array();
-                node["checksum"] == up[0]["checksum"] && lacks.is_some_and(Vec::is_empty)
-            };
-            up.len() == self.children.len() && up.iter().all(is_equal)
+            status.is_some_and(|status| up_nodes_agree(&status, self.children.len()))
         });
     }
 
@@ -421,15 +387,8 @@ impl Cluster {
             return self.owners_are_equal(last);
         }
         *last = self.status(1);
-        let nodes = last.as_ref().and_then(|status| status["nodes"].as_array());
-        nodes.is_some_and(|nodes| {
-            let is_equal = |node: &serde_json::Value| {
-                node["state"] == "up"
-                    && node["checksum"] == nodes[0]["checksum"]
-                    && node["lacks"].as_array().is_some_and(Vec::is_empty)
-            };
-            nodes.len() == self.plan.nodes as usize && nodes.iter().all(is_equal)
-        })
+        let count = self.plan.nodes as usize;
+        last.as_ref().is_some_and(|it| all_nodes_agree(it, count))
     }
 
     /// Whether the owners of each partition show the same, where nodes hold different keys.
@@ -471,11 +430,7 @@ fn inside(node: u32, line: &str) -> String {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for child in self.children.values_mut() {
-            // It may have ended already.
-            let _ended = child.kill();
-            let _ended = child.wait();
-        }
+        self.children.clear();
         if std::thread::panicking() {
             for node in self.nodes() {
                 let log = std::fs::read_to_string(self.file(node, "log")).unwrap_or_default();

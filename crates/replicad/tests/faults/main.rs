@@ -36,6 +36,8 @@ mod races;
 mod raw;
 mod relay;
 mod rounds;
+#[path = "../common/running.rs"]
+mod running;
 mod scenarios;
 mod siblings;
 mod talk;

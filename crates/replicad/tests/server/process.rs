@@ -17,7 +17,7 @@ mod rolling;
 mod trails;
 mod write_cost;
 
-use crate::common::{self, Process, complaint, free_ports, run};
+use crate::common::{self, Process, Running, complaint, free_ports, run};
 use replicad::client::{Client, Value};
 use std::fs;
 use std::path::Path;
@@ -177,10 +177,7 @@ fn a_failed_node_stays_failed_over_a_restart_and_comes_back_as_another() {
     );
     process.kill();
     let mut command = common::replicad(&["--data-dir", utf8(directory.path())]);
-    let mut child = command
-        .args(["--port", &port.to_string()])
-        .spawn()
-        .expect("it starts");
+    let child = Running::start(command.args(["--port", &port.to_string()]));
     let started = std::time::Instant::now();
     let answered = loop {
         let recovered = run(&["node", "recover", "2", "--port", &port.to_string()]);
@@ -190,8 +187,7 @@ fn a_failed_node_stays_failed_over_a_restart_and_comes_back_as_another() {
         std::thread::sleep(std::time::Duration::from_millis(50));
     };
     let status = run(&["status", "--json", "--port", &port.to_string()]);
-    child.kill().expect("killed");
-    child.wait().expect("ended");
+    child.kill();
     assert!(answered.status.success(), "{}", complaint(&answered));
     let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("JSON");
     let incarnation = status["nodes"][1]["incarnation"]

@@ -1,8 +1,8 @@
 //! What operators do with the stores of nodes that do not run.
 
-use crate::common::{Process, complaint, run};
+use crate::common::{Process, complaint, run, until};
 use crate::process::dumps::on;
-use crate::process::nodes::{Cluster, until};
+use crate::process::nodes::Cluster;
 use crate::process::{temporary, utf8};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,7 +1,7 @@
 //! Who gets in where the files of nodes name certificates.
 
-use crate::common::{complaint, free_ports, replicad, run};
-use crate::process::nodes::{Cluster, append, until};
+use crate::common::{complaint, free_ports, replicad, run, until};
+use crate::process::nodes::{Cluster, append};
 use crate::process::operations::figure;
 use crate::process::{temporary, utf8};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};

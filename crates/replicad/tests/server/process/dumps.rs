@@ -1,8 +1,8 @@
 //! What a cluster holds on its way into another.
 
 use crate::common::{Process, complaint, replicad, run};
-use crate::process::nodes::{Cluster, text};
-use crate::process::utf8;
+use crate::process::nodes::Cluster;
+use crate::process::{text, utf8};
 use replicad::client::Value;
 use std::fs;
 use std::process::Output;

@@ -1,10 +1,10 @@
 //! Hashes, large sets and deadlines survive every way in which data is stored and moved.
 
-use crate::common::{complaint, run};
+use crate::common::{complaint, run, until};
 use crate::process::backups::done;
 use crate::process::clients::connect_to;
 use crate::process::dumps::{load_commands, on};
-use crate::process::nodes::{Cluster, until};
+use crate::process::nodes::Cluster;
 use crate::process::{temporary, utf8};
 use redis::{Commands, RedisResult, cmd};
 use std::collections::{BTreeMap, BTreeSet};

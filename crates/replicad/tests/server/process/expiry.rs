@@ -8,9 +8,9 @@
 //!     cargo test -p replicad --test server -- --ignored --nocapture a_million
 //! ```
 
-use crate::common::{Process, run};
+use crate::common::{Process, run, until};
 use crate::process::dumps::load_commands;
-use crate::process::nodes::{Cluster, until};
+use crate::process::nodes::Cluster;
 use crate::process::operations::{total, watched};
 use replicad::client::Value;
 use std::ops::Range;

@@ -1,7 +1,6 @@
 //! Clusters that `replicad init` sets up, and the reloading of their certificates.
 
-use crate::common::{complaint, replicad, run, runtime};
-use crate::process::nodes::until;
+use crate::common::{Running, complaint, replicad, run, runtime, until};
 use crate::process::{temporary, text};
 use replicad::client::Client;
 use replicad::transport::tls;
@@ -10,13 +9,13 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 /// Three processes, each on a loopback address of its own.
 struct Cluster {
+    nodes: Vec<Running>,
     directory: tempfile::TempDir,
     hosts: [String; 3],
-    nodes: Vec<Child>,
 }
 
 impl Cluster {
@@ -36,11 +35,8 @@ impl Cluster {
             let (flags, _host) = line.split_once('#').expect("a comment");
             let log = File::create(cluster.directory.path().join(format!("log-{id}")));
             let mut command = cluster.command(&format!("start {flags}"));
-            let node = command
-                .stdout(Stdio::null())
-                .stderr(log.expect("a file"))
-                .spawn();
-            cluster.nodes.push(node.expect("the program starts"));
+            command.stdout(Stdio::null()).stderr(log.expect("a file"));
+            cluster.nodes.push(Running::start(&mut command));
         }
         assert_eq!(cluster.nodes.len(), 3, "{printed}");
         until(|| cluster.up() == 3);
@@ -88,9 +84,8 @@ impl Cluster {
                 .matches(message)
                 .count()
         };
-        let (before, pid) = (count(), self.nodes[id - 1].id().to_string());
-        let sent = Command::new("kill").args(["-HUP", &pid]).status();
-        assert!(sent.expect("kill runs").success());
+        let before = count();
+        self.nodes[id - 1].signal("HUP");
         until(|| count() > before);
     }
 
@@ -119,14 +114,6 @@ impl Cluster {
         let name = r#"replicad_certificate_expiry_seconds{setting="tls.peers.cert"} "#;
         let value = metrics.lines().find_map(|line| line.strip_prefix(name));
         value.expect("the metric").parse().expect("a number")
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let _ended = node.kill().and_then(|()| node.wait());
-        }
     }
 }
 

@@ -7,7 +7,8 @@ mod load;
 mod released;
 mod scans;
 
-use cluster::{Cluster, Running, WAIT};
+use crate::common::Running;
+use cluster::{Cluster, WAIT};
 use load::{Ledger, Load};
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -93,8 +94,7 @@ fn change_with_faults(cluster: &mut Cluster, load: &Load, change: &str, [asked, 
         &format!("layout plan {change} {CRAWL} --out slow.json"),
     );
     let mut apply = cluster.command(asked, &format!("layout apply slow.json {WAIT}"));
-    let apply = apply.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    let mut apply = Running(apply.expect("the program starts"));
+    let mut apply = Running::start(apply.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut first_word = [0; 6];
     let output = apply.0.stdout.as_mut().expect("a pipe");
     output.read_exact(&mut first_word).expect("an agreement");

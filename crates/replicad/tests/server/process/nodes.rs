@@ -3,26 +3,25 @@
 mod failures;
 mod limits;
 
-use crate::common::{complaint, free_ports, replicad, run, runtime};
+use crate::common::running::{PATIENCE, all_nodes_agree, nodes_up};
+use crate::common::{Running, ask, complaint, free_ports, replicad, run, runtime, until};
+use crate::process::text;
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long anything may take; far more than it needs.
-const PATIENCE: Duration = Duration::from_secs(90);
-
 /// Nodes that may run, three unless said otherwise.
 pub(crate) struct Cluster {
+    children: BTreeMap<usize, Running>,
     directory: tempfile::TempDir,
     pub(crate) clients: Vec<u16>,
-    children: BTreeMap<usize, Child>,
 }
 
 impl Cluster {
@@ -101,43 +100,35 @@ impl Cluster {
 
     /// Starts a node that writes its log there.
     pub(crate) fn start_with(&mut self, i: usize, log: Stdio) {
-        let config = self.config(i);
-        let config = config.to_str().expect("a path in UTF-8");
-        let child = replicad(&["start", "--config", config])
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("the program starts");
-        self.children.insert(i, child);
+        self.launch(i, replicad(&["start", "--config"]).stderr(log));
     }
 
     /// Stops a node and starts it again with one setting changed.
     pub(crate) fn restart_with(&mut self, i: usize, setting: &str) {
         self.stop(i);
-        let child = replicad(&["start", "--set", setting, "--config"])
-            .arg(self.config(i))
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the program starts");
-        self.children.insert(i, child);
+        self.launch(i, &mut replicad(&["start", "--set", setting, "--config"]));
     }
 
-    /// Starts a node where the system allows few descriptors, and fewer still to who does not ask for more.
+    /// Starts a node with a low hard limit on open files, and an even lower soft limit.
     fn start_with_few_descriptors(&mut self, i: usize) {
         let limited = "ulimit -Sn 200 && ulimit -Hn 400 && exec \"$0\" start --config \"$1\"";
-        let child = Command::new("sh")
-            .args(["-c", limited, env!("CARGO_BIN_EXE_replicad")])
-            .arg(self.config(i))
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the program starts");
-        self.children.insert(i, child);
+        self.start_in_shell(i, limited);
+    }
+
+    /// Starts a node with a script, in which `$0` is the program and `$1` the configuration file.
+    fn start_in_shell(&mut self, i: usize, script: &str) {
+        let program = env!("CARGO_BIN_EXE_replicad");
+        self.launch(i, Command::new("sh").args(["-c", script, program]));
+    }
+
+    /// Runs `command` as a node, with the node's configuration file as the last argument.
+    fn launch(&mut self, i: usize, command: &mut Command) {
+        command.arg(self.config(i)).stdout(Stdio::null());
+        self.children.insert(i, Running::start(command));
     }
 
     pub(crate) fn kill(&mut self, i: usize) {
-        let mut child = self.children.remove(&i).expect("it runs");
-        child.kill().expect("the process is killed");
-        child.wait().expect("the process ends");
+        self.children.remove(&i).expect("it runs").kill();
     }
 
     /// Returns the process ID of a running node.
@@ -147,19 +138,13 @@ impl Cluster {
 
     /// Tells a node to stop.
     pub(crate) fn signal(&self, i: usize) {
-        self.send_signal(i, "-TERM");
-    }
-
-    fn send_signal(&self, i: usize, signal: &str) {
-        let id = self.pid(i).to_string();
-        let told = Command::new("kill").args([signal, &id]).status();
-        assert!(told.expect("kill runs").success());
+        self.children[&i].signal("TERM");
     }
 
     /// Whether a node has ended, and if so, well.
     pub(crate) fn has_ended(&mut self, i: usize) -> bool {
         let child = self.children.get_mut(&i).expect("it was started");
-        let ended = child.try_wait().expect("the system says");
+        let ended = child.0.try_wait().expect("the system says");
         ended.is_some_and(|status| {
             assert!(status.success());
             true
@@ -173,13 +158,11 @@ impl Cluster {
 
     /// Stops a node as an operator does.
     pub(crate) fn stop(&mut self, i: usize) {
-        self.signal(i);
-        let mut child = self.children.remove(&i).expect("it runs");
-        assert!(child.wait().expect("the process ends").success());
+        self.children.remove(&i).expect("it runs").stop();
     }
 
     pub(crate) fn ask(&self, i: usize, words: &[&[u8]]) -> Option<Value> {
-        runtime().block_on(ask(self.clients[i], words))
+        ask(self.clients[i], words)
     }
 
     /// Waits until every node serves and reaches every other.
@@ -194,36 +177,15 @@ impl Cluster {
         let Some(Value::Bytes(status)) = self.ask(i, &[b"REPLICAD", b"STATUS"]) else {
             return 0;
         };
-        let status: serde_json::Value = serde_json::from_slice(&status).expect("JSON");
-        let nodes = status["nodes"].as_array().expect("nodes");
-        nodes.iter().filter(|node| node["state"] == "up").count()
+        nodes_up(&serde_json::from_slice(&status).expect("JSON")).len()
     }
 
     /// Waits until all nodes show the same.
     pub(crate) fn until_equal(&self) {
         until(|| {
             let status = run(&["status", "--json", "--port", &self.clients[0].to_string()]);
-            let Ok(status) = serde_json::from_slice::<serde_json::Value>(&status.stdout) else {
-                return false;
-            };
-            let nodes = status["nodes"].as_array().expect("nodes");
-            let is_equal = |node: &serde_json::Value| {
-                node["state"] == "up"
-                    && node["checksum"] == nodes[0]["checksum"]
-                    && node["lacks"].as_array().is_some_and(Vec::is_empty)
-            };
-            nodes.len() == 3 && nodes.iter().all(is_equal)
+            serde_json::from_slice(&status.stdout).is_ok_and(|status| all_nodes_agree(&status, 3))
         });
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for child in self.children.values_mut() {
-            // It may have ended already.
-            let _ended = child.kill();
-            let _ended = child.wait();
-        }
     }
 }
 
@@ -231,27 +193,6 @@ impl Drop for Cluster {
 pub(crate) fn append(path: &Path, text: &str) {
     let mut file = OpenOptions::new().append(true).open(path).expect("a file");
     file.write_all(text.as_bytes()).expect("written");
-}
-
-async fn ask(port: u16, words: &[&[u8]]) -> Option<Value> {
-    let mut client = Client::connect(port).await.ok()?;
-    client.queue(words);
-    client.receive().await.ok()
-}
-
-pub(crate) fn until(mut is_true: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_true() {
-        assert!(
-            start.elapsed() < PATIENCE,
-            "it has not become true within {PATIENCE:?}"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-pub(crate) fn text(value: &str) -> Value {
-    Value::Bytes(bytes::Bytes::copy_from_slice(value.as_bytes()))
 }
 
 /// What a client that writes has seen.
@@ -423,7 +364,7 @@ fn a_hangup_ends_no_node() {
     let mut cluster = Cluster::new();
     cluster.start(0);
     until(|| cluster.ask(0, &[b"PING"]).is_some());
-    cluster.send_signal(0, "-HUP");
+    cluster.children[&0].signal("HUP");
     assert!(cluster.ask(0, &[b"PING"]).is_some());
     cluster.stop(0);
 }

@@ -1,7 +1,7 @@
 //! What an operator asks of a cluster in one process.
 
-use crate::common::{Process, complaint, free_ports, replicad, run, runtime};
-use crate::process::nodes::{text, until};
+use crate::common::{Process, complaint, free_ports, replicad, run, runtime, until};
+use crate::process::text;
 use replicad::client::{Client, Value};
 use std::fs;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! What an operator watches, asks and does, with nodes that are processes.
 
-use crate::common::{complaint, free_ports, replicad, run};
-use crate::process::nodes::{Cluster, append, until};
+use crate::common::{complaint, free_ports, replicad, run, until};
+use crate::process::nodes::{Cluster, append};
 use replicad::client::Value;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read as _, Write as _};

@@ -1,9 +1,9 @@
 //! What a store makes of concurrent writes, by its setting, with three processes and through the clients' protocol.
 
-use crate::common::{complaint, run, runtime};
+use crate::common::{complaint, run, runtime, until};
 use crate::process::dumps::on;
-use crate::process::nodes::{Cluster, append, text, until};
-use crate::process::utf8;
+use crate::process::nodes::{Cluster, append};
+use crate::process::{text, utf8};
 use replicad::backend::ClusterStatus;
 use replicad::client::{Client, Value};
 

@@ -1,7 +1,7 @@
 //! Nodes that are stopped and started again one after the other, while clients go on.
 
-use crate::common::{run, runtime};
-use crate::process::nodes::{Cluster, is_elsewhere, until, value_of};
+use crate::common::{run, runtime, until};
+use crate::process::nodes::{Cluster, is_elsewhere, value_of};
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

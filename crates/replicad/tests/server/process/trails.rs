@@ -1,7 +1,7 @@
 //! A request in the logs of all the nodes that have to do with it.
 
-use crate::common::{complaint, run};
-use crate::process::nodes::{Cluster, append, until};
+use crate::common::{complaint, run, until};
+use crate::process::nodes::{Cluster, append};
 use replicad::client::Value;
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -1,13 +1,12 @@
 //! Processes that start with flags only, and the `replicad layout` commands against them.
 
-use crate::common::{complaint, free_ports, replicad, runtime};
-use crate::process::nodes::until;
+use crate::common::{Running, ask, complaint, free_ports, replicad, until};
 use crate::process::{temporary, utf8};
-use replicad::client::{Client, Value};
+use replicad::client::Value;
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 /// Unoptimised nodes on a busy machine need longer timeouts than the defaults. Quick reconnection
 /// shortens the tests.
@@ -21,9 +20,6 @@ const SETTINGS: [&str; 4] = [
 /// The options with which a command waits for the end of a change.
 pub(super) const WAIT: &str = "--wait --timeout-seconds 180";
 
-/// A process that is killed when the test ends.
-pub(super) struct Running(pub(super) Child);
-
 pub(super) struct Cluster {
     children: BTreeMap<u32, Running>,
     directory: tempfile::TempDir,
@@ -33,14 +29,6 @@ pub(super) struct Cluster {
     settings: &'static [&'static str],
     /// The arguments with which each node was last started, beside its ID, directory and addresses.
     arguments: BTreeMap<u32, Vec<String>>,
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        let _ended = self.0.kill();
-        let _ended = self.0.wait();
-    }
 }
 
 impl Cluster {
@@ -100,15 +88,15 @@ impl Cluster {
     /// Starts a node with the same command line as before.
     pub(super) fn restart(&mut self, node: u32) {
         let settings = SETTINGS.iter().chain(self.settings);
-        let child = replicad(&["start", "--node-id", &node.to_string()])
+        let mut command = replicad(&["start", "--node-id", &node.to_string()]);
+        command
             .args(["--data-dir", utf8(&self.data(node))])
             .arg(format!("--listen-clients=127.0.0.1:{}", self.port(node)))
             .args(["--listen-peers", &self.peer_address(node)])
             .args(settings.flat_map(|setting| ["--set", setting]))
             .args(&self.arguments[&node])
-            .stdout(Stdio::null())
-            .spawn();
-        let child = Running(child.expect("the program starts"));
+            .stdout(Stdio::null());
+        let child = Running::start(&mut command);
         assert!(self.children.insert(node, child).is_none());
     }
 
@@ -138,11 +126,8 @@ impl Cluster {
     }
 
     pub(super) fn ask(&self, node: u32, line: &str) -> Option<Value> {
-        runtime().block_on(async {
-            let mut client = Client::connect(self.port(node)).await.ok()?;
-            client.queue(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
-            client.receive().await.ok()
-        })
+        let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
+        ask(self.port(node), &words)
     }
 
     /// Returns whether `INFO` has a line such as `state:up`.

@@ -1,9 +1,8 @@
 //! Refusals, cancellation, dead nodes and address changes through `replicad layout`.
 
-use super::cluster::{Cluster, Running, WAIT};
+use super::cluster::{Cluster, WAIT};
 use super::{CRAWL, SMALL_CHUNKS};
-use crate::common::complaint;
-use crate::process::nodes::until;
+use crate::common::{Running, complaint, until};
 use crate::process::text;
 use std::io::Read;
 use std::process::Stdio;
@@ -86,8 +85,7 @@ fn change_that_waits_for_an_absent_node_names_it_and_can_be_cancelled() {
     let add = format!("--add 4={}", cluster.peer_address(4));
     cluster.ok(1, &format!("layout plan {add} --out add.json"));
     let mut apply = cluster.command(2, &format!("layout apply add.json {WAIT}"));
-    let apply = apply.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
-    let mut apply = Running(apply.expect("the program starts"));
+    let mut apply = Running::start(apply.stdout(Stdio::null()).stderr(Stdio::piped()));
     until(|| {
         cluster
             .ok(1, "layout status")

@@ -3,8 +3,7 @@
 //! Each client has its own keys and sends each batch to another node. A read must therefore return
 //! the client's last acknowledged write, or a write whose outcome the client never learned.
 
-use crate::common::runtime;
-use crate::process::nodes::until;
+use crate::common::{runtime, until};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use replicad::client::{Client, Value};

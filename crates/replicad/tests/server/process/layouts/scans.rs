@@ -2,7 +2,7 @@
 
 use super::cluster::Cluster;
 use super::{PARTITIONS, SMALL_CHUNKS};
-use crate::process::nodes::until;
+use crate::common::until;
 use replicad::client::Value;
 
 const KEYS: usize = 120;

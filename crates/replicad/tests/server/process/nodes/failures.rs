@@ -4,7 +4,6 @@ use super::limits::{assert_contains, http_get};
 use super::{Cluster, append, until};
 use crate::common::{free_ports, run};
 use replicad::client::Value;
-use std::process::{Command, Stdio};
 
 #[test]
 fn status_and_page_count_the_partitions_without_a_quorum() {
@@ -39,18 +38,11 @@ fn node_whose_storage_fails_exits_with_status_1_if_asked_to() {
     let mut cluster = Cluster::of(1, "");
     let limited = "trap '' XFSZ; ulimit -f 8192; \
         exec \"$0\" start --bootstrap --exit-on-failure --config \"$1\"";
-    let child = Command::new("sh")
-        .args(["-c", limited, env!("CARGO_BIN_EXE_replicad")])
-        .arg(cluster.config(0))
-        .stdout(Stdio::null())
-        .spawn();
-    cluster
-        .children
-        .insert(0, child.expect("the program starts"));
+    cluster.start_in_shell(0, limited);
     cluster.until_up();
     until(|| cluster.ask(0, &[b"SET", b"k", &vec![7; 500_000]]).is_none());
     let child = cluster.children.get_mut(&0).expect("it was started");
-    assert_eq!(child.wait().expect("it ends").code(), Some(1));
+    assert_eq!(child.0.wait().expect("it ends").code(), Some(1));
 }
 
 #[test]
