@@ -1,4 +1,4 @@
-//! The seam between the protocol front end and the node behind it.
+//! The interface between the Redis front end and a node, and the reports that a node returns.
 
 pub mod explanation;
 #[cfg(test)]
@@ -32,24 +32,27 @@ pub use crate::model::BoxFuture;
 pub use impairment::Impairment;
 pub(crate) use membership::{Membership, partitions_without_quorum};
 
-/// One node as its front end sees it. No method blocks the calling thread for longer than a lock of
-/// bounded duration.
+/// The operations that the Redis front end needs from one node.
+///
+/// A method may take a short lock, but must not otherwise block the calling thread.
 pub trait Backend: Send + Sync + 'static {
-    /// Hands a request to the node.
+    /// Queues a read or write of one key, and returns the channel on which the reply arrives.
     ///
-    /// A node that owns the key MUST start requests in the order of the calls: a write submitted after
-    /// another one wins over it, and a read submitted after a write sees it or something newer. Requests
-    /// that are forwarded may overtake each other.
+    /// A replica of the key MUST start requests in the order of the calls: a later write wins over
+    /// an earlier one, and a later read sees that write or a newer one. Requests that the node
+    /// forwards to a replica may overtake each other.
     fn submit(&self, request: StoreRequest) -> PendingAnswer;
 
-    /// Submits a request for a string like [`submit`](Self::submit), and also finds out whether
-    /// the key has no record. The default implementation never reports to the probe.
+    /// Submits a request for a string like [`submit`](Self::submit), and reports to `probe` if the
+    /// key holds no counter, set or hash. That report saves the caller a second read. The default
+    /// implementation never reports.
     fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
         let _ = probe;
         self.submit(request)
     }
 
-    /// Hands a list of steps to the node, which queues it before this method returns.
+    /// Queues a list of steps, which are operations on one key that execute together. The list is
+    /// in the queue when this method returns.
     ///
     /// Steps and the requests of [`submit`](Self::submit) share one queue. A replica of the key
     /// executes its lists of steps in the order of the calls. A request of `submit` can overtake
@@ -61,8 +64,8 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(ready(Err(NotUpgraded::default().into())))
     }
 
-    /// Returns whether this node knows that no node runs version 0.1.0. Once it does, it always
-    /// will.
+    /// Returns whether this node knows that no node runs version 0.1.0. The result never changes
+    /// back to `false`.
     fn is_upgraded(&self) -> bool {
         self.check_upgraded().is_ok()
     }
@@ -75,16 +78,19 @@ pub trait Backend: Send + Sync + 'static {
         Err(NotUpgraded::default())
     }
 
-    /// Answers a read at level `One` at once, if what is durable in the local replica is enough. `None` says
-    /// nothing but that the request is to be submitted. Whoever has submitted others and not been answered
-    /// submits: this is not in their order.
+    /// Executes a read at level `One` immediately, if the durable state of the local replica can
+    /// satisfy it. After `None`, the caller must [`submit`](Self::submit) the request.
+    ///
+    /// This read bypasses the queue. Do not use it while earlier requests of the same client are in
+    /// flight.
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
         let _ = request;
         None
     }
 
-    /// Returns the placement of layout 0. It maps keys to partitions in every layout, but the
-    /// current replicas of a partition are in [`layout`](Self::layout).
+    /// Returns the placement with which the cluster was created. Its mapping from keys to
+    /// partitions never changes. For the current replicas of a partition, use
+    /// [`layout`](Self::layout).
     fn placement(&self, space: Space) -> Placement;
 
     /// Returns whether the node is a replica of every key, so that requests start in the order in
@@ -97,25 +103,31 @@ pub trait Backend: Send + Sync + 'static {
         self.owns_everything()
     }
 
-    /// Whether the node belongs to a cluster. Before, it holds nothing and refuses all requests.
+    /// Returns whether the node belongs to a cluster. Until then, the node has no data and rejects
+    /// all requests.
     fn has_cluster(&self) -> bool {
         true
     }
 
-    /// The id of its cluster, if it knows one.
+    /// Returns the ID of the node's cluster, if the node knows it.
     fn cluster(&self) -> Option<ClusterId> {
         None
     }
 
-    /// What the strings of the store do with concurrent writes.
+    /// Returns how concurrent writes to a string are resolved.
     fn conflict(&self) -> ConflictPolicy;
 
-    /// Whether the local replica shows a key in a space. Asks nobody, and may lag; false of a key that the
-    /// node does not own.
+    /// Returns whether the local replica has a value for `key` in one keyspace.
+    ///
+    /// No other node is contacted, so the result may be stale. It is `false` if this node is not a
+    /// replica of the key.
     fn peek(&self, space: Space, key: &Bytes) -> bool;
 
-    /// What the local replica shows of a key in both spaces. Asks nobody, and may lag; nothing of a key that the
-    /// node does not own. A node that cannot tell a counter from a set says that it is both.
+    /// Returns whether the local replica has a string, a counter or a set under `key`.
+    ///
+    /// No other node is contacted, so the result may be stale. It is empty if this node is not a
+    /// replica of the key. The default implementation cannot tell a counter from a set, and reports
+    /// both.
     fn contents(&self, key: &Bytes) -> Contents {
         let is_typed = self.peek(Space::Types, key);
         Contents {
@@ -131,16 +143,15 @@ pub trait Backend: Send + Sync + 'static {
         self.contents(key).into()
     }
 
-    /// What the node knows of a key in each space: the local replica and what
-    /// is known of others, without asking them.
+    /// Returns the replication metadata of `key` in each keyspace, without contacting other nodes.
     ///
     /// # Errors
     ///
     /// If the node has failed.
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>>;
 
-    /// Up to `limit` keys of the local replica that hold something in either space, in key order,
-    /// strictly after `after`. There may be fewer, or none, and more behind them.
+    /// Lists up to `limit` keys that have a value in the local replica, in ascending order and
+    /// strictly after `after`. A short or empty page need not be the last page.
     ///
     /// # Errors
     ///
@@ -185,7 +196,8 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async { Ok(page.ok_or(ScanError::LocalOnly)?.await?) })
     }
 
-    /// How many keys of the local replica hold something. A key that is in both spaces may count twice.
+    /// Returns how many keys have a value in the local replica. A key that is in both keyspaces may
+    /// count twice.
     ///
     /// # Errors
     ///
@@ -197,7 +209,7 @@ pub trait Backend: Send + Sync + 'static {
         0
     }
 
-    /// What the node says about itself. A failed node answers too.
+    /// Returns the node's data for the `INFO` command, even if the node has failed.
     fn info(&self) -> NodeInfo;
 
     /// Returns whether the node has failed, and therefore executes no request.
@@ -219,29 +231,32 @@ pub trait Backend: Send + Sync + 'static {
         usize::MAX
     }
 
-    /// Where the front end counts what it does. What is counted here is not shown to anybody.
+    /// Returns the metrics in which the front end counts commands and connections. The default
+    /// implementation returns new metrics, which are not exported.
     fn metrics(&self) -> Arc<RequestMetrics> {
         Arc::default()
     }
 
-    /// What every node of the cluster holds and lacks. Answered through failed nodes too.
+    /// Collects the status of every node in the cluster, even if this node has failed.
     fn status(&self) -> BoxFuture<Result<ClusterStatus, AdminError>>;
 
-    /// Compares what the owners of each partition hold. With `stores` every node reads every entry of its
-    /// store too, which takes a while.
+    /// Compares the checksums of each partition's replicas. If `stores` is true, every node also
+    /// reads its whole store to check for corruption, which is slow.
     fn verify(&self, stores: bool) -> BoxFuture<Result<ClusterVerification, AdminError>>;
 
     /// Copies the store of this node to a new directory on its machine.
     fn snapshot(&self, to: PathBuf) -> BoxFuture<Result<SnapshotReport, AdminError>>;
 
-    /// An operator's word that the cluster is new and has never held data: it begins, with all of its
-    /// nodes. Complete when this node has begun; the answer is the id of the cluster.
+    /// Creates a new, empty cluster from all configured nodes, and returns its ID once this node
+    /// has started. Call this only if the cluster has never held data.
     fn bootstrap(&self) -> BoxFuture<Result<String, AdminError>> {
         Box::pin(ready(Err(AdminError::Other(BOOTSTRAPS_ITSELF.into()))))
     }
 
-    /// Has every node refuse writes at or below a timestamp from now on, so that what was deleted up to it can be
-    /// forgotten. Only where the caller's timestamps decide.
+    /// Raises the horizon: from now on, every node rejects writes whose timestamp is at or below
+    /// `horizon`. The nodes can then purge the tombstones up to that timestamp.
+    ///
+    /// Only a store with client-supplied timestamps supports this.
     fn raise_horizon(&self, horizon: Timestamp) -> BoxFuture<Result<HorizonReport, AdminError>> {
         let _ = horizon;
         Box::pin(ready(Err(AdminError::NoHorizon)))
@@ -278,24 +293,27 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(ready(Err(ApplyError::Fixed.into())))
     }
 
-    /// Takes a node down: it loses its data and answers nothing. Complete when the node is down.
+    /// Simulates the loss of a node: stops the node and deletes its data. The future completes when
+    /// the node is down.
     fn fail(&self, node: NodeId) -> BoxFuture<Result<(), AdminError>>;
 
-    /// Brings a failed node back, empty. Complete when it has started to recover; it serves once its
-    /// state is [`NodeState::Up`]. `accept_loss` lets it start with fewer reconciled nodes than are
-    /// needed to be sure that nothing acknowledged is lost.
+    /// Restarts a failed node without data. The future completes when recovery has started. The
+    /// node serves requests once its state is [`NodeState::Up`].
+    ///
+    /// With `accept_loss`, the node recovers even if too few replicas are caught up. Acknowledged
+    /// writes may then be lost.
     fn recover(&self, node: NodeId, accept_loss: bool) -> BoxFuture<Result<(), AdminError>>;
 }
 
-/// Which nodes refuse writes at or below a horizon.
+/// The result of [`Backend::raise_horizon`]: which nodes now reject writes at or below a timestamp.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HorizonReport {
-    /// The horizon that was asked for; a node may have had a later one.
+    /// The requested timestamp. A node that already had a later horizon keeps that one.
     #[serde(serialize_with = "as_number")]
     pub horizon: Timestamp,
-    /// The nodes that have it.
+    /// The nodes that confirmed the horizon.
     pub raised: Vec<NodeId>,
-    /// Those that did not answer. Until they have it too nothing is forgotten.
+    /// The nodes that did not confirm. No tombstone is purged until they have the horizon too.
     pub silent: Vec<NodeId>,
 }
 
@@ -308,20 +326,21 @@ fn as_number<S: serde::Serializer>(time: &Timestamp, serializer: S) -> Result<S:
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// It serves.
+    /// The node serves requests.
     Up,
-    /// It is down and holds nothing.
+    /// The node was taken down, has stopped, or has lost its storage. It rejects all requests.
     Failed,
-    /// It came back empty and is catching up; it serves nothing yet.
+    /// The node is catching up with other replicas, and does not serve requests yet.
     Recovering,
-    /// It belongs to no cluster yet: it waits for `replicad bootstrap`, or for a node that knows one.
+    /// The node is loading its store, or belongs to no cluster yet. Without a cluster, it waits for
+    /// `replicad bootstrap` or for a connection from a member.
     Waiting,
-    /// It does not answer the node that was asked.
+    /// The node did not reply to the node that collected the report.
     Unreachable,
 }
 
 impl NodeState {
-    /// The word used in `INFO` and `REPLICAD STATUS`.
+    /// Returns the name of the state in `INFO` and `REPLICAD STATUS`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Up => "up",
@@ -333,86 +352,93 @@ impl NodeState {
     }
 }
 
-/// What one node says about itself.
+/// The data that one node reports in reply to `INFO`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// The node asked.
+    /// The ID of the node.
     pub node: NodeId,
     /// The port on which the node accepts client connections.
     pub port: u16,
-    /// Whether it serves.
+    /// Whether the node serves requests.
     pub state: NodeState,
-    /// Keys of its replica that hold a value.
+    /// The number of keys that have a value on this node.
     pub keys: usize,
-    /// Nodes of the cluster.
+    /// The number of nodes in the cluster.
     pub nodes: usize,
-    /// Nodes that hold a write before it is acknowledged.
+    /// The number of replicas that must acknowledge a write at level `QUORUM`.
     pub write_quorum: usize,
-    /// Nodes that a read joins.
+    /// The number of replicas that must reply to a read at level `QUORUM`.
     pub read_quorum: usize,
     /// Time since the node was started.
     pub uptime: Duration,
 }
 
-/// What `REPLICAD STATUS` answers, as JSON.
+/// A cluster's replication settings and the status of each node.
+///
+/// One node collects this report by querying the others. The command `REPLICAD STATUS` returns it
+/// as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// The version of the program that answers.
+    /// The `replicad` version of the node that collected the report.
     pub version: String,
-    /// Where the nodes keep their stores.
+    /// The data directory of the process that collected the report.
     pub data_dir: String,
-    /// Nodes that hold a write before it is acknowledged.
+    /// The number of replicas that must acknowledge a write at level `QUORUM`.
     pub write_quorum: usize,
-    /// Nodes that a read joins.
+    /// The number of replicas that must reply to a read at level `QUORUM`.
     pub read_quorum: usize,
-    /// Nodes that hold each key.
+    /// The number of replicas of each key.
     pub replication_factor: u32,
-    /// Parts of the key space, each with nodes of its own.
+    /// The number of partitions into which the keys are divided. Each has its own set of replicas.
     pub partitions: u32,
-    /// Every node, in the order of their ids.
+    /// The status of every node, including unreachable ones, in ascending order of ID.
     pub nodes: Vec<NodeStatus>,
 }
 
-/// What one node holds and lacks.
+/// One node's entry in a [`ClusterStatus`]: its state, its amount of data and its replication lag.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The node.
+    /// The ID of the node.
     pub node: NodeId,
-    /// Its address for clients, as `host:port`.
+    /// The address at which clients reach the node, as `host:port`.
     pub address: String,
-    /// Whether it serves.
+    /// Whether the node serves requests.
     pub state: NodeState,
-    /// Its current incarnation.
+    /// The replica ID under which the node issues writes. It changes when the node loses data.
     pub incarnation: String,
-    /// Keys that hold a value.
+    /// The number of keys that have a value on the node.
     pub keys: usize,
-    /// Keys of which only the deletion is kept.
+    /// The number of deleted keys that are still stored as tombstones.
     pub tombstones: usize,
-    /// Its causal context, as `<1:500, 2:20>`. If the node is rejecting writes, the text ends with
-    /// the reasons; [`impairments`](Self::impairments) returns them. A
-    /// [pending upgrade](Self::is_upgrade_pending) and the [membership](Self::membership) are noted
-    /// before them.
+    /// A description of the writes that the node has seen. With one partition, it is the causal
+    /// context, such as `<1:500, 2:20>`. With more partitions, it is a count.
+    ///
+    /// Notes may follow, each after a semicolon. Read them with [`membership`](Self::membership),
+    /// [`is_upgrade_pending`](Self::is_upgrade_pending) and [`impairments`](Self::impairments).
     pub context: String,
-    /// Exceptions in its knowledge.
+    /// The number of key ranges in which the node has seen more writes than in the rest of the
+    /// partition. Each such range needs its own causal context.
     pub exceptions: usize,
-    /// Entries in its log of recent events.
+    /// The number of recent writes in the node's replication logs.
     pub log_entries: usize,
-    /// How many events it lacks of what each other node last showed to know. Empty when it lacks none.
+    /// The writes that each peer has reported and the node has not received. The list is empty if
+    /// the node is caught up.
     pub lacks: Vec<Lack>,
-    /// Nodes that know the same and hold something else, by its latest audit: they or it are damaged.
+    /// The peers that had seen the same writes but had different data in the latest checksum
+    /// comparison. Either such a peer or this node is corrupt.
     #[serde(default)]
     pub disagreeing: Vec<NodeId>,
-    /// Checksum of its contents in hexadecimal; equal contents give equal checksums. `None` if it
-    /// holds nothing because it has failed.
+    /// A hexadecimal checksum of the node's data. Nodes with equal data have equal checksums. It is
+    /// `None` if the node is not running or did not reply.
     pub checksum: Option<String>,
 }
 
-/// Events that one node has shown to know and another lacks.
+/// A node's replication lag behind one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lack {
-    /// The node that knows them.
+    /// The peer that has the writes.
     pub from: NodeId,
-    /// How many are.
+    /// The number of writes that the peer has reported and the node has not received.
     pub events: u64,
 }
 
@@ -425,16 +451,16 @@ pub enum AdminError {
     UnknownNode {
         /// The node named in the command.
         node: NodeId,
-        /// Nodes of the cluster.
+        /// The number of nodes in the cluster.
         nodes: usize,
     },
-    /// The node to be taken down is down.
+    /// The node to be taken down has already failed.
     #[error("{0} has already failed")]
     AlreadyFailed(NodeId),
     /// The node to be recovered is not down.
     #[error("{0} has not failed")]
     NotFailed(NodeId),
-    /// Too few nodes are reconciled for the recovered one to be sure of every acknowledged write.
+    /// Too few nodes are caught up to guarantee that recovery restores every acknowledged write.
     #[error(
         "{node} needs {needed} caught-up nodes to recover from but has {reconciled}; recover the \
          other nodes first, or accept the loss of writes that only they held: `replicad node \
@@ -444,12 +470,12 @@ pub enum AdminError {
     TooFewReconciled {
         /// The node to be recovered.
         node: NodeId,
-        /// Nodes that are up and reconciled.
+        /// The number of nodes that are up and caught up.
         reconciled: usize,
-        /// Nodes that must be.
+        /// The number of such nodes that recovery needs.
         needed: usize,
     },
-    /// There is a cluster already.
+    /// A bootstrap was requested, but the node already belongs to a cluster.
     #[error(
         "the node already belongs to cluster {cluster}, which may hold data; nothing was changed"
     )]
@@ -457,13 +483,13 @@ pub enum AdminError {
         /// The id of the cluster.
         cluster: String,
     },
-    /// A new cluster has not begun yet, because it begins with all of its nodes: the numbers of those that cannot be reached.
+    /// A bootstrap needs all nodes, and the nodes with these IDs are unreachable.
     #[error(
         "bootstrap needs all nodes, but nodes {0:?} are unreachable from this node (see its log \
          for the cause); the cluster will start automatically once all nodes are reachable"
     )]
     NodesMissing(Vec<u32>),
-    /// The store orders writes by clocks of its own.
+    /// A horizon was requested, but the store does not use client-supplied timestamps.
     #[error(
         "a horizon can only be set in a store that uses client-supplied timestamps \
          (store.conflict = caller)"
@@ -485,7 +511,7 @@ pub enum AdminError {
         /// The added node.
         node: NodeId,
     },
-    /// Anything else, in words.
+    /// Another failure, which the message describes.
     #[error("{0}")]
     Other(String),
 }

@@ -1,10 +1,12 @@
 //! The settings of a node: `node.toml`, the environment, and flags.
 //!
-//! Every setting has a key such as `limits.max_key_bytes`. Its value is, from weak to strong, the default, what
-//! the file says, the environment variable `REPLICAD_LIMITS__MAX_KEY_BYTES`, and the flag
-//! `--set limits.max_key_bytes=1000`. [`default_file`] has all of them with their meaning. A key that does
-//! not exist, and a value out of its range, is an error wherever it comes from; an error names the place, the key,
-//! the value and what is allowed, and all of them are reported together.
+//! Every setting has a key, such as `limits.max_key_bytes`. The file overrides the default, the
+//! environment variable `REPLICAD_LIMITS__MAX_KEY_BYTES` overrides the file, and the flag `--set
+//! limits.max_key_bytes=1000` overrides both. [`default_file`] lists all settings with their
+//! defaults and ranges.
+//!
+//! An unknown key or an invalid value is an error in every source. All errors are reported
+//! together, each with its source, key and value, and with the allowed values.
 
 pub(crate) mod address;
 mod args;

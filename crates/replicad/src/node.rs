@@ -1,5 +1,8 @@
-//! Runs the two keyspaces of a node on [`replica_runtime::host`], as one of a [`LocalCluster`] in this
-//! process or as a [`ProcessNode`] on a network.
+//! Starts and stops nodes.
+//!
+//! A [`ProcessNode`] is one node that reaches its peers over TCP. A [`LocalCluster`] runs all nodes
+//! in this process. Each node runs two keyspaces on [`replica_runtime::host`]: one for strings, and
+//! one for counters, sets and hashes.
 
 mod backend;
 mod data_dir;

@@ -1,4 +1,4 @@
-//! What a node knows of a key, for people and for programs.
+//! The replication metadata of one key, which `replicad explain` prints.
 
 use bytes::Bytes;
 use replica::{Explanation, Node, NodeId, State, node_of};
@@ -7,46 +7,52 @@ use serde::{Deserialize, Serialize};
 use crate::model::policies::{StorePolicy, kinds_at};
 use crate::model::store::Space;
 
-/// What a node knows of a key in one space, without asking others. It holds no values.
+/// One node's diagnostic report on a key: where the key is stored, and which writes determine its
+/// value.
+///
+/// The report covers one keyspace and never contains the value. The node builds it without
+/// contacting other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyExplanation {
-    /// The space.
+    /// The keyspace: either strings, or counters, sets and hashes.
     pub space: Space,
     /// The partition of the key.
     pub partition: u32,
-    /// The nodes that hold it.
+    /// The replicas of the key.
     pub owners: Vec<NodeId>,
-    /// What the node asked holds; `None` if it is no owner.
+    /// The key's state on the reporting node, or `None` if that node is not a replica of the key.
     pub held: Option<HeldKey>,
-    /// All of it in lines for people, whose form may change.
+    /// The whole report as human-readable lines. The format may change between versions.
     pub text: String,
 }
 
-/// What an owner holds of a key.
+/// The state of a key on one of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldKey {
-    /// Whether it answers reads of the key.
+    /// Whether the replica serves reads of the key.
     pub serves: bool,
-    /// Whether a reader is shown anything.
+    /// Whether the key has a value that is neither deleted nor expired.
     pub visible: bool,
-    /// When that was written or deleted, in a store by time. In decimal digits: not all readers of JSON have 64 bits.
+    /// The timestamp of the winning write or delete, in a last-writer-wins store. It is a decimal
+    /// string, because some JSON parsers round 64-bit integers.
     pub timestamp: Option<String>,
-    /// The events that are live, a deletion among them.
+    /// The writes and deletes that no later write has replaced.
     pub live: Vec<LiveEvent>,
-    /// The events that are known for the key, as `replicad status` writes a context. Those that are not live are obsolete.
+    /// The key's causal context, such as `<1:500, 2:20>`: all writes that the replica has seen. A
+    /// write to the key that is included here but not in `live` has been replaced.
     pub known: String,
-    /// If a deletion is kept: the nodes that keep it from being forgotten.
+    /// The nodes that prevent the key's tombstone from being purged, or `None` without a tombstone.
     pub tombstone_held_back_by: Option<Vec<NodeId>>,
 }
 
-/// An event that has its effect.
+/// Identifies a write or delete that no later write has replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveEvent {
-    /// Where it was written.
+    /// The node that issued the write.
     pub node: NodeId,
-    /// The incarnation of that node, as `replicad status` writes it.
+    /// The replica ID that the node had at that time, in the format of `replicad status`.
     pub incarnation: String,
-    /// Its number among the events of that incarnation in the partition.
+    /// The sequence number of the write, counted per incarnation and partition.
     pub counter: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Whether the nodes of a cluster hold the same: what `replicad verify` shows.
+//! The report of `replicad verify`, which checks that all replicas have the same data.
 
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
@@ -7,88 +7,90 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::backend::NodeState;
 use crate::model::store::Space;
 
-/// What one node holds, partition by partition.
+/// One node's checksums, and the result of checking its store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVerification {
-    /// The node.
+    /// The ID of the node.
     pub node: NodeId,
-    /// Whether it serves.
+    /// Whether the node serves requests.
     pub state: NodeState,
-    /// What it holds. Empty if it could not be asked.
+    /// The checksums of the node's partitions. The list is empty if the node could not report them.
     pub partitions: Vec<PartitionSum>,
-    /// What became of the check of its store.
+    /// The result of checking the node's store.
     pub store: StoreVerdict,
 }
 
-/// What became of the check of a node's store.
+/// The result of reading a node's whole store to check for corruption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StoreVerdict {
-    /// It was not asked for, or there is no store to be checked.
+    /// No check was requested, or the node has no store.
     Unchecked,
-    /// Every entry was read and is as it was written.
+    /// Every entry was read and is intact.
     Sound,
-    /// It cannot be read, for this reason.
+    /// The store cannot be read, for the given reason.
     Damaged(String),
-    /// Another check is going on.
+    /// The store was not checked, because another verification is in progress.
     Busy,
 }
 
-/// What a node holds of one partition.
+/// The checksums of one partition on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionSum {
-    /// The space.
+    /// The keyspace of the partition.
     pub space: Space,
-    /// The partition.
+    /// The ID of the partition.
     pub partition: u32,
-    /// A hash of what the node knows of all keys, in hexadecimal: nodes with the same hold the same.
+    /// A hexadecimal hash of the causal context, which identifies the writes that the node has
+    /// seen. Replicas with the same hash and no `exceptions` must have the same `checksum`.
     pub known: String,
-    /// Intervals of keys of which it knows more.
+    /// The number of key ranges in which the node has seen writes beyond that causal context.
     pub exceptions: usize,
-    /// Checksum of what it shows, in hexadecimal.
+    /// A hexadecimal checksum of the partition's data.
     pub checksum: String,
 }
 
-/// What all nodes hold.
+/// The result of comparing the replicas of every partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterVerification {
-    /// The worst of all partitions and stores.
+    /// The worst verdict on any partition or store.
     pub outcome: Verdict,
-    /// The partitions that are not equal everywhere.
+    /// The partitions whose verdict is not [`Verdict::Equal`].
     pub unequal: Vec<PartitionVerdict>,
-    /// What each node says.
+    /// The report of each node.
     pub nodes: Vec<NodeVerification>,
 }
 
-/// What the owners of one partition hold.
+/// The result of comparing the replicas of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionVerdict {
-    /// The space.
+    /// The keyspace of the partition.
     pub space: Space,
-    /// The partition.
+    /// The ID of the partition.
     pub partition: u32,
-    /// How they stand to each other.
+    /// Whether the replicas agree.
     pub verdict: Verdict,
-    /// The owners.
+    /// The replicas of the partition.
     pub owners: Vec<NodeId>,
 }
 
-/// How nodes stand to each other, from good to bad.
+/// Whether replicas agree. The variants are ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// They show the same.
+    /// All replicas have the same data.
     Equal,
-    /// They differ, and in what they know too: some are still to hear of writes.
+    /// The data differs, and some replicas have not yet received all writes.
     Behind,
-    /// Some did not say.
+    /// At least one replica did not report.
     Incomplete,
-    /// They know the same and show something else, or a store is damaged.
+    /// Replicas that have seen the same writes have different data, or a store is corrupt.
     Damaged,
 }
 
 impl ClusterVerification {
-    /// Compares what nodes say of the partitions that they own, as `owners` has them.
+    /// Compares the checksums in `nodes`. Each item of `owners` names a partition to compare: its
+    /// keyspace, its ID and its replicas.
     pub fn compare(
         nodes: Vec<NodeVerification>,
         owners: impl IntoIterator<Item = (Space, u32, Vec<NodeId>)>,

@@ -33,11 +33,12 @@ pub struct ConfigArgs {
 }
 
 impl ConfigArgs {
-    /// Reads the file, the environment of this process, and the flags. Says only whether each value is allowed;
-    /// whether they fit together and make a node is said by [`Settings::check`].
+    /// Reads the settings from the file, the environment of this process and the flags.
+    ///
+    /// Each value is validated on its own. Call [`Settings::check`] to validate their combination.
     ///
     /// # Errors
-    /// With everything that is wrong.
+    /// Fails if a file cannot be read. Otherwise, lists every unknown key and invalid value.
     pub fn load(&self) -> Result<Settings, SettingsErrors> {
         self.load_with(environment())
     }
@@ -53,7 +54,7 @@ impl ConfigArgs {
     /// Reads the settings like [`load`](Self::load), with the given environment variables.
     ///
     /// # Errors
-    /// With everything that is wrong.
+    /// Fails if a file cannot be read. Otherwise, lists every unknown key and invalid value.
     pub fn load_with(
         &self,
         environment: impl Iterator<Item = (String, String)>,

@@ -1,4 +1,4 @@
-//! Whether settings fit together, and what they give up.
+//! Validates the combination of settings, and lists the guarantees that they weaken.
 
 use replica::MultiValue;
 use std::collections::BTreeMap;
@@ -12,20 +12,19 @@ use super::settings::{Conflict, NodeEntry, Settings, SyncMode, find};
 use crate::model::policies::MAX_SET_BYTES;
 use replica_runtime::net::tls::expiry;
 
-/// Days before its end from which on a certificate is worth a word.
+/// A certificate gets a warning when it expires within this many days.
 const RENEWAL_DAYS: u64 = 30;
 
-/// Partitions that a node compares in a second with a seventh of a slow processor.
+/// The partitions that a node can compare per second with a seventh of a slow CPU.
 const EASY_COMPARISONS: u64 = 2_048;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 impl Settings {
-    /// Checks that the settings make a node: that everything without a default is there, and that all fit
-    /// together.
+    /// Checks that all required settings are present, and that no settings contradict each other.
     ///
     /// # Errors
-    /// With everything that does not.
+    /// Lists every missing or contradictory setting.
     pub fn check(&self) -> Result<(), SettingsErrors> {
         let mut errors = Vec::new();
         self.check_nodes(&mut errors);
@@ -178,7 +177,8 @@ impl Settings {
         }
     }
 
-    /// The two ports with whether they are encrypted, and what would make them so.
+    /// Returns each port's setting, its address, whether it has TLS, and the settings that enable
+    /// TLS.
     fn ports(&self) -> [(&'static str, &str, bool, &'static str); 2] {
         let (listen, tls) = (&self.listen, &self.tls);
         let clients = tls.clients.cert.is_some();
@@ -271,8 +271,9 @@ impl Settings {
         files.into_iter().filter_map(of).collect()
     }
 
-    /// What the settings give up, and what is worth knowing of them, in sentences. Of settings that
-    /// [`check`](Self::check) refuses it says no more than it can.
+    /// Returns warnings for the operator, one sentence each: weakened guarantees, unencrypted
+    /// ports, expiring certificates and the like. The list may be incomplete if
+    /// [`check`](Self::check) fails.
     pub fn gives_up(&self) -> Vec<String> {
         let config = self.strings();
         let caller = self.store.conflict == Conflict::Caller;
@@ -370,7 +371,7 @@ impl Settings {
     }
 }
 
-/// Whether a process can listen on one of two addresses only.
+/// Returns whether listening on both addresses would conflict.
 fn exclude_each_other(first: &str, second: &str) -> bool {
     port(first) == port(second)
         && port(first) != "0"

@@ -1,4 +1,4 @@
-//! What the parts of a node are told.
+//! Converts the settings to the options of a node's components.
 
 use replica::liveness::PhiConfig;
 use replica::{ClockKind, Config, NodeId};
@@ -14,7 +14,8 @@ use replica_runtime::net::tcp::{TransportLimits, TransportOptions, TransportTime
 use replica_runtime::net::tls::{PeerTls, TlsError, Trust, client_facing};
 
 impl Settings {
-    /// This node; node 1 if that is not set, which [`check`](Self::check) refuses.
+    /// Returns the ID of this node, or 1 if `node.id` is unset. [`check`](Self::check) rejects an
+    /// unset ID.
     pub fn node_id(&self) -> NodeId {
         NodeId(self.node.id.unwrap_or(1))
     }
@@ -35,7 +36,7 @@ impl Settings {
         store.partitions = terms.partitions;
     }
 
-    /// The configuration of the space of strings.
+    /// Returns the protocol configuration for the keyspace of strings.
     pub fn strings(&self) -> Config {
         let drift_bound_ms = self.store.drift_bound_ms;
         let clock = match self.store.conflict {
@@ -46,7 +47,7 @@ impl Settings {
         self.config(clock)
     }
 
-    /// The configuration of the space of counters and sets, which need no time.
+    /// Returns the protocol configuration for the keyspace of counters, sets and hashes.
     pub fn types(&self) -> Config {
         Config {
             // The node gives sets and hashes the limit of the strings.
@@ -61,7 +62,7 @@ impl Settings {
         frame.saturating_sub(self.bytes_beside_values())
     }
 
-    /// What else such a message may have to hold.
+    /// Returns the bytes that a peer message may need for everything but the values of one key.
     pub(super) const fn bytes_beside_values(&self) -> usize {
         let limits = &self.limits;
         limits.max_key_bytes + limits.chunk_bytes + limits.max_exception_bytes + (64 << 10)
@@ -77,7 +78,7 @@ impl Settings {
             false => store.write_quorum.unwrap_or(defaults.write_quorum),
         };
         let meets_every_write = owners.saturating_sub(write_quorum) + 1;
-        // A message holds what all owners have taken while they did not hear of each other.
+        // One message must hold the values that all replicas have accepted concurrently.
         let max_cell_bytes = self.carried_bytes() / owners.max(1) as usize;
         Config {
             max_cell_bytes,
@@ -105,7 +106,7 @@ impl Settings {
         }
     }
 
-    /// What waits in the inbox of the node.
+    /// Returns the limits of the node's queue of requests and peer messages.
     pub const fn inbox(&self) -> InboxLimits {
         InboxLimits {
             inputs: self.limits.inbox_inputs,
@@ -113,7 +114,7 @@ impl Settings {
         }
     }
 
-    /// The limits of the front end.
+    /// Returns the limits on client connections and commands.
     pub fn front_end(&self) -> Limits {
         let (limits, times) = (&self.limits, &self.timeouts);
         let idle = Duration::from_millis(times.client_idle_ms);
@@ -141,11 +142,12 @@ impl Settings {
         }
     }
 
-    /// How silent peers are judged; `None` if nobody is to be suspected.
+    /// Returns the configuration of the failure detector, or `None` if the detector is disabled.
     pub fn liveness(&self) -> Option<PhiConfig> {
         let times = &self.timeouts;
         let defaults = PhiConfig::default();
-        // A quiet peer is heard from with each heartbeat, and after a busy spell that is an unlikely silence.
+        // An idle peer sends only heartbeats. After heavy traffic, that gap would look like a
+        // failure.
         let acceptable_pause_ms = times.heartbeat_ms + times.suspect_pause_ms;
         (times.suspect_level > 0).then_some(PhiConfig {
             threshold: f64::from(times.suspect_level),
@@ -155,7 +157,7 @@ impl Settings {
         })
     }
 
-    /// What the port for clients needs to speak TLS, if it does.
+    /// Loads the TLS configuration of the client port. Returns `None` if that port has no TLS.
     ///
     /// # Errors
     /// If a certificate cannot be used.
@@ -169,8 +171,10 @@ impl Settings {
         }
     }
 
-    /// The options of the transport. Reads the certificates. The identity of the cluster is not a setting, and
-    /// the node itself says what its store is: whoever knows them puts them in.
+    /// Returns the options for connections to other nodes, and loads the certificates for them.
+    ///
+    /// The fields `cluster` and `terms` are `None`. The caller sets `cluster` from the data
+    /// directory, and the node sets `terms` when it starts.
     ///
     /// # Errors
     /// If a certificate cannot be used, or is not that of this node.

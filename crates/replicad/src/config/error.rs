@@ -4,10 +4,10 @@ use replica::ConfigError;
 use std::fmt;
 use std::path::PathBuf;
 
-/// Where a value comes from.
+/// The origin of a setting's value, for error messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
-    /// The file.
+    /// The configuration file at this path.
     File(PathBuf),
     /// The environment variable of this name.
     Environment(String),
@@ -15,7 +15,7 @@ pub enum Source {
     Flag(String),
 }
 
-/// One thing that is wrong.
+/// One problem in a node's settings.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
@@ -24,7 +24,7 @@ pub enum SettingsError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The reason why the file cannot be read.
         cause: String,
     },
     /// The file is not TOML. The offending line is not shown: it may hold a secret.
@@ -34,51 +34,51 @@ pub enum SettingsError {
         source_: Source,
         /// The line, from 1.
         line: usize,
-        /// What is wrong with it.
+        /// The message of the TOML parser.
         cause: String,
     },
-    /// A key that does not exist.
+    /// No setting has this key.
     #[error("{source_}: there is no setting {key}{}", did_you_mean(nearest.as_ref()))]
     UnknownKey {
-        /// Where it stands.
+        /// The file, variable or flag that contains the key.
         source_: Source,
         /// The key.
         key: String,
-        /// The key that exists and looks most like it.
+        /// The most similar valid key, if there is one.
         nearest: Option<String>,
     },
-    /// A variable of the environment that would be ignored, and is a setting but for its underscores.
+    /// An environment variable names a setting with single underscores, where it needs double ones.
     #[error("environment variable {name}: did you mean {meant}? Use two underscores for each dot")]
     Variable {
-        /// Its name.
+        /// The name of the variable.
         name: String,
         /// The name that it should have.
         meant: String,
     },
-    /// A value that is not allowed.
+    /// A value has the wrong type or is out of range.
     #[error("{source_}: {key} is {value}: it must be {allowed}")]
     Value {
-        /// Where it stands.
+        /// The file, variable or flag that contains the value.
         source_: Source,
         /// The key.
         key: String,
         /// The value, shortened; never that of a secret.
         value: String,
-        /// What is allowed.
+        /// A description of the allowed values.
         allowed: String,
     },
     /// A flag `--set` without an equals sign.
     #[error("--set {0}: expected the form --set section.key=value")]
     Set(String),
-    /// A setting without a default that is not there.
+    /// A required setting is missing.
     #[error("{key} is not set: it must be {allowed}")]
     Missing {
         /// The key.
         key: &'static str,
-        /// What is allowed.
+        /// A description of the allowed values.
         allowed: String,
     },
-    /// The numbers of the nodes are not 1 to their number.
+    /// The IDs in `cluster.nodes` are not exactly 1 to the number of nodes.
     #[error(
         "cluster.nodes: the ids are {ids:?}: with {count} nodes they must be 1 to {count}, each once"
     )]
@@ -88,33 +88,33 @@ pub enum SettingsError {
         /// How many nodes there are.
         count: usize,
     },
-    /// Two that need a place of their own each.
+    /// Two nodes have the same address, or two listeners have the same port.
     #[error("{first} and {second} cannot both use {what}")]
     Same {
-        /// One.
+        /// The first node or listener.
         first: String,
-        /// The other.
+        /// The second node or listener.
         second: String,
-        /// The place.
+        /// The address or port that both use.
         what: String,
     },
     /// Two settings that exclude each other.
     #[error("{first} and {second} cannot both be set: {first} determines both quorums")]
     Both {
-        /// One.
+        /// The key of the first setting.
         first: &'static str,
-        /// The other.
+        /// The key of the second setting.
         second: &'static str,
     },
-    /// A setting that needs another.
+    /// A setting requires another setting, which is missing.
     #[error("{key} requires {needs}, which is not set")]
     Half {
-        /// The setting that is there.
+        /// The key of the setting that is present.
         key: &'static str,
-        /// The one that is not.
+        /// The key of the missing setting.
         needs: &'static str,
     },
-    /// A port that others can reach, without TLS.
+    /// A non-loopback address has no TLS, and `listen.insecure` is off.
     #[error(
         "{key} is {address}, a non-loopback address without TLS: set {certificates}, or set \
          listen.insecure = true if you trust the network"
@@ -122,32 +122,32 @@ pub enum SettingsError {
     Insecure {
         /// The setting.
         key: &'static str,
-        /// Its value.
+        /// The address to listen on.
         address: String,
-        /// What would make it secure.
+        /// The settings that enable TLS on this address.
         certificates: &'static str,
     },
-    /// A setting that must be larger than others allow.
+    /// A value is below the minimum that other settings imply.
     #[error("{key} is {value}: it must be at least {least}, {because}")]
     TooSmall {
         /// The setting.
         key: &'static str,
-        /// Its value.
+        /// The configured value.
         value: u64,
-        /// The least.
+        /// The smallest allowed value.
         least: u64,
-        /// Which settings make it so.
+        /// An explanation of the minimum.
         because: &'static str,
     },
-    /// The protocol cannot work with these numbers.
+    /// The replication protocol rejects the configuration, for example because of its quorums.
     #[error("store: {0}")]
     Store(#[from] ConfigError),
-    /// What was read is not what the table of settings says: a defect of this program.
+    /// A validated value does not fit its field. This is a bug in `replicad`.
     #[error("internal error while reading the settings (a bug in replicad): {0}")]
     Internal(String),
 }
 
-/// Everything that is wrong.
+/// All problems that were found in a node's settings. `Display` prints one per line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct SettingsErrors(pub Vec<SettingsError>);
 

@@ -1,4 +1,4 @@
-//! From texts to settings: defaults, then the file, then the environment, then flags.
+//! Reads the settings from the defaults, the file, the environment and the flags.
 
 use serde::Deserialize as _;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ const SHOWN_CHARS: usize = 100;
 const PATHS_RELATIVE_TO: &str = "node.paths_relative_to";
 const PASSWORD_FILE: &str = "auth.password_file";
 
-/// Collects values, the stronger after the weaker, and everything that is wrong with them.
+/// Collects values and errors. A later value overrides an earlier one.
 #[derive(Default)]
 pub(super) struct Reader {
     values: BTreeMap<&'static str, Value>,
@@ -52,8 +52,8 @@ impl Reader {
         }
     }
 
-    /// Takes the variables of the environment that begin with `REPLICAD_` and have a double underscore. Of the others, which
-    /// may be somebody else's, those are refused that are a setting but for the underscores.
+    /// Reads the environment variables that start with `REPLICAD_` and contain a double underscore.
+    /// Other variables are ignored, unless they spell a setting with single underscores.
     pub(super) fn environment(&mut self, variables: impl Iterator<Item = (String, String)>) {
         for (name, text) in variables {
             let Some(rest) = name.strip_prefix(PREFIX) else {
@@ -84,7 +84,7 @@ impl Reader {
         }
     }
 
-    /// Takes a text that means the value of `key`.
+    /// Parses `text` as the value of `key`.
     pub(super) fn text(&mut self, source: Source, key: &str, text: &str) {
         match find(key) {
             Some(setting) => self.value(&source, setting, setting.kind.parse(text)),
@@ -92,7 +92,7 @@ impl Reader {
         }
     }
 
-    /// The settings, or all that is wrong.
+    /// Returns the settings, or every error that was found.
     pub(super) fn finish(self) -> Result<Settings, SettingsErrors> {
         self.finish_all().map(|(settings, _)| settings)
     }

@@ -15,8 +15,8 @@ const HEAD: &str = "\
 # `replicad config --check FILE` validates a file and lists the guarantees that its settings weaken.
 ";
 
-/// The file that `replicad config` prints: every setting with its meaning, its unit and range, and its default.
-/// It is valid, and means the defaults.
+/// Returns the configuration file that `replicad config` prints. It lists every setting with its
+/// meaning, unit, range and default. Loading the file gives the default settings.
 pub fn default_file() -> String {
     let mut file = HEAD.to_owned();
     for (section, meaning) in SECTIONS {

@@ -21,44 +21,46 @@ const EXAMPLE_NODES: &str = r#"[
   { id = 3, address = "10.0.0.3:7101", client = "10.0.0.3:7001" },
 ]"#;
 
-/// All settings of a node. They are what [`ConfigArgs::load`](super::ConfigArgs::load) gives: each within
-/// its range, and all of them fitting together if [`check`](Self::check) says so.
+/// The settings of a node, with one field for each section of the configuration file.
+///
+/// [`ConfigArgs::load`](super::ConfigArgs::load) reads the settings and validates each value.
+/// [`check`](Self::check) validates their combination.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
-    /// This node.
+    /// The identity and resources of this node.
     pub node: Node,
-    /// All nodes.
+    /// The name and the first nodes of the cluster.
     pub cluster: Cluster,
-    /// What is promised of keys and values; the same on all nodes.
+    /// Replication and consistency. All nodes need the same values.
     pub store: Store,
-    /// Ports.
+    /// The addresses that this node listens on.
     pub listen: Listen,
-    /// Certificates.
+    /// TLS certificates and private keys.
     pub tls: Tls,
-    /// Who may be a client.
+    /// Client authentication.
     pub auth: Auth,
-    /// The disk.
+    /// Durability and disk usage.
     pub storage: Storage,
-    /// Bounds.
+    /// Limits on sizes, queues and memory.
     pub limits: SizeLimits,
-    /// Times.
+    /// Timeouts and intervals.
     pub timeouts: Timeouts,
-    /// What is logged.
+    /// Logging to standard error.
     pub log: Log,
-    /// Figures for Prometheus.
+    /// The status page, Prometheus metrics and health checks.
     pub metrics: Metrics,
 }
 
-/// One node in the list of all.
+/// One entry of the setting `cluster.nodes`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeEntry {
-    /// Its number.
+    /// The ID of the node.
     pub id: u32,
-    /// Host and port at which peers find it.
+    /// The `host:port` address to which other nodes connect.
     pub address: String,
-    /// Host and port at which clients find it, to tell other clients.
+    /// The `host:port` address that is advertised to clients.
     #[serde(default)]
     pub client: Option<String>,
 }
@@ -67,51 +69,51 @@ pub struct NodeEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Conflict {
-    /// The later hybrid time wins.
+    /// The last writer wins, by hybrid logical clocks that follow physical time.
     Hybrid,
-    /// The later Lamport time wins.
+    /// The last writer wins, by Lamport clocks.
     Lamport,
-    /// The later timestamp of the clients wins.
+    /// The last writer wins, by timestamps that clients supply.
     Caller,
-    /// All are kept.
+    /// All concurrent values are kept.
     Siblings,
 }
 
-/// Certificates.
+/// The section `[tls]`: certificates and private keys.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
-    /// Between nodes.
+    /// The files for connections between nodes.
     #[serde(default)]
     pub peers: PeerTlsFiles,
-    /// For clients.
+    /// The files for client connections.
     #[serde(default)]
     pub clients: ClientTlsFiles,
 }
 
-/// When what was written is forced to the disk.
+/// When writes are flushed to disk (fsync).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SyncMode {
-    /// Before it is acknowledged.
+    /// Before each write is acknowledged.
     Always,
-    /// At intervals.
+    /// Every [`Storage::interval_ms`] milliseconds.
     Interval,
-    /// When the system likes to.
+    /// Whenever the operating system decides.
     None,
 }
 
-/// How a line of the log looks.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// The least important events that are logged.
+/// The minimum severity of the events that are logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "the usual levels")]

@@ -91,7 +91,7 @@ macro_rules! settings {
 }
 pub(super) use settings;
 
-/// What stands at the head of each section.
+/// The name and the heading of each section in the printed file.
 pub(super) const SECTIONS: [(&str, &str); 11] = [
     ("node", "Identity and resources of this node."),
     (
@@ -122,7 +122,7 @@ pub(super) const SECTIONS: [(&str, &str); 11] = [
 ];
 
 impl Kind {
-    /// What a value must be, to stand after "it must be".
+    /// Describes the allowed values, as text that follows "it must be".
     pub(super) fn allowed(&self) -> String {
         match self {
             Integer(min, max, "") => format!("a whole number from {min} to {max}"),
@@ -161,7 +161,7 @@ impl Kind {
         }
     }
 
-    /// The value that the text of a flag or an environment variable means.
+    /// Parses the text of a flag or an environment variable.
     pub(super) fn parse(&self, text: &str) -> Value {
         let string = || Value::String(text.to_owned());
         match self {
@@ -177,7 +177,7 @@ impl Kind {
     }
 }
 
-/// The key that looks most like one that does not exist, if any looks like it at all.
+/// Returns the entry of `keys` that is most similar to an unknown `key`, if any is similar enough.
 pub(super) fn nearest<'a>(key: &str, keys: impl Iterator<Item = &'a str>) -> Option<String> {
     let likeness = |other: &&str| strsim::normalized_damerau_levenshtein(key, other);
     let best = keys.max_by(|a, b| likeness(a).total_cmp(&likeness(b)))?;
@@ -195,7 +195,7 @@ pub(crate) fn is_address(text: &str) -> bool {
     })
 }
 
-/// Whether a text may stand in a domain name.
+/// Returns whether `text` is valid as one label of a domain name.
 pub(crate) fn is_label(text: &str) -> bool {
     let allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
     (1..=32).contains(&text.len())

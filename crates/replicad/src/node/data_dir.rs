@@ -24,20 +24,20 @@ const FORMAT: u32 = 1;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DataDirError {
-    /// The system refused.
+    /// A file operation failed.
     #[error("{path}: {cause}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// The manifest cannot be read.
+    /// The manifest, `cluster.json`, cannot be parsed.
     #[error("{path} is corrupt: {cause}")]
     Manifest {
         /// The manifest.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The message of the JSON parser.
         cause: String,
     },
     /// The directory was made by another version.
@@ -45,7 +45,7 @@ pub enum DataDirError {
     Format {
         /// The manifest.
         path: PathBuf,
-        /// Its format.
+        /// The format version in the manifest.
         found: u32,
     },
     /// The directory belongs to a cluster of another size.
@@ -55,12 +55,13 @@ pub enum DataDirError {
     Nodes {
         /// The manifest.
         path: PathBuf,
-        /// Nodes of its cluster.
+        /// The number of nodes in the manifest.
         found: u32,
-        /// Nodes asked for.
+        /// The requested number of nodes.
         asked: u32,
     },
-    /// The directory holds something else, or a cluster whose manifest is gone.
+    /// The directory is not empty, but has no manifest. It holds unrelated files, or its manifest
+    /// was lost.
     #[error(
         "{path} is not empty but has no {name}: either it is not a data directory or its {name} \
          was lost; the directory was not modified",
@@ -91,7 +92,7 @@ struct Manifest {
 }
 
 impl DataDir {
-    /// Opens the directory; true beside it if it has never held a cluster.
+    /// Opens the directory, and also returns whether it has never held a cluster.
     pub(super) fn open(path: &Path, nodes: u32) -> Result<(Self, bool), DataDirError> {
         let mut dir = Self {
             path: path.to_owned(),
@@ -128,14 +129,14 @@ impl DataDir {
         Ok((dir, false))
     }
 
-    /// What tells its stores from those of another directory, which snapshots may bring here.
+    /// Returns the cluster's ID, by which a snapshot of another cluster is recognised.
     pub(super) const fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Says durably that a first start is under way. Until it is [established](Self::establish) a start
-    /// that was interrupted is made again from the beginning: nothing has been acknowledged. Without
-    /// that mark, stores without a manifest are somebody's data, and are left alone.
+    /// Durably marks the directory as starting for the first time. Until
+    /// [`establish`](Self::establish), no write is acknowledged, so an interrupted start can begin
+    /// again. Stores with neither the mark nor a manifest may hold data, and are left alone.
     fn begin(&self) -> Result<(), DataDirError> {
         let mark = self.starting();
         if mark.exists() {
@@ -151,7 +152,7 @@ impl DataDir {
         write().map_err(|e| io_error(&mark, e))
     }
 
-    /// Says durably that the directory holds a cluster.
+    /// Durably records that the directory holds a cluster.
     pub(super) fn establish(&self, nodes: u32) -> Result<(), DataDirError> {
         let text = serde_json::json!(Manifest {
             format: FORMAT,
@@ -180,14 +181,14 @@ impl DataDir {
         self.path.join("starting")
     }
 
-    /// The file of a node's store; its directory is made.
+    /// Returns the path of a node's store, and creates its directory.
     pub(super) fn store(&self, node: NodeId) -> Result<PathBuf, DataDirError> {
         let dir = self.node(node);
         create_directory(&dir).map_err(|e| io_error(&dir, e))?;
         Ok(dir.join("store"))
     }
 
-    /// Makes the name of a node's new store durable: a store is no use if loss of power takes its name.
+    /// Syncs the directory entries of a node's new store, so that they survive a power loss.
     pub(super) fn settle(&self, node: NodeId) -> Result<(), DataDirError> {
         let dir = self.node(node);
         let synced = sync_directory(&dir).and_then(|()| self.sync());

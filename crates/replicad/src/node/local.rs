@@ -28,11 +28,11 @@ use crate::model::store::ConflictPolicy;
 use crate::telemetry::metrics::RequestMetrics;
 use crate::telemetry::page::Page;
 
-/// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
-/// drift that are looked after, less than a day that was set wrongly.
+/// How far a timestamp may be ahead of a node's physical clock. The bound tolerates normal drift,
+/// but not a wrong date.
 const DRIFT_BOUND_MS: u64 = 60_000;
 
-/// Between audits, as for nodes that are processes.
+/// The default of `timeouts.audit_interval_ms`.
 const AUDIT_INTERVAL_MS: u64 = 600_000;
 
 /// Why a cluster could not be started. Nothing that was stored is lost.
@@ -55,10 +55,10 @@ pub enum StartError {
     Restore {
         /// The node.
         node: NodeId,
-        /// What is wrong.
+        /// The reason why the stored state cannot be loaded.
         error: StorageError,
     },
-    /// The configuration cannot work.
+    /// The number of nodes or a limit is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// No node has any data left.
@@ -70,20 +70,20 @@ pub enum StartError {
         /// The data directory.
         data_dir: String,
     },
-    /// The system refused a thread.
+    /// The thread of a node cannot be created.
     #[error("cannot start the thread of {node}: {error}")]
     Thread {
         /// The node.
         node: NodeId,
-        /// What the system said.
+        /// The operating system's error.
         error: std::io::Error,
     },
 }
 
-/// The nodes of a cluster on this machine.
+/// A cluster whose nodes all run in this process and share one data directory.
 ///
-/// A brand-new data directory is bootstrapped; otherwise every node comes back with its store, a node
-/// whose store is gone recovers from the others, and a node that was taken down stays down.
+/// An empty data directory gets a new cluster. Otherwise, each node restarts from its store. A node
+/// whose store is missing recovers from the others, and a node that was taken down stays down.
 pub struct LocalCluster {
     shared: Arc<Shared>,
     was_new: bool,
@@ -145,12 +145,12 @@ impl LocalCluster {
         Ok(Self { shared, was_new })
     }
 
-    /// Whether the data directory was new.
+    /// Returns whether [`start`](Self::start) created the cluster instead of reopening it.
     pub const fn was_new(&self) -> bool {
         self.was_new
     }
 
-    /// One node, for its front end.
+    /// Returns the backend through which clients use one node.
     pub fn node(&self, node: NodeId) -> Arc<dyn Backend> {
         self.shared.backend(node)
     }
@@ -161,7 +161,7 @@ impl LocalCluster {
         Page::new(move || Box::pin(Arc::clone(&shared).overview()))
     }
 
-    /// Stops every node; what they have acknowledged is durable.
+    /// Stops every node. All acknowledged writes are on disk.
     pub fn stop(self) {
         let mut threads = lock(&self.shared.threads);
         for node in self.shared.ids() {

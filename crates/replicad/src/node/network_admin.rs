@@ -23,16 +23,16 @@ use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
 use crate::model::store::NotUpgraded;
 
-/// How long another node may take to say how it is.
+/// How long a peer may take to report its status.
 const STATUS_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long another node may take to sum up what it holds.
+/// How long a peer may take to compute its checksums.
 const SUMS_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How long it may take with its store.
+/// How long a peer may take if it also reads its whole store.
 const STORES_PATIENCE: Duration = Duration::from_secs(60 * 60);
 
-/// How often it is looked at whether a node that is waited for can still be reached.
+/// How often a waiting query checks that its peer is still reachable.
 const REACHABLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long an operator waits for a new cluster to begin.
@@ -142,7 +142,7 @@ impl Cluster for Network {
             let busy = || AdminError::Other("the node is already starting; retry shortly".into());
             match time::timeout(BOOTSTRAP_PATIENCE, self.host.bootstrap()).await {
                 Ok(Ok(cluster)) => {
-                    // The others begin by themselves; who asks for a cluster wants one that serves.
+                    // The other nodes start on their own, but the caller expects them to serve.
                     let _late = time::timeout(BOOTSTRAP_PATIENCE, until_all_up(&self)).await;
                     Ok(cluster.to_string())
                 }

@@ -49,7 +49,7 @@ pub struct SpaceConfigs {
     pub strings: Config,
     /// The keyspace of counters, sets and hashes.
     pub types: Config,
-    /// The inbox that both keyspaces share.
+    /// The limits of the queue of requests and peer messages, which both keyspaces share.
     pub inbox: InboxLimits,
 }
 

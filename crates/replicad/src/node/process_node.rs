@@ -1,4 +1,4 @@
-//! One node of a cluster whose nodes are processes: its parts, from start to stop.
+//! Starts and stops one node of a cluster of processes.
 
 use replica::policies::register::Register;
 use replica::{Lww, MultiValue, NodeId};
@@ -38,7 +38,10 @@ pub enum ProcessStartError {
     NodeDir(#[from] NodeDirError),
 }
 
-/// One node of a cluster whose nodes are processes.
+/// A handle to one node that reaches its peers over TCP. Clones refer to the same node.
+///
+/// `S` resolves concurrent writes to strings: [`Lww`] keeps the last write, and [`MultiValue`]
+/// keeps all of them.
 pub struct ProcessNode<S: StringPolicy> {
     network: Arc<Network>,
     policy: PhantomData<fn() -> S>,
@@ -158,40 +161,40 @@ impl<S: StringPolicy> ProcessNode<S> {
         }
     }
 
-    /// The node.
+    /// Returns the ID of the node.
     pub fn id(&self) -> NodeId {
         self.network.host.node()
     }
 
-    /// Its data directory.
+    /// Returns the node's data directory.
     pub fn data_dir(&self) -> &Path {
         &self.network.options.data_dir
     }
 
-    /// Whether it serves.
+    /// Returns whether the node is waiting, recovering, serving or failed.
     pub fn state(&self) -> NodeState {
         self.network.state()
     }
 
-    /// Completes once the node does not run: it has ended, or not begun.
+    /// Waits until the node has stopped. Returns immediately if the node has not started yet.
     pub async fn ended(&self) {
         if let Some(control) = self.network.host.control() {
             control.ended().await;
         }
     }
 
-    /// Whether as many nodes can be reached as a write or a read needs.
+    /// Returns whether this node reaches enough nodes for quorum reads and writes.
     pub fn reaches_quorum(&self) -> bool {
         self.network.host.reaches_quorum()
     }
 
-    /// Whether another node is connected and has been silent for longer than is likely, so that requests go around
-    /// it.
+    /// Returns whether the failure detector suspects `node`, which is connected but has been silent
+    /// for unusually long. Requests avoid a suspected node.
     pub fn suspects(&self, node: NodeId) -> bool {
         self.network.host.is_suspected(node)
     }
 
-    /// The node as its front end sees it.
+    /// Returns the backend through which clients use this node.
     pub fn backend(&self) -> Arc<dyn Backend> {
         let network = &self.network;
         Arc::new(NodeBackend {
@@ -205,18 +208,20 @@ impl<S: StringPolicy> ProcessNode<S> {
         })
     }
 
-    /// Says that the node is about to stop: it is not ready any more, and serves as before.
+    /// Makes the readiness check fail, so that load balancers stop sending clients before a
+    /// shutdown. The node keeps serving requests.
     pub fn drain(&self) {
         self.network.is_draining.store(true, Relaxed);
     }
 
-    /// Frames from other nodes that were no messages.
+    /// Returns the number of frames from peers that could not be decoded.
     pub fn invalid_messages(&self) -> u64 {
         self.network.host.invalid_messages()
     }
 
-    /// Stops the node: what other nodes have forwarded to it is answered, what it has taken is made durable, the store is
-    /// closed, and what is to be sent is sent as far as the others take it.
+    /// Stops the node gracefully. The node completes the requests that peers have forwarded, saves
+    /// its state, closes its store, and sends its queued messages to the peers that still read
+    /// them.
     pub async fn stop(&self) {
         let timeout = self
             .network

@@ -1,4 +1,4 @@
-//! Questions of an operator that nodes ask each other: how they are, and what they hold.
+//! Queries between nodes for statuses, checksums, horizons, reports and pages of keys.
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -23,10 +23,10 @@ use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{BoxFuture, NodeStatus};
 use crate::model::store::NodePage;
 
-/// Questions to other nodes that are waited for at once.
+/// The most queries of this node that can be in flight.
 const STATUS_QUESTIONS: usize = 1 << 12;
 
-/// Questions of one other node that wait for their turn.
+/// The most queries from one peer that can be queued.
 const WAITING_QUESTIONS: usize = 64;
 
 /// A query or a reply. Its encoding does not depend on the policy.
@@ -45,7 +45,7 @@ pub(super) struct Questions {
 }
 
 impl Questions {
-    /// None yet. The first number is random, so that answers to another life of the node find no question.
+    /// Starts at a random number, so that replies to queries from before a restart match no query.
     pub(super) fn new() -> Self {
         let next = RandomState::new().hash_one(());
         let waiting = BTreeMap::new();
@@ -53,13 +53,13 @@ impl Questions {
     }
 }
 
-/// The questions of other nodes. One of a few bytes may have this node hash all that it holds, so those of each node are answered
-/// one after the other, and who asks too much holds up nobody but itself.
+/// One queue of queries for each peer. A small query can make this node hash all its data, so each
+/// queue runs one query at a time. A peer that sends too many delays only itself.
 #[derive(Debug, Default)]
 pub(super) struct Askers(Mutex<BTreeMap<NodeId, mpsc::Sender<BoxFuture<()>>>>);
 
 impl Askers {
-    /// Answers when it is that node's turn, or not at all if too many of its questions wait.
+    /// Queues the work for a peer's query, or drops it if that peer's queue is full.
     fn answer(&self, from: NodeId, answer: impl Future<Output = ()> + Send + 'static) {
         let mut askers = lock(&self.0);
         let waiting = askers.entry(from).or_insert_with(|| {
@@ -76,7 +76,7 @@ impl Askers {
 }
 
 impl Network {
-    /// A question of another node, or its answer to one of this.
+    /// Handles a peer's query, or its reply to a query of this node.
     pub(super) fn handle_status(self: &Arc<Self>, from: NodeId, message: StatusMessage) {
         let network = Arc::clone(self);
         match message {
@@ -84,7 +84,7 @@ impl Network {
                 let status = Box::new(network.own_status().await);
                 network.tell(from, StatusMessage::Answer { number, status });
             }),
-            // It may take an hour, and is refused at once beside another.
+            // A verification can take an hour, so it is not queued. A second one is refused.
             StatusMessage::Verify { number, store } => drop(tokio::spawn(async move {
                 let verification = Box::new(network.own_verification(store).await);
                 let reply = StatusMessage::Verified {
@@ -144,7 +144,7 @@ impl Network {
         self.host.send(to, Message::Status(message).frame());
     }
 
-    /// How this node is.
+    /// Returns this node's status.
     pub(super) async fn own_status(&self) -> NodeStatus {
         let node = self.host.node();
         status(node, self.options.address_of(node), self.own_inbox()).await
@@ -159,12 +159,12 @@ impl Network {
         verification(node, self.own_inbox(), self.host.store().filter(|_| store)).await
     }
 
-    /// Asks another node how it is. Whoever waits gives up by dropping the receiver.
+    /// Asks another node for its status.
     pub(super) fn ask_status(&self, to: NodeId) -> Reply<NodeStatus> {
         self.ask(to, |number| Message::Status(StatusMessage::Ask { number }))
     }
 
-    /// Asks another node what it holds.
+    /// Asks another node for its checksums.
     pub(super) fn ask_verification(&self, to: NodeId, store: bool) -> Reply<NodeVerification> {
         self.ask(to, |number| {
             Message::Status(StatusMessage::Verify { number, store })

@@ -1,4 +1,4 @@
-//! The figures of a node of a network, as they are at one moment.
+//! Renders the Prometheus metrics of a node.
 
 mod protocol;
 
@@ -18,10 +18,10 @@ use protocol::PROTOCOL;
 use replica_runtime::disk::{DAMAGED_STORES, Room};
 use replica_runtime::net::tcp::{LaneCounters, PeerCounters, TcpTransport as Transport};
 
-/// How long the actor may take to say how it is. Its figures are left out then.
+/// How long the event loop may take to report. After that, its metrics are left out.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// All figures of a node, as text.
+/// Returns all metrics of a node as OpenMetrics text.
 pub(super) async fn scrape(network: &Network) -> String {
     let mut figures = Figures::new();
     let state = network.state();

@@ -1,4 +1,4 @@
-//! Snapshots that clients have made of a node.
+//! Takes the snapshots that clients request.
 
 use replica_runtime::disk::SnapshotReport;
 use replica_runtime::host::Signal;
@@ -27,7 +27,7 @@ pub(super) async fn snapshot(of: NodeBackend, to: PathBuf) -> Result<SnapshotRep
     Ok(report)
 }
 
-/// Where a snapshot is made that a client wants at `to`: there, or in `allowed`.
+/// Resolves the path that a client has given. If `allowed` is set, the path must be inside it.
 fn place(allowed: Option<&Path>, to: &Path) -> Result<PathBuf, String> {
     let is_plain = |component| !matches!(component, Component::ParentDir | Component::CurDir);
     if !to.components().all(is_plain) || to.file_name().is_none() {

@@ -1,4 +1,4 @@
-//! What a node says of itself to an operator, and how nodes ask each other.
+//! A node's entry in `REPLICAD STATUS`, and the administrative messages between nodes.
 
 use crdt::Timestamp;
 use replica::{NodeId, Status};
@@ -12,45 +12,45 @@ use crate::backend::verification::NodeVerification;
 use crate::backend::{Lack, Membership, NodeState, NodeStatus};
 use crate::model::store::Space;
 
-/// A question of one node to another, or the answer.
+/// An administrative query from one node to another, or its reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StatusMessage {
-    /// How is the receiver?
+    /// Requests the receiver's status.
     Ask {
-        /// The asker's number for the question.
+        /// The ID of the query, which the reply repeats.
         number: u64,
     },
-    /// The answer.
+    /// The reply to [`Ask`](Self::Ask).
     Answer {
-        /// The asker's number for the question.
+        /// The ID of the query.
         number: u64,
-        /// How the sender is.
+        /// The sender's status.
         status: Box<NodeStatus>,
     },
-    /// What does the receiver hold?
+    /// Requests the checksums of the receiver's partitions.
     Verify {
-        /// The asker's number for the question.
+        /// The ID of the query, which the reply repeats.
         number: u64,
-        /// Whether every entry of the store is to be read too.
+        /// Whether the receiver also reads its whole store to check for corruption.
         store: bool,
     },
-    /// The answer.
+    /// The reply to [`Verify`](Self::Verify).
     Verified {
-        /// The asker's number for the question.
+        /// The ID of the query.
         number: u64,
-        /// What the sender holds.
+        /// The sender's checksums.
         verification: Box<NodeVerification>,
     },
-    /// Has the receiver refuse writes at or below a horizon.
+    /// Asks the receiver to reject all writes at or below a timestamp.
     RaiseHorizon {
-        /// The asker's number for the question.
+        /// The ID of the query, which the reply repeats.
         number: u64,
-        /// The horizon.
+        /// The highest timestamp to reject.
         horizon: Timestamp,
     },
-    /// The sender does so.
+    /// Confirms a [`RaiseHorizon`](Self::RaiseHorizon).
     HorizonRaised {
-        /// The asker's number for the question.
+        /// The ID of the query.
         number: u64,
     },
 }
@@ -147,7 +147,7 @@ fn contexts(known: &[&crdt::CausalContext], strings: usize) -> String {
         [strings, types] if types.is_empty() => readable(strings),
         [strings, types] => format!("{} types {}", readable(strings), readable(types)),
         _ => {
-            // Of an incarnation that is closed every event counts as known, also those that never were.
+            // The range of a sealed incarnation also covers events that were never issued.
             let ranges = known.iter().flat_map(|context| context.ranges());
             let minted = ranges.filter(|range| range.last < u64::MAX);
             let events = minted.fold(0u64, |sum, range| {

@@ -1,4 +1,4 @@
-//! What a node says of itself to an operator who verifies the cluster.
+//! Computes a node's checksums for `replicad verify`.
 
 use crdt::CausalContext;
 use replica::layout::Layout;
@@ -53,7 +53,7 @@ pub(super) async fn verification(
     }
 }
 
-/// A node that has not said what it holds.
+/// Returns the entry of a node that has reported no checksums.
 pub(super) const fn unsaid(
     node: NodeId,
     state: NodeState,

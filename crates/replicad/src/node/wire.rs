@@ -53,12 +53,12 @@ pub enum PeerMessage<S: StringPolicy> {
     Keys(u64, Result<NodePage, RequestError>),
 }
 
-/// The name of a client's request, the same at all nodes: the node that took it, and its number there.
+/// A cluster-wide ID of a client's request, by which the request is traced in the logs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestName {
-    /// The node that took it.
+    /// The node that received the request from the client.
     pub node: NodeId,
-    /// Its number there, in one life of the process.
+    /// The request's number on that node. It is unique until the node restarts.
     pub number: u64,
 }
 
@@ -67,13 +67,13 @@ impl RequestName {
         Self { node, number: id.0 }
     }
 
-    /// As it is written in logs.
+    /// Formats the ID for the logs.
     pub(super) fn text(self) -> String {
         format!("{}/client/{}", self.node.0, self.number)
     }
 }
 
-/// A message of the protocol in one of the two spaces.
+/// A replication message for one of the two keyspaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
 #[non_exhaustive]
@@ -88,7 +88,7 @@ pub enum KeyspaceMessage<S: StringPolicy> {
 }
 
 impl<S: StringPolicy> PeerMessage<S> {
-    /// A message of the protocol, with the name of the request that it is for, if it is for one.
+    /// Wraps a replication message. `request` identifies the client's request, if that is traced.
     pub fn space(message: KeyspaceMessage<S>, request: Option<RequestName>) -> Self {
         match request {
             Some(request) => Self::Named(request, message),
@@ -96,34 +96,35 @@ impl<S: StringPolicy> PeerMessage<S> {
         }
     }
 
-    /// The message as it is sent: large values are pieces of it, which are not copied.
+    /// Encodes the message as a frame that shares large values instead of copying them.
     ///
     /// # Panics
-    /// Never: these types serialise into memory without fail.
+    /// Never, because serialising these types into memory cannot fail.
     pub fn frame(&self) -> Frame {
         wire::encode(self)
     }
 
-    /// The bytes of the message, in one piece.
+    /// Encodes the message into one contiguous buffer.
     ///
     /// # Panics
-    /// Never, as [`frame`](Self::frame).
+    /// Never, because serialising these types into memory cannot fail.
     pub fn encode(&self) -> Bytes {
         self.frame().into_bytes()
     }
 
-    /// Reads a message as it was received. A value that is most of a long frame is a slice of it.
+    /// Decodes a received frame. A value that fills most of a large frame shares the frame's buffer
+    /// instead of being copied.
     ///
     /// # Errors
-    /// If the bytes are not one message.
+    /// Fails unless `frame` is exactly one valid message.
     pub fn decode_frame(frame: &Bytes) -> Result<Self, InvalidMessage> {
         wire::decode(frame)
     }
 
-    /// Reads a message, and copies all that is in it.
+    /// Decodes a received frame, and copies all values out of it.
     ///
     /// # Errors
-    /// If the bytes are not one message.
+    /// Fails unless `frame` is exactly one valid message.
     pub fn decode(frame: &[u8]) -> Result<Self, InvalidMessage> {
         wire::decode_copied(frame)
     }

@@ -18,7 +18,7 @@ use crate::telemetry::logs;
 use crate::telemetry::logs::tell;
 use crate::telemetry::metrics::{Routes, serve_routes};
 
-/// How long the process waits for what is not needed any more.
+/// How long the process waits for background tasks before it exits.
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The cluster could not be run.
@@ -34,7 +34,7 @@ pub enum RunError {
     /// The nodes could not be started.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The ports asked for go beyond the largest.
+    /// The port of the last node would exceed 65535.
     #[error(
         "cannot run {nodes} nodes starting at port {port}: the last port would exceed 65535; \
          choose a lower --port"
@@ -45,7 +45,7 @@ pub enum RunError {
         /// Number of nodes.
         nodes: u32,
     },
-    /// The system refused threads or signals.
+    /// A thread or a signal handler cannot be created.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
 }
@@ -53,7 +53,8 @@ pub enum RunError {
 /// Runs a cluster until the process is told to stop by Ctrl-C or SIGTERM.
 ///
 /// # Errors
-/// If a port is in use, the data directory or a store cannot be used, or the system refuses.
+/// Fails if a port is in use, if the data directory or a store cannot be used, or if a thread or a
+/// signal handler cannot be created.
 pub fn run(options: RunOptions) -> Result<(), RunError> {
     let page = PageOptions {
         status_port: None,
@@ -75,8 +76,8 @@ pub(crate) fn run_with_page(options: RunOptions, page: PageOptions) -> Result<()
     run_to_the_end(runtime, serve_until_stopped(options, page))
 }
 
-/// Runs what ends with everything that has to be finished. Copies and checks of stores that are still being made then are
-/// cut short.
+/// Runs `work` and shuts the runtime down. Snapshots and verifications that still run are
+/// abandoned.
 pub(crate) fn run_to_the_end<T>(runtime: Runtime, work: impl Future<Output = T>) -> T {
     let result = runtime.block_on(work);
     runtime.shutdown_timeout(LEFTOVER_PATIENCE);
@@ -188,7 +189,7 @@ fn announce(
             "watch it in a browser:           http://{page}"
         ));
     }
-    // Without it they would ask whatever cluster has the usual port.
+    // Without `--port`, the subcommands would reach the cluster on the default port.
     let port = match first {
         DEFAULT_PORT => String::new(),
         _ => format!(" --port {first}"),

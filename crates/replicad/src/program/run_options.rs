@@ -54,7 +54,7 @@ pub(crate) struct PageOptions {
 const MAX_LIMIT_BYTES: u64 = 32 * 1024 * 1024;
 
 impl RunOptions {
-    /// The limits of the front end of each node.
+    /// Returns each node's limits on client connections and commands.
     pub fn limits(&self) -> Limits {
         let defaults = Limits::default();
         Limits {

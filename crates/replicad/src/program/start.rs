@@ -21,12 +21,11 @@ use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::net::listen;
 use replica_runtime::net::tcp::TransportOptions;
 
-/// How long a node that comes back waits for a quorum before it takes clients all the same: they would be
-/// refused what could be answered a moment later. Together with the request timeout, it stays below the
-/// 5 s after which clients resend a command.
+/// How long a restarted node waits for a quorum before it accepts clients anyway. Together with the
+/// request timeout, it stays below the 5 s after which clients resend a command.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often that is looked at.
+/// How often the node checks for that quorum.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a node that exits on a storage failure checks for one.
@@ -38,27 +37,27 @@ const MIN_INBOX_BYTES: usize = 64 << 20;
 /// The number of peers for which file descriptors are reserved beyond the configured ones.
 const LATER_PEERS: usize = 8;
 
-/// What a node is told at its start.
+/// The options for running one node as a process.
 #[derive(Debug, Clone)]
 pub struct StartOptions {
-    /// Threads that run the node, beside those that wait for the disk; 0 for half as many as there are processors, at
-    /// least one.
+    /// The number of worker threads, not counting disk threads. 0 means half the number of CPUs,
+    /// but at least one.
     pub threads: usize,
-    /// The node.
+    /// The node's replication and storage settings.
     pub network: NetworkOptions,
-    /// Its connections to others.
+    /// The options for connections to other nodes.
     pub transport: TransportOptions,
     /// Host and port to listen on for clients.
     pub listen: String,
-    /// What a client has to bring.
+    /// The TLS configuration and the password for clients.
     pub access: Access,
-    /// Host and port to listen on for whoever watches the node; nowhere if not set.
+    /// Host and port of the status page, the metrics and the health checks. `None` disables them.
     pub metrics: Option<String>,
-    /// How long the node goes on serving when it is told to stop, after it has said that it is not ready.
+    /// How long the node keeps serving after a stop signal, while its readiness check fails.
     pub drain: Duration,
-    /// What the settings give up, and who can reach the ports, in sentences: said at the start.
+    /// Warnings about the configuration, which the node logs when it starts.
     pub notes: Vec<String>,
-    /// An operator's word that the cluster is new and has never held data.
+    /// Whether to create a new cluster. Set this only if the cluster has never held data.
     pub bootstrap: bool,
 }
 
@@ -69,11 +68,11 @@ pub enum StartNodeError {
     /// An address cannot be listened on.
     #[error("cannot listen for {what} on {address}: {cause}")]
     Bind {
-        /// For whom.
+        /// The purpose of the port: `clients` or `metrics`.
         what: &'static str,
         /// Host and port.
         address: String,
-        /// What the system said.
+        /// The operating system's error.
         cause: std::io::Error,
     },
     /// The node cannot be started.
@@ -82,22 +81,22 @@ pub enum StartNodeError {
     /// The data directory cannot be used.
     #[error(transparent)]
     NodeDir(#[from] NodeDirError),
-    /// The node cannot begin.
+    /// The node cannot load its store or join its cluster.
     #[error(transparent)]
     Begin(#[from] BeginError),
-    /// The node has ended without being told to.
+    /// The node has stopped unexpectedly.
     #[error("the node stopped unexpectedly; see the preceding log messages for the cause")]
     Ended,
-    /// The system refused threads or signals.
+    /// A thread or a signal handler cannot be created.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
 }
 
-/// Runs a node until the process is told to stop by Ctrl-C or SIGTERM. What clients have sent by then is
-/// finished, in bounded time; then the store is closed.
+/// Runs a node until the process receives Ctrl-C or SIGTERM. The node then completes the commands
+/// that it has received, within a time limit, and closes its store.
 ///
 /// # Errors
-/// If an address, the data directory or the store cannot be used, or the system refuses.
+/// Fails if the node cannot start or stops unexpectedly. See [`StartNodeError`].
 pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
     start_with(options, ClientOptions::default())
 }
@@ -105,7 +104,7 @@ pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
 /// Runs a node like [`start`], with the given options for the commands of clients.
 ///
 /// # Errors
-/// If an address, the data directory or the store cannot be used, or the system refuses.
+/// Fails if the node cannot start or stops unexpectedly. See [`StartNodeError`].
 pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), StartNodeError> {
     start_from(options, clients, None, false)
 }
@@ -192,7 +191,7 @@ async fn run(
         };
         tokio::spawn(reloader.run(hangups));
     }
-    // Watched to the very end, so that it shows that the node is stopping.
+    // The metrics port stays open to the end, to report that the node is stopping.
     let (_watch, unwatched) = watch::channel(false);
     if let Some(watchers) = watchers {
         let routes = Routes {

@@ -1,7 +1,7 @@
-//! What a node says of itself: its log on standard error, and a few lines on standard output.
+//! Writes the log to standard error, and start-up messages to standard output.
 //!
-//! Nothing that is logged holds a value or a password. A key is shown as `shown` gives it. The node never waits for whoever
-//! reads: lines that are not taken are dropped.
+//! The log never contains a value or a password, and keys are shortened. Logging never blocks: if
+//! the reader is too slow, lines are dropped.
 //!
 //! Every line passes through `write`, which escapes control characters. No text from a client, a
 //! peer, a file name or a panic can therefore start a line of its own.
@@ -24,7 +24,7 @@ const LAST_LINES_PATIENCE: Duration = Duration::from_secs(2);
 
 static SPOOL: OnceLock<Spool> = OnceLock::new();
 
-/// When this is dropped, the lines that wait are written, if that takes no more than two seconds.
+/// A guard that flushes the queued log lines when it is dropped. It waits at most two seconds.
 #[derive(Debug)]
 #[must_use = "the last lines are lost unless this is dropped after them"]
 pub struct Logging(());
@@ -35,17 +35,18 @@ impl Drop for Logging {
     }
 }
 
-/// Has the lines that wait written, if that does not take long.
+/// Waits a bounded time for the queued lines to be written.
 pub(crate) fn flush() {
     if let Some(spool) = SPOOL.get() {
         spool.flush(LAST_LINES_PATIENCE);
     }
 }
 
-/// Starts logging, panics included, for the rest of the life of the process. Whoever logs already goes on doing so.
+/// Starts logging events and panics for the whole process. A global `tracing` subscriber that is
+/// already installed stays in place.
 ///
 /// # Errors
-/// If the system refuses a thread.
+/// Fails if the thread that writes the log cannot be created.
 pub fn install(log: &Log) -> io::Result<Logging> {
     let _has_one = SPOOL.set(Spool::start(log.buffer_bytes, Stream::write)?);
     let level = match log.level {

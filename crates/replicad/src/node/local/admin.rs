@@ -187,7 +187,7 @@ impl Shared {
                 mailbox.control().send(Signal::AcceptLoss);
                 Ok(())
             }
-            // It has recovered from those at which the loss was accepted before.
+            // The node has already recovered from nodes at which the loss was accepted.
             Some(mailbox) if accept_loss && mailbox.state() == NodeState::Up => Ok(()),
             _ => Err(AdminError::NotFailed(node)),
         }

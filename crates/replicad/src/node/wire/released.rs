@@ -22,15 +22,15 @@ use crate::node::status::StatusMessage;
 pub enum WireMessage<S: StringPolicy> {
     /// A message of the replication protocol.
     Space(SpaceMessage<S>),
-    /// What the sender is to a cluster, new or old.
+    /// The sender's bootstrap state.
     Standing(ClusterStanding),
-    /// What an operator asks of all nodes.
+    /// An administrative query or its reply.
     Status(StatusMessage),
     /// A message of the replication protocol, for a request that is traced in the logs.
     Named(RequestName, SpaceMessage<S>),
 }
 
-/// A message of the protocol in one of the two spaces.
+/// A replication message for one of the two keyspaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
 #[deprecated(note = "use `KeyspaceMessage`, which also carries hashes and deadlines")]
@@ -42,7 +42,7 @@ pub enum SpaceMessage<S: StringPolicy> {
 }
 
 impl<S: StringPolicy> WireMessage<S> {
-    /// A message of the protocol, with the name of the request that it is for, if it is for one.
+    /// Wraps a replication message. `request` identifies the client's request, if that is traced.
     pub fn space(message: SpaceMessage<S>, request: Option<RequestName>) -> Self {
         match request {
             Some(request) => Self::Named(request, message),
@@ -50,34 +50,35 @@ impl<S: StringPolicy> WireMessage<S> {
         }
     }
 
-    /// The message as it is sent: large values are pieces of it, which are not copied.
+    /// Encodes the message as a frame that shares large values instead of copying them.
     ///
     /// # Panics
-    /// Never: these types serialise into memory without fail.
+    /// Never, because serialising these types into memory cannot fail.
     pub fn frame(&self) -> Frame {
         wire::encode(self)
     }
 
-    /// The bytes of the message, in one piece.
+    /// Encodes the message into one contiguous buffer.
     ///
     /// # Panics
-    /// Never, as [`frame`](Self::frame).
+    /// Never, because serialising these types into memory cannot fail.
     pub fn encode(&self) -> Bytes {
         self.frame().into_bytes()
     }
 
-    /// Reads a message as it was received. A value that is most of a long frame is a slice of it.
+    /// Decodes a received frame. A value that fills most of a large frame shares the frame's buffer
+    /// instead of being copied.
     ///
     /// # Errors
-    /// If the bytes are not one message.
+    /// Fails unless `frame` is exactly one valid message.
     pub fn decode_frame(frame: &Bytes) -> Result<Self, InvalidMessage> {
         wire::decode(frame)
     }
 
-    /// Reads a message, and copies all that is in it.
+    /// Decodes a received frame, and copies all values out of it.
     ///
     /// # Errors
-    /// If the bytes are not one message.
+    /// Fails unless `frame` is exactly one valid message.
     pub fn decode(frame: &[u8]) -> Result<Self, InvalidMessage> {
         wire::decode_copied(frame)
     }

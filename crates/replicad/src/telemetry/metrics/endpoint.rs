@@ -20,7 +20,8 @@ use tokio::time;
 use crate::model::BoxFuture;
 use crate::telemetry::page::{Page, SECURITY_POLICY};
 
-/// Connections at a time. One more takes the place of the oldest that has asked nothing, or else of the oldest.
+/// The most open connections. A further one replaces the oldest that has sent no request, or else
+/// the oldest.
 const MAX_CONNECTIONS: usize = 16;
 
 /// How long a connection may last.
@@ -32,21 +33,21 @@ const MAX_HEAD_BYTES: usize = 16 << 10;
 /// How long to wait after the system refused a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is watched through the port.
+/// The source of the replies to `/metrics`, `/health` and `/ready`.
 pub trait Watched: Send + Sync + 'static {
-    /// The figures, as OpenMetrics text.
+    /// Returns the metrics as OpenMetrics text.
     fn figures(&self) -> BoxFuture<String>;
 
-    /// Whether it may go on as it is.
+    /// Checks that the node does not need a restart.
     ///
     /// # Errors
-    /// If it has to be started again, why.
+    /// Returns the reason why the node must be restarted.
     fn health(&self) -> Result<(), String>;
 
-    /// Whether clients should be sent here.
+    /// Checks that the node is ready for clients.
     ///
     /// # Errors
-    /// If not, why.
+    /// Returns the reason why clients should use another node.
     fn readiness(&self) -> Result<(), String>;
 }
 
@@ -88,7 +89,7 @@ pub(crate) async fn serve_routes(
                     connections.remove(silent.unwrap_or(0));
                 }
                 connections.push(Connection::start(stream, Arc::clone(&routes)));
-                // It is read before a crowd behind it takes its place.
+                // Let this connection be read before a burst of new ones can evict it.
                 task::yield_now().await;
             }
             Err(error) => {

@@ -1,4 +1,4 @@
-//! What is counted of the clients of a node.
+//! The metrics of client commands and connections.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -18,8 +18,9 @@ const MAX_CODE_BYTES: usize = 24;
 /// The number of commands that can be counted separately.
 const MAX_COMMANDS: usize = 256;
 
-/// What is counted of the clients of a node. Counting takes some atomic operations and no memory that
-/// clients can make grow.
+/// The counts and latencies of a node's client commands and connections.
+///
+/// An update takes a few atomic operations. Clients cannot make the memory grow without bound.
 pub struct RequestMetrics {
     requests: Family<Labels, Counter>,
     durations: Family<Labels, Histogram, fn() -> Histogram>,
