@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_difference_that_knowledge_does_not_explain_is_damage() {
+    fn different_checksums_mean_damage_only_under_equal_causal_contexts() {
         let one = || node(1, "k", 0, "a");
         let two = || node(2, "k", 0, "a");
         assert_eq!(

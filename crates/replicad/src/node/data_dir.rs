@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_elses_files_are_left_alone() {
+    fn directory_with_unrelated_files_is_refused() {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         fs::write(temporary.path().join("thesis.txt"), "text").expect("written");
         assert!(matches!(

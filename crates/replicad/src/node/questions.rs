@@ -251,7 +251,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     #[tokio::test]
-    async fn a_node_that_asks_without_end_holds_up_nobody_but_itself() {
+    async fn peer_that_floods_its_query_queue_delays_no_other_peer() {
         let (askers, hashing) = (Askers::default(), Arc::new(Semaphore::new(0)));
         let (begun, mut all_begun) = mpsc::unbounded_channel();
         for number in 0..10 * WAITING_QUESTIONS {

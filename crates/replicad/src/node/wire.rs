@@ -233,7 +233,7 @@ mod tests {
     use replica::MultiValue;
 
     #[test]
-    fn a_peer_of_version_4_is_refused_in_words_that_it_knows() {
+    fn peer_of_version_4_gets_an_error_that_it_can_decode() {
         let refusal = |error| {
             KeyspaceMessage::<MultiValue>::Strings(NodeMessage::Answer {
                 number: 1,

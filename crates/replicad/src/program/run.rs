@@ -225,7 +225,7 @@ mod tests {
     use std::sync::mpsc;
 
     #[test]
-    fn a_copy_that_is_being_made_does_not_keep_the_process() {
+    fn running_background_task_does_not_block_the_exit() {
         let runtime = Runtime::new().expect("a runtime");
         let (go_on, told) = mpsc::channel::<()>();
         let (made, is_made) = mpsc::channel();

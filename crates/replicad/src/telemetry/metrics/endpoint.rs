@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_that_say_nothing_keep_nobody_out() {
+    async fn idle_connections_do_not_block_a_health_check() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (_stop, shutdown) = watch::channel(false);

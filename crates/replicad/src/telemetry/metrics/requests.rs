@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_code_is_no_label() {
+    fn error_without_a_valid_code_gets_the_label_err() {
         assert_eq!(code("WRONGTYPE it is a set"), "wrongtype");
         assert_eq!(code("Something \"else\""), "err");
         assert_eq!(code(""), "err");
