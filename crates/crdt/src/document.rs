@@ -45,8 +45,8 @@
 //! }
 //! ```
 //!
-//! The `kanban` example adds a reorderable list, text and a lossy channel. The `notes` example has
-//! folders, rich text, autosave and undo.
+//! The `kanban` example adds a reorderable list, text and a lossy channel. The `notebook` example
+//! has folders, rich text, autosave and undo.
 //!
 //! # Field types
 //!

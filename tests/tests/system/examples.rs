@@ -37,7 +37,7 @@ fn the_examples_of_crdt_hold() {
         "crdt",
         &[
             "kanban",
-            "notes",
+            "notebook",
             "shopping_cart",
             "offline_document",
             "presence",

@@ -1,6 +1,6 @@
 //! A notes application with folders, rich text, autosave, undo and an editor buffer.
 //!
-//! Run with `cargo run -p crdt --example notes`.
+//! Run with `cargo run -p crdt --example notebook`.
 
 #![expect(
     clippy::disallowed_macros,
