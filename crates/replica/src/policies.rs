@@ -6,6 +6,7 @@
 pub mod chunks;
 pub mod expiring;
 mod forward;
+mod integer;
 pub mod register;
 mod replies;
 pub mod table;

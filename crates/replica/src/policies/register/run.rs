@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::cell::Change;
 use super::{Condition, RegisterCell, Step, StepError, StepResult};
+use crate::policies::integer::parse_integer;
 
 /// The state of a key between the steps of one operation.
 pub(super) struct Run {
@@ -114,14 +115,4 @@ impl Run {
             _ => (value, deadline_ms),
         };
     }
-}
-
-/// Parses the canonical decimal form of an integer.
-fn parse_integer(value: &[u8]) -> Option<i64> {
-    if value.len() > "-9223372036854775808".len() {
-        return None;
-    }
-    let text = std::str::from_utf8(value).ok()?;
-    let integer: i64 = text.parse().ok()?;
-    (integer.to_string() == text).then_some(integer)
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
 use crate::policies::forward::forward_cell;
+use crate::policies::integer::parse_integer;
 
 /// An ordered map from keys to values, both byte strings, in which the later put wins and integer
 /// values can be incremented.
@@ -24,6 +25,9 @@ use crate::policies::forward::forward_cell;
 /// put always replaces the events that it has observed, whatever their timestamps. Concurrent
 /// increments can take a value beyond 64 bits; it is then exact, and accepts only increments that
 /// bring it back.
+///
+/// A hash of the `replicad` server resolves one conflict differently. There, a put wins over a
+/// concurrent increment. Here, the increment is added to the integer that was put.
 ///
 /// **Order and join.** The map is a [`DotMap`] whose values are the live puts and totals.
 ///
@@ -225,7 +229,7 @@ fn winning_put(events: &DotFun<Event>) -> Option<&Bytes> {
 /// Returns the winning put plus the totals, or `None` if that put is not an integer.
 fn integer_of(events: &DotFun<Event>) -> Option<i128> {
     let mut sum = winning_put(events)
-        .map_or(Some(0), |put| parse(put))?
+        .map_or(Some(0), |put| parse_integer(put))?
         .into();
     let totals = events.iter().filter_map(|(dot, event)| match event {
         Event::Total(total) => Some((dot.replica, *total)),
@@ -239,11 +243,4 @@ fn integer_of(events: &DotFun<Event>) -> Option<i128> {
         }
     }
     Some(sum)
-}
-
-/// Parses an integer without a plus sign, leading zeros or spaces.
-fn parse(text: &[u8]) -> Option<i64> {
-    let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
-    let text = str::from_utf8(text).ok().filter(|_| is_canonical)?;
-    text.parse().ok()
 }
