@@ -5,6 +5,7 @@ use crdt::causal::Clear;
 use serde::{Deserialize, Serialize};
 
 use super::Expiring;
+use crate::policies::register::DeadlineCondition;
 
 /// A step that changes a key as a whole, whatever the type of its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -87,12 +88,18 @@ impl KeyStep {
 impl Condition {
     /// Returns whether the deadline `new` may replace `current`.
     pub fn holds(self, current: Option<u64>, new: u64) -> bool {
-        match self {
-            Self::Always => true,
-            Self::IfUnset => current.is_none(),
-            Self::IfSet => current.is_some(),
-            Self::IfLater => current.is_some_and(|current| new > current),
-            Self::IfEarlier => current.is_none_or(|current| new < current),
+        DeadlineCondition::from(self).holds(current, Some(new))
+    }
+}
+
+impl From<Condition> for DeadlineCondition {
+    fn from(condition: Condition) -> Self {
+        match condition {
+            Condition::Always => Self::Always,
+            Condition::IfUnset => Self::Absent,
+            Condition::IfSet => Self::Present,
+            Condition::IfLater => Self::Later,
+            Condition::IfEarlier => Self::Earlier,
         }
     }
 }

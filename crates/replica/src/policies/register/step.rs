@@ -241,7 +241,7 @@ impl Expiry {
 }
 
 impl DeadlineCondition {
-    pub(super) fn holds(self, current: Option<u64>, new: Option<u64>) -> bool {
+    pub(crate) fn holds(self, current: Option<u64>, new: Option<u64>) -> bool {
         let order = (new.is_none(), new).cmp(&(current.is_none(), current));
         match self {
             Self::Always => true,
