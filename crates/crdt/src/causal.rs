@@ -23,7 +23,7 @@ pub(crate) mod dot_list;
 mod dot_set;
 pub(crate) mod dot_store;
 pub(crate) mod edit;
-pub(crate) mod forward;
+mod forward;
 mod join_error;
 mod knows;
 mod merge_report;
@@ -54,10 +54,10 @@ pub use parse::ParseIdError;
 pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
 pub use replica::{CausalReplica, IdentityReused, ObjectId};
-#[doc(hidden)]
-pub use search::Search;
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
 pub use version_vector::VersionVector;
+#[doc(hidden)]
+pub use {forward::forward_store, search::Search};
 
 use core::cmp::Ordering;
 use core::fmt;

@@ -5,7 +5,6 @@
 #[doc(hidden)]
 pub mod chunks;
 pub mod expiring;
-mod forward;
 mod integer;
 pub mod register;
 mod replies;

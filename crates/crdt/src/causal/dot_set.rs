@@ -2,8 +2,8 @@
 
 use core::fmt;
 
-use crate::causal::search::Search;
-use crate::{CausalContext, Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::causal::forward_store;
+use crate::{Cell, Dot, DotFun, DotStore, Edit};
 
 /// A dot store whose events carry no values. It is the building block of flags and set elements.
 ///
@@ -96,32 +96,8 @@ impl FromIterator<Dot> for DotSet {
 }
 
 impl DotStore for DotSet {
-    fn is_bottom(&self) -> bool {
-        self.dots.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.dots.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.dots.is_live(dot)
-    }
-
-    #[inline]
-    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
-        search.scan(among, self.dot_ranges());
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.dots.join(mine, &other.dots, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            dots: self.dots.unknown_to(known),
-        }
-    }
+    forward_store!(lookups to dots);
+    forward_store!(joins to dots);
 
     fn conflict(&self, _: &Self) -> Option<Dot> {
         None
@@ -133,18 +109,10 @@ impl DotStore for DotSet {
 }
 
 impl Cell for DotSet {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(cell to dots);
 
     fn is_visible(&self) -> bool {
         !self.is_empty()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.dots.validate()
     }
 }
 

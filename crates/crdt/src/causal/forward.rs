@@ -1,53 +1,24 @@
-//! Implements `DotStore` for a struct that wraps another store.
+//! Implements `DotStore` and `Cell` for a struct that wraps another store.
 
-/// Implements `DotStore` for a struct whose only field is the store `$field`.
+/// Implements `DotStore`, and optionally `Cell`, by forwarding to a field. Not public API.
 ///
-/// The macro does not forward `FORGETS_LOSERS`, which would depend on itself in a recursive type.
-/// Use it only for stores that implement `Crdt`, for which the constant is `false`.
-macro_rules! forward_store {
-    ([$($generics:tt)*] $type:ty, $field:ident) => {
+/// For a struct with one field, the macro writes whole `impl` blocks:
+///
+/// - `forward_store!([generics] Type, field)` implements `DotStore`.
+/// - `forward_store!([generics] Type, field, |this| is_visible)` also implements `Cell`.
+///
+/// Inside an `impl` block, it writes one group of members: `lookups to field` or `joins to field`
+/// for `DotStore`, and `cell to field` for `Cell`.
+///
+/// The field must keep all concurrent events and have no timestamped tombstone. The macro does not
+/// forward `FORGETS_LOSERS`, which would depend on itself in a recursive type.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __forward_store {
+    ([$($generics:tt)*] $type:ty, $field:tt) => {
         impl<$($generics)*> $crate::DotStore for $type {
-            fn is_bottom(&self) -> bool {
-                self.$field.is_bottom()
-            }
-
-            fn dots(&self) -> impl Iterator<Item = $crate::Dot> + '_ {
-                self.$field.dots()
-            }
-
-            fn dot_ranges(&self) -> impl Iterator<Item = $crate::DotRange> + '_ {
-                self.$field.dot_ranges()
-            }
-
-            fn is_live(&self, dot: $crate::Dot) -> bool {
-                self.$field.is_live(dot)
-            }
-
-            fn live_of(&self, events: &$crate::CausalContext) -> $crate::CausalContext {
-                self.$field.live_of(events)
-            }
-
-            fn search_dots(
-                &self,
-                among: Option<&$crate::CausalContext>,
-                search: &mut $crate::causal::Search,
-            ) {
-                self.$field.search_dots(among, search);
-            }
-
-            fn join(
-                &mut self,
-                mine: &impl $crate::Knows,
-                other: &Self,
-                theirs: &impl $crate::Knows,
-            ) -> bool {
-                self.$field.join(mine, &other.$field, theirs)
-            }
-
-            fn unknown_to(&self, known: &impl $crate::Knows) -> Self {
-                let $field = self.$field.unknown_to(known);
-                Self { $field }
-            }
+            $crate::causal::forward_store!(lookups to $field);
+            $crate::causal::forward_store!(joins to $field);
 
             fn conflict(&self, other: &Self) -> Option<$crate::Dot> {
                 self.$field.conflict(&other.$field)
@@ -64,39 +35,79 @@ macro_rules! forward_store {
             fn heap_bytes(&self) -> usize {
                 self.$field.heap_bytes()
             }
-
-            fn live_digest(&self) -> Option<u128> {
-                self.$field.live_digest()
-            }
         }
     };
-}
-
-/// Implements `DotStore`, `Cell` and `Clear` like [`forward_store`], for a struct that is visible
-/// if the closure returns `true`.
-macro_rules! forward_cell {
-    ([$($generics:tt)*] $type:ty, $field:ident, |$this:ident| $is_visible:expr) => {
-        $crate::causal::forward::forward_store!([$($generics)*] $type, $field);
+    ([$($generics:tt)*] $type:ty, $field:tt, |$this:ident| $is_visible:expr) => {
+        $crate::causal::forward_store!([$($generics)*] $type, $field);
 
         impl<$($generics)*> $crate::Cell for $type {
-            const PROVES_ITSELF: bool = false;
+            $crate::causal::forward_store!(cell to $field);
 
             fn is_visible(&self) -> bool {
                 let $this = self;
                 $is_visible
             }
-
-            fn tombstone(&self) -> Option<$crate::Timestamp> {
-                None
-            }
-
-            fn validate(&self) -> Result<(), $crate::InvalidBytes> {
-                self.$field.validate()
-            }
+        }
+    };
+    (lookups to $field:tt) => {
+        fn is_bottom(&self) -> bool {
+            self.$field.is_bottom()
         }
 
-        impl<$($generics)*> $crate::causal::Clear for $type {}
+        fn dots(&self) -> impl Iterator<Item = $crate::Dot> + '_ {
+            self.$field.dots()
+        }
+
+        fn dot_ranges(&self) -> impl Iterator<Item = $crate::DotRange> + '_ {
+            self.$field.dot_ranges()
+        }
+
+        fn is_live(&self, dot: $crate::Dot) -> bool {
+            self.$field.is_live(dot)
+        }
+
+        fn live_of(&self, events: &$crate::CausalContext) -> $crate::CausalContext {
+            self.$field.live_of(events)
+        }
+
+        #[inline]
+        fn search_dots(
+            &self,
+            among: Option<&$crate::CausalContext>,
+            search: &mut $crate::causal::Search,
+        ) {
+            self.$field.search_dots(among, search);
+        }
+
+        fn live_digest(&self) -> Option<u128> {
+            self.$field.live_digest()
+        }
+    };
+    (joins to $field:tt) => {
+        fn join(
+            &mut self,
+            mine: &impl $crate::Knows,
+            other: &Self,
+            theirs: &impl $crate::Knows,
+        ) -> bool {
+            self.$field.join(mine, &other.$field, theirs)
+        }
+
+        fn unknown_to(&self, known: &impl $crate::Knows) -> Self {
+            Self { $field: self.$field.unknown_to(known) }
+        }
+    };
+    (cell to $field:tt) => {
+        const PROVES_ITSELF: bool = false;
+
+        fn tombstone(&self) -> Option<$crate::Timestamp> {
+            None
+        }
+
+        fn validate(&self) -> Result<(), $crate::InvalidBytes> {
+            self.$field.validate()
+        }
     };
 }
 
-pub(crate) use {forward_cell, forward_store};
+pub use __forward_store as forward_store;

@@ -5,8 +5,9 @@ mod undo;
 
 use core::fmt;
 
+use crate::causal::forward_store;
 use crate::laws::{Choices, Generate, Sample as _};
-use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::{Cell, Crdt, DotFun, Edit};
 
 /// A counter for a field of a struct, a value of a map or an item of a list. Its size does not
 /// depend on the number of increments.
@@ -159,52 +160,14 @@ impl Edit<'_, Counter> {
     }
 }
 
-impl DotStore for Counter {
-    fn is_bottom(&self) -> bool {
-        self.totals.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.totals.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.totals.is_live(dot)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.totals.join(mine, &other.totals, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            totals: self.totals.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.totals.conflict(&other.totals)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.totals.heap_bytes()
-    }
-}
+forward_store!([] Counter, totals);
 
 impl Cell for Counter {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(cell to totals);
 
     /// Returns `true` if the counter has totals, even if they sum to zero.
     fn is_visible(&self) -> bool {
-        !self.is_bottom()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.totals.validate()
+        !self.totals.is_empty()
     }
 }
 

@@ -6,7 +6,8 @@ pub use count::Count;
 
 use core::fmt;
 
-use crate::{Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::causal::forward_store;
+use crate::{Cell, Dot, DotFun, DotStore, Edit};
 
 /// An observed-reset counter that stores one running total per writer, so that its size does not
 /// depend on the number of increments.
@@ -114,27 +115,8 @@ impl DotStore for RunningTotalCounter {
     /// A writer whose count was removed would restart its total below the cancelled one.
     const FORGETS_LOSERS: bool = true;
 
-    fn is_bottom(&self) -> bool {
-        self.counts.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.counts.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.counts.is_live(dot)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.counts.join(mine, &other.counts, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            counts: self.counts.unknown_to(known),
-        }
-    }
+    forward_store!(lookups to counts);
+    forward_store!(joins to counts);
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
         self.counts.conflict(&other.counts)
@@ -147,18 +129,10 @@ impl DotStore for RunningTotalCounter {
 }
 
 impl Cell for RunningTotalCounter {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(cell to counts);
 
     fn is_visible(&self) -> bool {
         Count::total(&self.counts).is_some()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.counts.validate()
     }
 }
 

@@ -5,8 +5,8 @@ use core::fmt;
 use core::hash::{Hash, Hasher};
 
 use super::Paths;
-use crate::causal::forward::forward_cell;
 use crate::causal::remove_observed;
+use crate::causal::{Clear, forward_store};
 use crate::derived::{Enum, project};
 use crate::laws::{Choices, Generate};
 use crate::{CausalContext, Crdt, Edit, Register};
@@ -103,7 +103,9 @@ pub fn project_variant<'a, E: Enum, F>(
     (edit.index() == Some(index)).then(|| select(edit, index).into_part(field))
 }
 
-forward_cell!([E: Enum] OneOf<E>, store, |this| this.get().is_some());
+forward_store!([E: Enum] OneOf<E>, store, |this| this.get().is_some());
+
+impl<E: Enum> Clear for OneOf<E> {}
 
 impl<E: Enum> Crdt for OneOf<E> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {

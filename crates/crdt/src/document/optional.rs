@@ -1,7 +1,7 @@
 //! A nested value that can be absent.
 
 use super::Paths;
-use crate::causal::forward::forward_cell;
+use crate::causal::{Clear, forward_store};
 use crate::laws::{Choices, Generate};
 use crate::{CausalContext, Crdt, DotFun, DotMap, Edit};
 
@@ -94,7 +94,9 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
     }
 }
 
-forward_cell!([T: Crdt] Optional<T>, store, |this| this.get().is_some());
+forward_store!([T: Crdt] Optional<T>, store, |this| this.get().is_some());
+
+impl<T: Crdt> Clear for Optional<T> {}
 
 impl<T: Crdt> Crdt for Optional<T> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {

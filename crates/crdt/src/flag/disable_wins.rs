@@ -2,8 +2,9 @@
 
 use core::fmt;
 
+use crate::Edit;
 use crate::causal::RemoveWins;
-use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Stable, Timestamp};
+use crate::causal::forward_store;
 
 /// A boolean flag in which a disable wins over a concurrent enable. It is initially disabled.
 ///
@@ -16,7 +17,7 @@ use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Stabl
 /// | enable and disable | disabled, because the enable did not observe the disable |
 /// | disable and disable | disabled |
 ///
-/// **Order and join.** As for every [`DotStore`], the join keeps an enable or a disable if the
+/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps an enable or a disable if the
 /// other replica also stores it or has not seen it.
 ///
 /// **Invariants.** No dot is both an enable and a disable.
@@ -80,61 +81,7 @@ impl Edit<'_, DisableWinsFlag> {
     }
 }
 
-impl DotStore for DisableWinsFlag {
-    fn is_bottom(&self) -> bool {
-        self.marks.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.marks.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.marks.is_live(dot)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.marks.join(mine, &other.marks, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            marks: self.marks.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.marks.conflict(&other.marks)
-    }
-
-    fn purge(&mut self, stable: &Stable) -> CausalContext {
-        self.marks.purge(stable)
-    }
-
-    fn mark_count(&self) -> usize {
-        self.marks.mark_count()
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.marks.heap_bytes()
-    }
-}
-
-impl Cell for DisableWinsFlag {
-    const PROVES_ITSELF: bool = false;
-
-    fn is_visible(&self) -> bool {
-        self.is_enabled()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.marks.validate()
-    }
-}
+forward_store!([] DisableWinsFlag, marks, |this| this.is_enabled());
 
 impl fmt::Display for DisableWinsFlag {
     /// Formats the flag as `enabled` or `disabled`.
@@ -150,7 +97,7 @@ impl fmt::Display for DisableWinsFlag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Causal, CausalReplica, IdentityReused, ObjectId, ReplicaId};
+    use crate::{Causal, CausalReplica, Dot, DotStore, IdentityReused, ObjectId, ReplicaId};
 
     type Op = fn(&mut Edit<'_, DisableWinsFlag>);
     const ENABLE: Op = |flag| flag.enable();

@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-use crate::{Cell, Dot, DotSet, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::causal::forward_store;
+use crate::{DotSet, Edit};
 
 /// A boolean flag in which an enable wins over a concurrent disable. It is initially disabled and
 /// leaves no tombstones.
@@ -14,7 +15,7 @@ use crate::{Cell, Dot, DotSet, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// | disable and disable | disabled |
 ///
 /// **Order and join.** The flag stores one dot per enable and is enabled while any dot remains. As
-/// for every [`DotStore`], the join keeps a dot if the other replica also stores it or has not seen
+/// for every [`DotStore`](crate::DotStore), the join keeps a dot if the other replica also stores it or has not seen
 /// it.
 ///
 /// **Invariants.** The dots are sorted and unique, as in a [`DotSet`].
@@ -78,53 +79,7 @@ impl Edit<'_, EnableWinsFlag> {
     }
 }
 
-impl DotStore for EnableWinsFlag {
-    fn is_bottom(&self) -> bool {
-        self.enables.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.enables.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.enables.is_live(dot)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.enables.join(mine, &other.enables, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            enables: self.enables.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.enables.conflict(&other.enables)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.enables.heap_bytes()
-    }
-}
-
-impl Cell for EnableWinsFlag {
-    const PROVES_ITSELF: bool = false;
-
-    fn is_visible(&self) -> bool {
-        self.is_enabled()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.enables.validate()
-    }
-}
+forward_store!([] EnableWinsFlag, enables, |this| this.is_enabled());
 
 impl fmt::Display for EnableWinsFlag {
     /// Formats the flag as `enabled` or `disabled`.
@@ -140,7 +95,10 @@ impl fmt::Display for EnableWinsFlag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Causal, CausalReplica, IdentityReused, ObjectId, ReplicaId};
+    use crate::{
+        Causal, CausalReplica, Cell as _, Dot, DotStore, IdentityReused, InvalidBytes, ObjectId,
+        ReplicaId,
+    };
 
     type Op = fn(&mut Edit<'_, EnableWinsFlag>);
 

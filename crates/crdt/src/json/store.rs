@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use super::Json;
 use super::node::Node;
-use crate::causal::forward::forward_store;
+use crate::causal::forward_store;
 use crate::causal::live_digest;
 use crate::causal::search::{Search, live_ranges};
 use crate::document::Paths;
@@ -109,32 +109,25 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 }
 
-/// Implements [`DotStore`] and [`Cell`] for a struct with the single field `$field`.
-macro_rules! forward {
-    ($type:ty, $field:ident) => {
-        forward_store!([] $type, $field);
+forward_store!([] Json, root, |this| !this.is_bottom());
+forward_store!([] Node, parts);
 
-        impl Cell for $type {
-            const PROVES_ITSELF: bool = false;
+impl Cell for Node {
+    const PROVES_ITSELF: bool = false;
 
-            fn is_visible(&self) -> bool {
-                !self.is_bottom()
-            }
+    fn is_visible(&self) -> bool {
+        !self.is_bottom()
+    }
 
-            fn tombstone(&self) -> Option<Timestamp> {
-                None
-            }
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
 
-            /// Always succeeds, because decoding checks every invariant.
-            fn validate(&self) -> Result<(), InvalidBytes> {
-                Ok(())
-            }
-        }
-    };
+    /// Always succeeds, because decoding checks every invariant.
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        Ok(())
+    }
 }
-
-forward!(Node, parts);
-forward!(Json, root);
 
 impl Crdt for Node {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {

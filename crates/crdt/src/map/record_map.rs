@@ -5,7 +5,7 @@ use core::borrow::Borrow;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
-use crate::causal::forward::forward_cell;
+use crate::causal::{Clear, forward_store};
 use crate::document::Paths;
 use crate::iter::{DotMapIter, iterator};
 use crate::laws::{Choices, Generate, Sample};
@@ -145,9 +145,11 @@ impl<K: Ord + Clone + Debug + Hash, T: Crdt> Edit<'_, RecordMap<K, T>> {
     }
 }
 
-forward_cell!(
+forward_store!(
     [K: Ord + Clone + Debug + Hash, T: Crdt] RecordMap<K, T>, entries, |this| !this.is_empty()
 );
+
+impl<K: Ord + Clone + Debug + Hash, T: Crdt> Clear for RecordMap<K, T> {}
 
 impl<K: Ord + Clone + Debug + Display + Hash, T: Crdt> Crdt for RecordMap<K, T> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {

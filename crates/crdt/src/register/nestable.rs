@@ -6,11 +6,9 @@ use core::cmp::Reverse;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::search::Search;
+use crate::causal::forward_store;
 use crate::laws::{Choices, Generate, Sample};
-use crate::{
-    CausalContext, Cell, Crdt, Dot, DotFun, DotStore, Edit, Float, InvalidBytes, Knows, Timestamp,
-};
+use crate::{Crdt, DotFun, Edit, Float, Timestamp};
 
 /// A last-writer-wins register for a field of a struct, a value of a map or an item of a list.
 ///
@@ -180,58 +178,7 @@ impl<T> Default for Register<T> {
     }
 }
 
-impl<T: Clone + Ord + Debug + Hash> DotStore for Register<T> {
-    fn is_bottom(&self) -> bool {
-        self.writes.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.writes.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.writes.is_live(dot)
-    }
-
-    #[inline]
-    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
-        search.scan(among, self.dot_ranges());
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.writes.join(mine, &other.writes, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            writes: self.writes.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.writes.conflict(&other.writes)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.writes.heap_bytes()
-    }
-}
-
-impl<T: Clone + Ord + Debug + Hash> Cell for Register<T> {
-    const PROVES_ITSELF: bool = false;
-
-    fn is_visible(&self) -> bool {
-        !self.is_bottom()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.writes.validate()
-    }
-}
+forward_store!([T: Clone + Ord + Debug + Hash] Register<T>, writes, |this| !this.writes.is_empty());
 
 impl<T: Clone + Ord + Debug + Hash> Crdt for Register<T> {}
 

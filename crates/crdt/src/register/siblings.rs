@@ -3,10 +3,8 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::{
-    Causal, CausalReplica, Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, ReadContext,
-    ReadContextError, Timestamp,
-};
+use crate::causal::forward_store;
+use crate::{Causal, CausalReplica, Cell, Dot, DotFun, Edit, ReadContext, ReadContextError};
 
 /// The concurrent values (siblings) of one key in a Dynamo-style store, implemented as a dotted
 /// version vector set.
@@ -25,7 +23,7 @@ use crate::{
 /// | two blind puts (without a prior read), even at one server | both values are kept |
 /// | a put that would exceed the sibling limit | the put is rejected and changes nothing |
 ///
-/// **Order and join.** As for every [`DotStore`], the join keeps a value if the other replica also
+/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps a value if the other replica also
 /// stores it or has not seen it. A join ignores the sibling limit, so values that another server
 /// has accepted are never lost.
 ///
@@ -177,40 +175,10 @@ impl<V> Default for Siblings<V> {
     }
 }
 
-impl<V: Clone + Ord + Debug + Hash> DotStore for Siblings<V> {
-    fn is_bottom(&self) -> bool {
-        self.values.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.values.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.values.is_live(dot)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.values.join(mine, &other.values, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            values: self.values.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.values.conflict(&other.values)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.values.heap_bytes()
-    }
-}
+forward_store!([V: Clone + Ord + Debug + Hash] Siblings<V>, values);
 
 impl<V: Clone + Ord + Debug + Hash> Cell for Siblings<V> {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(cell to values);
 
     fn is_visible(&self) -> bool {
         !self.is_empty()
@@ -218,14 +186,6 @@ impl<V: Clone + Ord + Debug + Hash> Cell for Siblings<V> {
 
     fn sibling_count(&self) -> usize {
         self.len()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.values.validate()
     }
 }
 
@@ -239,7 +199,7 @@ impl<V: fmt::Display> fmt::Display for Siblings<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{IdentityReused, ObjectId, ReplicaId};
+    use crate::{DotStore, IdentityReused, InvalidBytes, ObjectId, ReplicaId};
 
     const KEY: ObjectId = ObjectId(1);
     const LIMIT: usize = 3;

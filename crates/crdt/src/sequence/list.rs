@@ -16,13 +16,14 @@ use self::index::Index;
 use super::PositionError;
 use super::run::Run;
 use super::runs::Runs;
-use crate::causal::search::{Search, has_any};
+use crate::causal::forward_store;
+use crate::causal::search::has_any;
 use crate::collections::lazy::Lazy;
 use crate::document::{Paths, Segment};
 use crate::laws::{Choices, Generate};
 use crate::{
-    CausalContext, Cell, Crdt, Dot, DotMap, DotRange, DotSet, DotStore, Edit, InvalidBytes, Knows,
-    Stable, Timestamp,
+    CausalContext, Cell, Crdt, Dot, DotMap, DotSet, DotStore, Edit, InvalidBytes, Knows, Stable,
+    Timestamp,
 };
 
 /// The items by ID. The dot set keeps an item present while its value is empty.
@@ -189,29 +190,7 @@ fn build<T>((positions, items): &(Runs, Items<T>), removal_wins: bool) -> Index 
 }
 
 impl<T: Crdt> DotStore for List<T> {
-    fn is_bottom(&self) -> bool {
-        self.store.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.store.dots()
-    }
-
-    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-        self.store.dot_ranges()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.store.is_live(dot)
-    }
-
-    fn live_of(&self, events: &CausalContext) -> CausalContext {
-        self.store.live_of(events)
-    }
-
-    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
-        self.store.search_dots(among, search);
-    }
+    forward_store!(lookups to store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let ((positions, items), index) = (&mut self.store, &mut self.index);
@@ -265,10 +244,6 @@ impl<T: Crdt> DotStore for List<T> {
 
     fn heap_bytes(&self) -> usize {
         self.store.heap_bytes() + self.index.get().map_or(0, Index::heap_bytes)
-    }
-
-    fn live_digest(&self) -> Option<u128> {
-        self.store.live_digest()
     }
 }
 

@@ -4,7 +4,7 @@ use core::fmt;
 use core::ops::Deref;
 
 use super::{List, PositionError};
-use crate::causal::forward::forward_cell;
+use crate::causal::{Clear, forward_store};
 use crate::document::Paths;
 use crate::iter::ListIter;
 use crate::laws::{Choices, Generate};
@@ -101,7 +101,9 @@ impl<T: Crdt> Edit<'_, RecordList<T>> {
     }
 }
 
-forward_cell!([T: Crdt] RecordList<T>, list, |this| !this.is_empty());
+forward_store!([T: Crdt] RecordList<T>, list, |this| !this.is_empty());
+
+impl<T: Crdt> Clear for RecordList<T> {}
 
 impl<T: Crdt> Crdt for RecordList<T> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {

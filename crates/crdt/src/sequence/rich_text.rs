@@ -20,7 +20,7 @@ pub use self::mark::Expand;
 use self::mark::Mark;
 use self::spans::Spans;
 use super::{PositionError, Text};
-use crate::causal::forward::forward_cell;
+use crate::causal::{Clear, forward_store};
 use crate::encoding::envelope::RICH_TEXT;
 use crate::view::ViewError;
 use crate::{Crdt, DotFun, DotStore as _, Enveloped, InvalidBytes, Shape, shape_of};
@@ -123,7 +123,9 @@ impl RichText {
     }
 }
 
-forward_cell!([] RichText, parts, |this| !this.is_empty());
+forward_store!([] RichText, parts, |this| !this.is_empty());
+
+impl Clear for RichText {}
 
 impl Crdt for RichText {}
 

@@ -27,10 +27,11 @@ use core::hash::{Hash, Hasher};
 use self::index::{Index, Placement};
 use super::{PositionError, Text};
 use crate::causal::Clear;
+use crate::causal::forward_store;
 use crate::collections::lazy::Lazy;
 use crate::document::{Paths, Segment};
-use crate::{CausalContext, Cell, Crdt, Dot, DotFun, DotMap, DotRange, DotSet, DotStore};
-use crate::{InvalidBytes, Knows, Stable, Timestamp};
+use crate::{CausalContext, Cell, Crdt, Dot, DotFun, DotMap, DotSet, DotStore};
+use crate::{InvalidBytes, Knows, Stable};
 
 type Layout = (Text, DotMap<Dot, DotFun<Placement>>);
 type Nodes<T> = DotMap<Dot, (DotSet, T)>;
@@ -205,25 +206,7 @@ impl<T> Tree<T> {
 }
 
 impl<T: Crdt> DotStore for Tree<T> {
-    fn is_bottom(&self) -> bool {
-        self.store.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.store.dots()
-    }
-
-    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-        self.store.dot_ranges()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.store.is_live(dot)
-    }
-
-    fn live_of(&self, events: &CausalContext) -> CausalContext {
-        self.store.live_of(events)
-    }
+    forward_store!(lookups to store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let ((layout, nodes), index) = (&mut self.store, &mut self.index);
@@ -260,25 +243,13 @@ impl<T: Crdt> DotStore for Tree<T> {
     fn heap_bytes(&self) -> usize {
         self.store.heap_bytes() + self.index.get().map_or(0, Index::heap_bytes)
     }
-
-    fn live_digest(&self) -> Option<u128> {
-        self.store.live_digest()
-    }
 }
 
 impl<T: Crdt> Cell for Tree<T> {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(cell to store);
 
     fn is_visible(&self) -> bool {
         !self.is_empty()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.store.validate()
     }
 }
 

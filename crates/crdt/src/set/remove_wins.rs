@@ -6,10 +6,9 @@ use core::fmt::{self, Debug};
 use core::hash::Hash;
 
 use crate::causal::RemoveWins;
+use crate::causal::forward_store;
 use crate::iter::{DotMapIter, iterator};
-use crate::{
-    CausalContext, Cell, Dot, DotMap, DotStore, Edit, InvalidBytes, Knows, Stable, Timestamp,
-};
+use crate::{DotMap, Edit};
 
 /// A set in which a remove wins over a concurrent add of the same element.
 ///
@@ -24,7 +23,7 @@ use crate::{
 /// | add, and remove of an absent element | absent, because every remove is recorded |
 /// | add and clear | absent if the clear observed the element as present; otherwise present |
 ///
-/// **Order and join.** Each element is compared and joined separately. As for every [`DotStore`],
+/// **Order and join.** Each element is compared and joined separately. As for every [`DotStore`](crate::DotStore),
 /// the join keeps an add or a remove if the other replica also stores it or has not seen it.
 ///
 /// **Invariants.** The invariants of [`DotMap`] apply. No dot is both an add and a remove.
@@ -181,65 +180,7 @@ impl<E> Default for RemoveWinsSet<E> {
     }
 }
 
-impl<E: Ord + Clone + Debug + Hash> DotStore for RemoveWinsSet<E> {
-    fn is_bottom(&self) -> bool {
-        self.elements.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.elements.dots()
-    }
-
-    fn live_of(&self, events: &CausalContext) -> CausalContext {
-        self.elements.live_of(events)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.elements.join(mine, &other.elements, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            elements: self.elements.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.elements.conflict(&other.elements)
-    }
-
-    fn purge(&mut self, stable: &Stable) -> CausalContext {
-        self.elements.purge(stable)
-    }
-
-    fn live_digest(&self) -> Option<u128> {
-        self.elements.live_digest()
-    }
-
-    fn mark_count(&self) -> usize {
-        self.elements.mark_count()
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.elements.heap_bytes()
-    }
-}
-
-impl<E: Ord + Clone + Debug + Hash> Cell for RemoveWinsSet<E> {
-    const PROVES_ITSELF: bool = false;
-
-    fn is_visible(&self) -> bool {
-        !self.is_empty()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.elements.validate()
-    }
-}
+forward_store!([E: Ord + Clone + Debug + Hash] RemoveWinsSet<E>, elements, |this| !this.is_empty());
 
 impl<E: Debug> Debug for RemoveWinsSet<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -262,7 +203,7 @@ impl<E: Ord + fmt::Display> fmt::Display for RemoveWinsSet<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CausalReplica, IdentityReused, ObjectId, ReplicaId};
+    use crate::{CausalReplica, DotStore, IdentityReused, ObjectId, ReplicaId};
 
     type Set = RemoveWinsSet<u8>;
     type Op = fn(&mut Edit<'_, Set>);

@@ -3,8 +3,9 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::forward_store;
 use crate::store::cell::Cell;
-use crate::{Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::{Dot, DotFun, Edit};
 
 /// A multi-value register: concurrent writes are kept as siblings, and a write replaces the
 /// siblings that its author has seen.
@@ -14,7 +15,7 @@ use crate::{Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// | two writes | both values are kept as siblings |
 /// | write and delete | the written value is kept |
 ///
-/// **Order and join.** The cell follows the rules of [`DotStore`].
+/// **Order and join.** The cell follows the rules of [`DotStore`](crate::DotStore).
 ///
 /// **Invariants.** Siblings are sorted by dot, and no dot appears twice.
 ///
@@ -106,40 +107,10 @@ impl<V> FromIterator<(Dot, V)> for MvCell<V> {
     }
 }
 
-impl<V: Clone + Ord + Debug + Hash> DotStore for MvCell<V> {
-    fn is_bottom(&self) -> bool {
-        self.siblings.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.siblings.dots()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.siblings.is_live(dot)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.siblings.join(mine, &other.siblings, theirs)
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self {
-            siblings: self.siblings.unknown_to(known),
-        }
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.siblings.conflict(&other.siblings)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.siblings.heap_bytes()
-    }
-}
+forward_store!([V: Clone + Ord + Debug + Hash] MvCell<V>, siblings);
 
 impl<V: Clone + Ord + Debug + Hash> Cell for MvCell<V> {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(cell to siblings);
 
     fn is_visible(&self) -> bool {
         !self.siblings.is_empty()
@@ -147,14 +118,6 @@ impl<V: Clone + Ord + Debug + Hash> Cell for MvCell<V> {
 
     fn sibling_count(&self) -> usize {
         self.siblings.len()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        self.siblings.validate()
     }
 }
 
@@ -168,6 +131,7 @@ impl<V: fmt::Display> fmt::Display for MvCell<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::DotStore;
     use crate::ReplicaId;
 
     #[test]

@@ -3,8 +3,6 @@
 use crdt::{CausalContext, Dot, DotFun, DotRange, DotStore as _, Edit};
 use serde::{Deserialize, Serialize};
 
-use crate::policies::forward::forward_cell;
-
 /// The part of an [`Expiring`](super::Expiring) cell that holds the deadline.
 ///
 /// It is a dot store with two kinds of events. A *deadline mark* records a change of the deadline.
@@ -13,7 +11,7 @@ use crate::policies::forward::forward_cell;
 #[serde(transparent)]
 pub struct Lifetime(DotFun<Event>);
 
-forward_cell!(Lifetime);
+crdt::causal::forward_store!([] Lifetime, 0, |this| !this.0.is_empty());
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Event {

@@ -6,7 +6,6 @@ use crdt::{DotFun, DotMap, Edit, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-use crate::policies::forward::forward_cell;
 use crate::policies::integer::parse_integer;
 
 /// An ordered map from keys to values, both byte strings, in which the later put wins and integer
@@ -50,7 +49,7 @@ use crate::policies::integer::parse_integer;
 #[serde(transparent)]
 pub struct FieldMap(Entries);
 
-forward_cell!(FieldMap);
+crdt::causal::forward_store!([] FieldMap, 0, |this| !this.0.is_empty());
 
 impl Clear for FieldMap {}
 
