@@ -7,6 +7,7 @@ use core::hash::{Hash, Hasher};
 use smallvec::SmallVec;
 
 use crate::causal::search::Search;
+use crate::collections::text;
 use crate::memory_use::spilled_bytes;
 use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
@@ -273,12 +274,7 @@ impl<V: Clone + Ord + Debug + Hash> Cell for DotFun<V> {
 impl<V: fmt::Display> fmt::Display for DotFun<V> {
     /// Formats each event as `dot: value`, for example `{1.3: tea, 2.1: coffee}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (i, (dot, value)) in self.iter().enumerate() {
-            let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{dot}: {value}")?;
-        }
-        f.write_str("}")
+        text::map(f, self.iter())
     }
 }
 

@@ -3,6 +3,7 @@
 use core::fmt;
 
 use crate::causal::forward_store;
+use crate::collections::text;
 use crate::{Cell, Dot, DotFun, DotStore, Edit};
 
 /// A dot store whose events carry no values. It is the building block of flags and set elements.
@@ -119,12 +120,7 @@ impl Cell for DotSet {
 impl fmt::Display for DotSet {
     /// Formats each dot as `replica.counter`, for example `{1.3, 2.1}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (i, dot) in self.dots().enumerate() {
-            let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{dot}")?;
-        }
-        f.write_str("}")
+        text::list(f, "{", self.dots(), "}")
     }
 }
 

@@ -16,6 +16,7 @@ use crate::causal::dot_store::live_digest;
 use crate::causal::search::{Search, live_ranges};
 use crate::collections::lazy::Lazy;
 use crate::collections::sorted_map::{Pairs, Place, SortedMap};
+use crate::collections::text;
 use crate::iter::iterator;
 use crate::map::key_index::KeyIndex;
 use crate::{
@@ -563,12 +564,7 @@ impl<K: Debug, S: Debug> Debug for DotMap<K, S> {
 impl<K: fmt::Display, S: fmt::Display> fmt::Display for DotMap<K, S> {
     /// Formats the entries in key order, for example `{beach: {sun, sea}}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (i, (key, value)) in self.entries.iter().enumerate() {
-            let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{key}: {value}")?;
-        }
-        f.write_str("}")
+        text::map(f, self.iter())
     }
 }
 

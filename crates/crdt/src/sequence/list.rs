@@ -19,6 +19,7 @@ use super::runs::Runs;
 use crate::causal::forward_store;
 use crate::causal::search::has_any;
 use crate::collections::lazy::Lazy;
+use crate::collections::text;
 use crate::document::{Paths, Segment};
 use crate::laws::{Choices, Generate};
 use crate::{
@@ -335,11 +336,6 @@ impl<T: fmt::Debug> fmt::Debug for List<T> {
 impl<T: fmt::Display> fmt::Display for List<T> {
     /// Formats the items in list order, for example `[tea, milk]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[")?;
-        for (i, item) in self.iter().enumerate() {
-            let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{item}")?;
-        }
-        f.write_str("]")
+        text::list(f, "[", self.iter(), "]")
     }
 }

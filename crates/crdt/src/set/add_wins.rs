@@ -14,6 +14,7 @@ use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
 use crate::causal::value_index;
 use crate::collections::lazy::Lazy;
+use crate::collections::text;
 use crate::set::lookup::Lookup;
 use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
@@ -418,12 +419,7 @@ impl<E: Debug> Debug for AddWinsSet<E> {
 impl<E: Hash + Eq + fmt::Display> fmt::Display for AddWinsSet<E> {
     /// Formats the elements, for example `{milk, tea}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (i, element) in self.iter().enumerate() {
-            let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{element}")?;
-        }
-        f.write_str("}")
+        text::list(f, "{", self.iter(), "}")
     }
 }
 

@@ -7,6 +7,7 @@ use core::hash::Hash;
 
 use crate::causal::RemoveWins;
 use crate::causal::forward_store;
+use crate::collections::text;
 use crate::iter::{DotMapIter, iterator};
 use crate::{DotMap, Edit};
 
@@ -191,12 +192,7 @@ impl<E: Debug> Debug for RemoveWinsSet<E> {
 impl<E: Ord + fmt::Display> fmt::Display for RemoveWinsSet<E> {
     /// Formats the present elements, for example `{milk, tea}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (i, element) in self.iter().enumerate() {
-            let comma = if i == 0 { "" } else { ", " };
-            write!(f, "{comma}{element}")?;
-        }
-        f.write_str("}")
+        text::list(f, "{", self.iter(), "}")
     }
 }
 

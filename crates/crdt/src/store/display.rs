@@ -12,19 +12,6 @@ use crate::store::map_replica::MapReplica;
 use crate::store::stability::{OwnerView, Promise, Promises};
 use crate::{Cell, LwwCell};
 
-/// Writes `{a: 1, b: 2}`.
-fn entries<K: Display, V: Display>(
-    f: &mut fmt::Formatter<'_>,
-    entries: impl Iterator<Item = (K, V)>,
-) -> fmt::Result {
-    f.write_str("{")?;
-    for (i, (key, value)) in entries.enumerate() {
-        let comma = if i == 0 { "" } else { ", " };
-        write!(f, "{comma}{key}: {value}")?;
-    }
-    f.write_str("}")
-}
-
 impl<V: Display> Display for LwwCell<V> {
     /// Formats the cell as `tea@5` for a value, `deleted@5` for a tombstone, or `absent` if it is
     /// empty.
@@ -41,7 +28,7 @@ impl<K: Ord + Clone + Debug + Display + Hash, C: Cell + Display> Display for Cau
     /// Formats the cells, including tombstones, and then the causal context. For example:
     /// `{drink: {1.1: tea, 2.1: coffee}} <1:1, 2:1>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        entries(f, self.entries())?;
+        text::map(f, self.entries())?;
         write!(f, " {}", self.knowledge())
     }
 }
@@ -99,7 +86,7 @@ impl<K: Ord + Display, C: Cell + Display> Display for IntervalListing<K, C> {
     /// `[a, b): {a: {1.1: tea}} knowing <1:1>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.interval())?;
-        entries(f, self.cells().iter().map(|(key, cell)| (key, cell)))?;
+        text::map(f, self.cells().iter().map(|(key, cell)| (key, cell)))?;
         write!(f, " knowing {}", self.known())
     }
 }
@@ -143,7 +130,7 @@ impl Display for Promise {
 impl Display for Promises {
     /// Formats each replica ID with its promise, for example `{11: above @300 after 2}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        entries(f, self.iter())
+        text::map(f, self.iter())
     }
 }
 
