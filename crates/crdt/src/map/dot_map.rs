@@ -1,5 +1,6 @@
 //! A map from keys to dot stores, on which all nested types are built.
 
+mod edit;
 mod joining;
 mod searching;
 #[cfg(feature = "serde")]
@@ -20,7 +21,7 @@ use crate::collections::text;
 use crate::iter::iterator;
 use crate::map::key_index::KeyIndex;
 use crate::{
-    CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Lattice, Stable,
+    CausalContext, Cell, Dot, DotRange, DotStore, InvalidBytes, Knows, Lattice as _, Stable,
     Timestamp,
 };
 
@@ -177,132 +178,6 @@ impl<'a, K, S> IntoIterator for &'a DotMap<K, S> {
     }
 }
 
-impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
-    /// Applies the closure `change` to the value of `key` and returns the closure's result.
-    ///
-    /// If the key is absent, the closure starts with an empty value.
-    pub fn update<R>(&mut self, key: K, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> R {
-        let at = self.entries.find_from_end(&key);
-        self.update_at(at, key, change)
-    }
-
-    /// Updates the value of `key`, which is or belongs at the place `at`.
-    pub(crate) fn update_at<R>(
-        &mut self,
-        at: Result<Place, Place>,
-        key: K,
-        change: impl FnOnce(&mut Edit<'_, S>) -> R,
-    ) -> R {
-        let (map, delta, events) = self.parts();
-        let (mark, news_at) = (events.mark(), delta.entries.find_from_end(&key));
-        let mut absent = S::default();
-        let value = match at {
-            Ok(place) => map.entries.value_mut(place),
-            Err(_) => &mut absent,
-        };
-        let mut news = match news_at {
-            Ok(place) => core::mem::take(delta.entries.value_mut(place)),
-            Err(_) => S::default(),
-        };
-        let digest = |it: &S| if it.is_bottom() { 0 } else { live_digest(it) };
-        let before = (digest(value), digest(&news));
-        let result = change(&mut Edit::nested(value, &mut news, events));
-        let (after, is_bottom) = ((digest(value), digest(&news)), value.is_bottom());
-        map.note_digest(before.0, after.0);
-        delta.note_digest(before.1, after.1);
-        map.note_keys(&key, events.touched_since(mark));
-        match (at, is_bottom) {
-            (Ok(place), true) => drop(map.entries.remove_at(place)),
-            (Err(place), false) => map.entries.insert_at(place, key.clone(), absent),
-            (Ok(_), false) | (Err(_), true) => {}
-        }
-        match (news_at, news.is_bottom()) {
-            (Ok(place), true) => drop(delta.entries.remove_at(place)),
-            (Ok(place), false) => *delta.entries.value_mut(place) = news,
-            (Err(place), false) => delta.entries.insert_at(place, key, news),
-            (Err(_), true) => {}
-        }
-        result
-    }
-
-    /// Updates many keys by calling `change` with the key's value and the item for each
-    /// `(key, item)` pair.
-    ///
-    /// Keys are processed in ascending order, and the items of one key in input order. This is
-    /// faster than calling [`update`](Self::update) for each pair.
-    pub fn extend<T>(
-        &mut self,
-        items: impl IntoIterator<Item = (K, T)>,
-        mut change: impl FnMut(&mut Edit<'_, S>, T),
-    ) {
-        // In order, each key is mostly behind all that the delta has, which needs no search and moves
-        // nothing.
-        let mut items: Vec<(K, T)> = items.into_iter().collect();
-        items.sort_by(|a, b| a.0.cmp(&b.0));
-        for (key, item) in items {
-            self.update(key, |value| change(value, item));
-        }
-    }
-
-    /// Removes `key` by discarding the updates to it that this change has observed. A concurrent
-    /// update keeps the key present.
-    ///
-    /// This method does not compile for values that discard losing writes
-    /// ([`DotStore::FORGETS_LOSERS`]), such as [`LwwCell`](crate::LwwCell). Write a tombstone to
-    /// such a value instead.
-    ///
-    /// ```compile_fail
-    /// use crdt::{CausalReplica, LwwCell, ObjectId, OrMap, ReplicaId};
-    ///
-    /// let mut map = CausalReplica::<OrMap<u8, LwwCell<u8>>>::new(ObjectId(1), ReplicaId(1));
-    /// let delta = map.change(|map| map.remove(&7));
-    /// ```
-    pub fn remove<Q>(&mut self, key: &Q)
-    where
-        K: Borrow<Q>,
-        Q: Ord + ?Sized,
-    {
-        const {
-            assert!(
-                !S::FORGETS_LOSERS,
-                "cannot remove a key whose value type discards losing writes, because they could \
-                 reappear; write a tombstone instead"
-            );
-        }
-        let (map, delta, events) = self.parts();
-        let Some((owned, value)) = map.entries.get_key_value(key) else {
-            return;
-        };
-        let (owned, mark) = (owned.clone(), events.mark());
-        let live: CausalContext = live_ranges(value, None).collect();
-        let seen = events.make_all_obsolete(&live);
-        for map in [&mut *map, &mut *delta] {
-            if let Some(value) = map.entries.get_mut(key) {
-                let rest = value.unknown_to(&seen);
-                let (before, after) = (live_digest(value), live_digest(&rest));
-                *value = rest;
-                if value.is_bottom() {
-                    map.entries.remove(key);
-                }
-                map.note_digest(before, after);
-            }
-        }
-        map.note_keys(&owned, events.touched_since(mark));
-    }
-
-    /// Removes every key, discarding the updates that this change has observed. Concurrent updates
-    /// survive.
-    ///
-    /// Like `remove`, this method does not compile for values that discard losing
-    /// writes, such as [`LwwCell`](crate::LwwCell).
-    pub fn clear(&mut self) {
-        let keys: Vec<K> = self.keys().cloned().collect();
-        for key in keys {
-            self.remove(&key);
-        }
-    }
-}
-
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// A map of entries whose keys ascend strictly, none of them empty.
     pub(crate) fn from_ascending(entries: impl IntoIterator<Item = (K, S)>) -> Self {
@@ -319,59 +194,6 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     const fn note_digest(&mut self, before: u128, after: u128) {
         let others = self.live_digest.wrapping_sub(before);
         self.live_digest = others.wrapping_add(after);
-    }
-
-    /// Joins `other` as [`DotStore::join`] does, and tells of each key that changes, in order, whether it
-    /// was present, and the value that it has now, if it has one.
-    pub(crate) fn join_telling(
-        &mut self,
-        mine: &impl Knows,
-        other: &Self,
-        theirs: &impl Knows,
-        mut tell: impl FnMut(&K, bool, Option<&S>),
-    ) {
-        let context = theirs.as_context();
-        let few = context.and_then(|theirs| self.keys_of(other, theirs));
-        let (Some(context), Some(keys)) = (context, few) else {
-            // After one pass over all keys another one, to build the index again, costs no more.
-            self.keys_by_dot.forget();
-            return self.join_all(mine, other, theirs, tell);
-        };
-        self.note_delta(mine, other, context);
-        let absent = S::default();
-        for key in &keys {
-            let other = other.entries.get(key).unwrap_or(&absent);
-            self.join_key(key, mine, other, theirs, &mut tell);
-        }
-    }
-
-    fn join_key(
-        &mut self,
-        key: &K,
-        mine: &impl Knows,
-        other: &S,
-        theirs: &impl Knows,
-        tell: &mut impl FnMut(&K, bool, Option<&S>),
-    ) {
-        let held = self.entries.get_mut(key);
-        if held.as_deref() == Some(other) {
-            return;
-        }
-        let mut absent = S::default();
-        let is_held = held.is_some();
-        let value = held.unwrap_or(&mut absent);
-        let before = live_digest(value);
-        if !value.join(mine, other, theirs) {
-            return;
-        }
-        let (emptied, after) = (value.is_bottom(), live_digest(value));
-        tell(key, is_held, (!emptied).then_some(&*value));
-        if emptied {
-            self.entries.remove(key);
-        } else if !is_held {
-            self.entries.insert(key.clone(), absent);
-        }
-        self.note_digest(before, after);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Joining two maps in one ordered pass over both.
+//! Joining two maps, key by key for a small delta, or else in one ordered pass over both.
 
 use core::fmt::Debug;
 use core::hash::Hash;
@@ -18,9 +18,62 @@ pub(super) fn is_brief(events: &CausalContext) -> bool {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
+    /// Joins `other` as [`DotStore::join`] does, and tells of each key that changes, in order, whether it
+    /// was present, and the value that it has now, if it has one.
+    pub(crate) fn join_telling(
+        &mut self,
+        mine: &impl Knows,
+        other: &Self,
+        theirs: &impl Knows,
+        mut tell: impl FnMut(&K, bool, Option<&S>),
+    ) {
+        let context = theirs.as_context();
+        let few = context.and_then(|theirs| self.keys_of(other, theirs));
+        let (Some(context), Some(keys)) = (context, few) else {
+            // After one pass over all keys another one, to build the index again, costs no more.
+            self.keys_by_dot.forget();
+            return self.join_all(mine, other, theirs, tell);
+        };
+        self.note_delta(mine, other, context);
+        let absent = S::default();
+        for key in &keys {
+            let other = other.entries.get(key).unwrap_or(&absent);
+            self.join_key(key, mine, other, theirs, &mut tell);
+        }
+    }
+
+    fn join_key(
+        &mut self,
+        key: &K,
+        mine: &impl Knows,
+        other: &S,
+        theirs: &impl Knows,
+        tell: &mut impl FnMut(&K, bool, Option<&S>),
+    ) {
+        let held = self.entries.get_mut(key);
+        if held.as_deref() == Some(other) {
+            return;
+        }
+        let mut absent = S::default();
+        let is_held = held.is_some();
+        let value = held.unwrap_or(&mut absent);
+        let before = live_digest(value);
+        if !value.join(mine, other, theirs) {
+            return;
+        }
+        let (emptied, after) = (value.is_bottom(), live_digest(value));
+        tell(key, is_held, (!emptied).then_some(&*value));
+        if emptied {
+            self.entries.remove(key);
+        } else if !is_held {
+            self.entries.insert(key.clone(), absent);
+        }
+        self.note_digest(before, after);
+    }
+
     /// Joins every key of both sides, and tells of each that changes as
     /// [`join_telling`](Self::join_telling) does.
-    pub(super) fn join_all(
+    fn join_all(
         &mut self,
         mine: &impl Knows,
         other: &Self,
