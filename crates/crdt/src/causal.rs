@@ -64,7 +64,7 @@ use core::fmt;
 use core::ops::Deref;
 
 use self::search::live_ranges;
-use crate::{Difference, Lattice};
+use crate::lattice::{Difference, Lattice};
 
 /// The state of a causal CRDT: a dot store `S` with the live events, and a causal context with the
 /// dots of all events seen.
@@ -269,7 +269,8 @@ impl<S: fmt::Debug> fmt::Debug for Causal<S> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Causal;
-    use crate::{CausalContext, DotStore, InvalidBytes};
+    use crate::causal::{CausalContext, DotStore};
+    use crate::encoding::InvalidBytes;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

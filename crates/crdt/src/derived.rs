@@ -57,8 +57,9 @@ use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
 
 pub use crate::causal::edit::project;
+use crate::document::Crdt;
 pub use crate::document::one_of::{project_variant, select};
-use crate::{Crdt, Lattice};
+use crate::lattice::Lattice;
 
 /// The envelope kind of every derived struct.
 #[cfg(feature = "postcard")]

@@ -90,7 +90,7 @@ impl Sample for Float {
 }
 
 #[cfg(feature = "postcard")]
-impl crate::Shape for Float {
+impl crate::encoding::Shape for Float {
     const SHAPE: u32 = f64::SHAPE;
 }
 

@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use core::fmt::{self, Write as _};
 use serde_json::Value;
 
-use crate::Text;
+use crate::sequence::Text;
 use node::{Head, Node};
 
 /// The maximum number of steps from the root of a [`Json`] document to a value.

@@ -93,7 +93,7 @@ use violation::{Inputs, check_below, check_equal, check_specified, violated};
 use core::cmp::Ordering;
 use core::fmt::Debug;
 
-use crate::{Difference, Lattice};
+use crate::lattice::{Difference, Lattice};
 
 /// The label of the difference in formulas.
 const DIFFERENCE: &str = "a.difference(b)";

@@ -4,9 +4,9 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::{Array, SmallVec};
 
-use crate::{
-    Causal, CausalContext, CausalMap, Cell, DotRange, DotStore, MapReplica, ReplicaId, Timestamp,
-};
+use crate::causal::{Causal, CausalContext, DotRange, DotStore, ReplicaId};
+use crate::clock::Timestamp;
+use crate::store::{CausalMap, Cell, MapReplica};
 
 /// Entry counts and an estimate of the heap memory of a CRDT.
 ///

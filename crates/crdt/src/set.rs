@@ -16,4 +16,4 @@ pub use two_phase::TwoPhaseSet;
 /// This is an alias of [`SetUnion`](crate::SetUnion), which documents the methods and their costs.
 #[doc(alias = "G-Set")]
 #[doc(alias = "grow-only set")]
-pub type GSet<T> = crate::SetUnion<T>;
+pub type GSet<T> = crate::lattice::SetUnion<T>;

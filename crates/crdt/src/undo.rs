@@ -69,7 +69,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::{CausalContext, Crdt, DotStore, Edit};
+use crate::causal::{CausalContext, DotStore, Edit};
+use crate::document::Crdt;
 
 /// A CRDT whose changes a [`History`] can revert.
 ///

@@ -54,8 +54,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::causal::{CausalContext, Edit};
+use crate::document::Crdt;
 use crate::encoding::envelope::depth::{Limit, Limited};
-use crate::{CausalContext, Crdt, Edit};
 
 /// A CRDT that converts to and from plain data. See the [module documentation](self).
 ///

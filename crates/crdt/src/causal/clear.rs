@@ -3,10 +3,15 @@
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use crate::{
-    AddWinsSet, CausalContext, Cell, Counter, Crdt, DisableWinsFlag, DotMap, DotSet, DotStore,
-    Edit, EnableWinsFlag, List, MvCell, Register, RemoveWinsSet, ResettableCounter, Siblings, Text,
-};
+use crate::causal::{CausalContext, DotSet, DotStore, Edit};
+use crate::counter::{Counter, ResettableCounter};
+use crate::document::Crdt;
+use crate::flag::{DisableWinsFlag, EnableWinsFlag};
+use crate::map::DotMap;
+use crate::register::{Register, Siblings};
+use crate::sequence::{List, Text};
+use crate::set::{AddWinsSet, RemoveWinsSet};
+use crate::store::{Cell, MvCell};
 
 /// A cell whose whole value can be deleted, for example when it expires.
 ///
@@ -90,7 +95,7 @@ impl Clear for DisableWinsFlag {}
 impl Clear for DotSet {}
 impl Clear for EnableWinsFlag {}
 #[cfg(feature = "json")]
-impl Clear for crate::Json {}
+impl Clear for crate::json::Json {}
 impl Clear for ResettableCounter {}
 impl Clear for Text {}
 impl<E: Eq + Clone + Debug + Hash> Clear for AddWinsSet<E> {}

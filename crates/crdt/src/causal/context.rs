@@ -5,8 +5,9 @@ use core::cmp::Ordering;
 use core::fmt;
 
 use crate::causal::ranges::{Range, Ranges};
+use crate::causal::{Dot, Knows, ReplicaId, VersionVector};
 use crate::collections::small_map::SmallMap;
-use crate::{Difference, Dot, Knows, Lattice, ReplicaId, VersionVector};
+use crate::lattice::{Difference, Lattice};
 
 /// Replicas kept inline, without a heap allocation.
 const INLINE: usize = 3;
@@ -416,9 +417,11 @@ impl fmt::Debug for CausalContext {
 #[cfg(feature = "serde")]
 mod wire {
     use super::CausalContext;
-    use crate::causal::ranges::{Ranges, text::Readable};
+    use crate::causal::ReplicaId;
+    use crate::causal::ranges::Ranges;
+    use crate::causal::ranges::text::Readable;
+    use crate::encoding::InvalidBytes;
     use crate::encoding::wire::{MaybeCompact, Number, compact, has_tables};
-    use crate::{InvalidBytes, ReplicaId};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

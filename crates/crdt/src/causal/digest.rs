@@ -3,7 +3,8 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::{CausalContext, Difference, Lattice};
+use crate::causal::CausalContext;
+use crate::lattice::{Difference, Lattice};
 
 /// A summary of a [`Causal`](crate::Causal) state for anti-entropy: its live dots and its causal
 /// context, without the values.
@@ -123,7 +124,8 @@ impl fmt::Display for Digest {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Digest;
-    use crate::{CausalContext, InvalidBytes};
+    use crate::causal::CausalContext;
+    use crate::encoding::InvalidBytes;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
 

@@ -10,9 +10,9 @@ use core::slice;
 use smallvec::SmallVec;
 
 use self::block_list::BlockList;
+use crate::causal::{Dot, Knows, ReplicaId};
 use crate::collections::small_map::{self, SmallMap};
 use crate::memory_use::spilled_bytes;
-use crate::{Dot, Knows, ReplicaId};
 
 /// Counters in a block: one bit of a mask for each.
 const BLOCK: u64 = 64;

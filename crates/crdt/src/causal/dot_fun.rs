@@ -7,9 +7,12 @@ use core::hash::{Hash, Hasher};
 use smallvec::SmallVec;
 
 use crate::causal::search::Search;
+use crate::causal::{CausalContext, Dot, DotStore, Edit, Knows};
+use crate::clock::Timestamp;
 use crate::collections::text;
+use crate::encoding::InvalidBytes;
 use crate::memory_use::spilled_bytes;
-use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::store::Cell;
 
 /// A dot store that maps the dot of each live event to a value. It is the building block of
 /// registers and counters.
@@ -318,7 +321,8 @@ mod wire {
     #[cfg(test)]
     mod tests {
         use super::*;
-        use crate::{Dot, InvalidBytes, ReplicaId};
+        use crate::causal::{Dot, ReplicaId};
+        use crate::encoding::InvalidBytes;
 
         #[test]
         fn dots_that_are_not_ascending_are_refused() {

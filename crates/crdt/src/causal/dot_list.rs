@@ -8,8 +8,9 @@ use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serializer};
 use smallvec::SmallVec;
 
+use crate::causal::{Dot, ReplicaId};
+use crate::encoding::InvalidBytes;
 use crate::encoding::wire::{MaybeCompact, Number, compact};
-use crate::{Dot, InvalidBytes, ReplicaId};
 
 /// The state of coding a sorted list of dots.
 #[derive(Debug, Default)]

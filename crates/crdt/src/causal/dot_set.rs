@@ -2,9 +2,9 @@
 
 use core::fmt;
 
-use crate::causal::forward_store;
+use crate::causal::{Dot, DotFun, DotStore, Edit, forward_store};
 use crate::collections::text;
-use crate::{Cell, Dot, DotFun, DotStore, Edit};
+use crate::store::Cell;
 
 /// A dot store whose events carry no values. It is the building block of flags and set elements.
 ///
@@ -127,8 +127,9 @@ impl fmt::Display for DotSet {
 #[cfg(feature = "serde")]
 mod wire {
     use super::DotSet;
+    use crate::causal::DotStore as _;
     use crate::causal::dot_list::{self, DeltaDots};
-    use crate::{Cell as _, DotStore as _};
+    use crate::store::Cell as _;
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -150,7 +151,7 @@ mod wire {
             let dots = dot_list::deserialize(deserializer)?;
             let dots = dots.into_iter().map(|dot| (dot, ())).collect();
             let set = Self {
-                dots: crate::DotFun::from_decoded(dots),
+                dots: crate::causal::DotFun::from_decoded(dots),
             };
             set.validate().map_err(D::Error::custom)?;
             Ok(set)

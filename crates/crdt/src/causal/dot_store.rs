@@ -4,7 +4,7 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use crate::causal::search::Search;
-use crate::{CausalContext, Dot, DotRange, Knows, Stable};
+use crate::causal::{CausalContext, Dot, DotRange, Knows, Stable};
 
 /// The data of a causal CRDT: a set of live events, each identified by a dot, with their payloads.
 ///

@@ -5,7 +5,9 @@ use alloc::string::String;
 use core::ops::Deref;
 use smallvec::SmallVec;
 
-use crate::{CausalContext, CounterOverflow, Dot, DotRange, DotStore, Knows, Lattice, ReplicaId};
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, ReplicaId};
+use crate::counter::CounterOverflow;
+use crate::lattice::Lattice;
 
 /// Number of events minted by an identity before its handle was made, as a state tells it.
 ///

@@ -16,15 +16,15 @@
 #[macro_export]
 macro_rules! __forward_store {
     ([$($generics:tt)*] $type:ty, $field:tt) => {
-        impl<$($generics)*> $crate::DotStore for $type {
+        impl<$($generics)*> $crate::causal::DotStore for $type {
             $crate::causal::forward_store!(lookups to $field);
             $crate::causal::forward_store!(joins to $field);
 
-            fn conflict(&self, other: &Self) -> Option<$crate::Dot> {
+            fn conflict(&self, other: &Self) -> Option<$crate::causal::Dot> {
                 self.$field.conflict(&other.$field)
             }
 
-            fn purge(&mut self, stable: &$crate::Stable) -> $crate::CausalContext {
+            fn purge(&mut self, stable: &$crate::causal::Stable) -> $crate::causal::CausalContext {
                 self.$field.purge(stable)
             }
 
@@ -40,7 +40,7 @@ macro_rules! __forward_store {
     ([$($generics:tt)*] $type:ty, $field:tt, |$this:ident| $is_visible:expr) => {
         $crate::causal::forward_store!([$($generics)*] $type, $field);
 
-        impl<$($generics)*> $crate::Cell for $type {
+        impl<$($generics)*> $crate::store::Cell for $type {
             $crate::causal::forward_store!(cell to $field);
 
             fn is_visible(&self) -> bool {
@@ -54,26 +54,26 @@ macro_rules! __forward_store {
             self.$field.is_bottom()
         }
 
-        fn dots(&self) -> impl Iterator<Item = $crate::Dot> + '_ {
+        fn dots(&self) -> impl Iterator<Item = $crate::causal::Dot> + '_ {
             self.$field.dots()
         }
 
-        fn dot_ranges(&self) -> impl Iterator<Item = $crate::DotRange> + '_ {
+        fn dot_ranges(&self) -> impl Iterator<Item = $crate::causal::DotRange> + '_ {
             self.$field.dot_ranges()
         }
 
-        fn is_live(&self, dot: $crate::Dot) -> bool {
+        fn is_live(&self, dot: $crate::causal::Dot) -> bool {
             self.$field.is_live(dot)
         }
 
-        fn live_of(&self, events: &$crate::CausalContext) -> $crate::CausalContext {
+        fn live_of(&self, events: &$crate::causal::CausalContext) -> $crate::causal::CausalContext {
             self.$field.live_of(events)
         }
 
         #[inline]
         fn search_dots(
             &self,
-            among: Option<&$crate::CausalContext>,
+            among: Option<&$crate::causal::CausalContext>,
             search: &mut $crate::causal::Search,
         ) {
             self.$field.search_dots(among, search);
@@ -86,25 +86,25 @@ macro_rules! __forward_store {
     (joins to $field:tt) => {
         fn join(
             &mut self,
-            mine: &impl $crate::Knows,
+            mine: &impl $crate::causal::Knows,
             other: &Self,
-            theirs: &impl $crate::Knows,
+            theirs: &impl $crate::causal::Knows,
         ) -> bool {
             self.$field.join(mine, &other.$field, theirs)
         }
 
-        fn unknown_to(&self, known: &impl $crate::Knows) -> Self {
+        fn unknown_to(&self, known: &impl $crate::causal::Knows) -> Self {
             Self { $field: self.$field.unknown_to(known) }
         }
     };
     (cell to $field:tt) => {
         const PROVES_ITSELF: bool = false;
 
-        fn tombstone(&self) -> Option<$crate::Timestamp> {
+        fn tombstone(&self) -> Option<$crate::clock::Timestamp> {
             None
         }
 
-        fn validate(&self) -> Result<(), $crate::InvalidBytes> {
+        fn validate(&self) -> Result<(), $crate::encoding::InvalidBytes> {
             self.$field.validate()
         }
     };

@@ -1,6 +1,6 @@
 //! The error of the joins that validate their input.
 
-use crate::{BehindFrontier, DotConflict, IdentityReused};
+use crate::causal::{BehindFrontier, DotConflict, IdentityReused};
 
 /// The reason why a validating join, such as
 /// [`CausalReplica::join_checked`](crate::CausalReplica::join_checked) or

@@ -1,7 +1,7 @@
 //! Asking whether an event is known.
 
 use crate::causal::ranges::Ranges;
-use crate::{CausalContext, Dot, DotRange, ReplicaId};
+use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
 
 /// A read-only set of events that a replica has seen.
 ///

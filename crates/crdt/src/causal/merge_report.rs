@@ -5,8 +5,9 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use crate::causal::{Causal, CausalReplica, IdentityReused};
+use crate::lattice::Lattice;
 use crate::map::DotMap;
-use crate::{Cell, Change, Lattice};
+use crate::store::{Cell, Change};
 
 /// The keys that a join added, removed or changed in a map.
 ///
@@ -103,7 +104,7 @@ impl<K> MergeReport<K> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::MergeReport;
-    use crate::InvalidBytes;
+    use crate::encoding::InvalidBytes;
     use alloc::collections::BTreeSet;
     use alloc::vec::Vec;
     use serde::de::Error as _;

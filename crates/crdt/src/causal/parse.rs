@@ -2,7 +2,7 @@
 
 use core::str::FromStr;
 
-use crate::{Dot, ObjectId, ReplicaId};
+use crate::causal::{Dot, ObjectId, ReplicaId};
 
 /// The error returned when text is not an [`ObjectId`], a [`ReplicaId`] or a [`Dot`].
 ///

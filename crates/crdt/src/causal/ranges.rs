@@ -257,7 +257,7 @@ mod wire {
     //! counts the absent counters before the range, a length is one less than the number of counters in it.
 
     use super::{Range, Ranges};
-    use crate::InvalidBytes;
+    use crate::encoding::InvalidBytes;
     use alloc::vec::Vec;
 
     impl Ranges {

@@ -5,8 +5,8 @@ use core::fmt;
 use core::marker::PhantomData;
 
 #[cfg(doc)]
-use crate::CausalReplica;
-use crate::{CausalContext, ObjectId};
+use crate::causal::CausalReplica;
+use crate::causal::{CausalContext, ObjectId};
 
 /// The causal context of a read, for use in a later write.
 ///

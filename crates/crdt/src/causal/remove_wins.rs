@@ -1,9 +1,9 @@
 //! The one core of everything in which a concurrent removal wins: live adds and live removes.
 
-use crate::{
-    CausalContext, Cell, Dot, DotSet, DotStore, Edit, Events, InvalidBytes, Knows, Stable,
-    Timestamp,
-};
+use crate::causal::{CausalContext, Dot, DotSet, DotStore, Edit, Events, Knows, Stable};
+use crate::clock::Timestamp;
+use crate::encoding::InvalidBytes;
+use crate::store::Cell;
 
 /// The adds and the removes of one element that no later operation has seen.
 ///
@@ -140,7 +140,8 @@ impl Cell for RemoveWins {
 #[cfg(feature = "serde")]
 mod wire {
     use super::RemoveWins;
-    use crate::{Cell as _, DotSet};
+    use crate::causal::DotSet;
+    use crate::store::Cell as _;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
 
@@ -161,7 +162,8 @@ mod wire {
     #[cfg(test)]
     mod tests {
         use super::*;
-        use crate::{Dot, InvalidBytes, ReplicaId};
+        use crate::causal::{Dot, ReplicaId};
+        use crate::encoding::InvalidBytes;
 
         #[test]
         fn a_dot_that_is_an_add_and_a_remove_is_refused() {

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::{CausalContext, DotRange, DotStore, Knows as _};
+use crate::causal::{CausalContext, DotRange, DotStore, Knows as _};
 
 /// The progress of [`DotStore::search_dots`].
 #[derive(Debug, Default)]

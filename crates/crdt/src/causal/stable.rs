@@ -6,8 +6,9 @@ use alloc::format;
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::causal::{CausalContext, Digest, ObjectId, ReplicaId};
 use crate::collections::text::list;
-use crate::{CausalContext, Difference, Digest, Lattice, ObjectId, ReplicaId};
+use crate::lattice::{Difference, Lattice};
 
 /// A replica's statement of which events it has seen, used to decide when tombstones can be purged.
 ///
@@ -355,7 +356,8 @@ impl fmt::Display for Frontier {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Stability;
-    use crate::{Digest, InvalidBytes, ObjectId, ReplicaId};
+    use crate::causal::{Digest, ObjectId, ReplicaId};
+    use crate::encoding::InvalidBytes;
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -7,7 +7,9 @@ use core::hash::{Hash, Hasher};
 use either::Either;
 use smallvec::SmallVec;
 
-use crate::{CounterOverflow, Difference, Dot, Lattice, ReplicaId};
+use crate::causal::{Dot, ReplicaId};
+use crate::counter::CounterOverflow;
+use crate::lattice::{Difference, Lattice};
 
 /// Replicas kept inline, without a heap allocation.
 const INLINE: usize = 4;
@@ -350,8 +352,9 @@ impl fmt::Debug for VersionVector {
 #[cfg(feature = "serde")]
 mod wire {
     use super::VersionVector;
+    use crate::causal::ReplicaId;
+    use crate::encoding::InvalidBytes;
     use crate::encoding::wire::{MaybeCompact, Number, compact};
-    use crate::{InvalidBytes, ReplicaId};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

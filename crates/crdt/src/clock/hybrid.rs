@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::{ClockError, Timestamp};
+use crate::clock::{ClockError, Timestamp};
 
 /// The epoch of hybrid timestamps, 2020-01-01 UTC, in milliseconds since the Unix epoch.
 pub const HYBRID_EPOCH_UNIX_MS: u64 = 1_577_836_800_000;

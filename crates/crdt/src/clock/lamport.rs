@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::{ClockError, Timestamp};
+use crate::clock::{ClockError, Timestamp};
 
 /// A Lamport clock: a counter that issues timestamps consistent with causality.
 ///

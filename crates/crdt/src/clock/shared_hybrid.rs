@@ -3,7 +3,7 @@
 use core::fmt;
 use core::sync::atomic::{AtomicU64, Ordering};
 
-use crate::{ClockError, HybridClock, Timestamp};
+use crate::clock::{ClockError, HybridClock, Timestamp};
 
 /// A lock-free [`HybridClock`] that can be shared between threads.
 ///

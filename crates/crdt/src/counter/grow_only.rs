@@ -3,7 +3,8 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::{Difference, Dot, Lattice, ReplicaId, VersionVector};
+use crate::causal::{Dot, ReplicaId, VersionVector};
+use crate::lattice::{Difference, Lattice};
 
 /// The error returned when a replica's counter would exceed `u64::MAX`.
 ///

@@ -5,9 +5,10 @@ mod undo;
 
 use core::fmt;
 
-use crate::causal::forward_store;
+use crate::causal::{DotFun, Edit, forward_store};
+use crate::document::Crdt;
 use crate::laws::{Choices, Generate, Sample as _};
-use crate::{Cell, Crdt, DotFun, Edit};
+use crate::store::Cell;
 
 /// A counter for a field of a struct, a value of a map or an item of a list. Its size does not
 /// depend on the number of increments.

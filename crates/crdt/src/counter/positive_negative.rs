@@ -3,8 +3,10 @@
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::causal::ReplicaId;
+use crate::counter::{CounterOverflow, GCounter};
+use crate::lattice::{Difference, Lattice};
 use crate::laws::product_order;
-use crate::{CounterOverflow, Difference, GCounter, Lattice, ReplicaId};
 
 /// A positive-negative counter (PN-Counter), which every replica can increment and decrement.
 ///

@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 use core::fmt;
 use smallvec::SmallVec;
 
-use crate::{
-    CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Lattice as _,
-    Timestamp,
-};
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Edit, Knows};
+use crate::clock::Timestamp;
+use crate::encoding::InvalidBytes;
+use crate::lattice::Lattice as _;
+use crate::store::Cell;
 use run::{Run, Runs, overlaps};
 
 /// An observed-reset counter, which can be incremented, decremented, reset, and used as a value in

@@ -6,8 +6,8 @@ pub use count::Count;
 
 use core::fmt;
 
-use crate::causal::forward_store;
-use crate::{Cell, Dot, DotFun, DotStore, Edit};
+use crate::causal::{Dot, DotFun, DotStore, Edit, forward_store};
+use crate::store::Cell;
 
 /// An observed-reset counter that stores one running total per writer, so that its size does not
 /// depend on the number of increments.

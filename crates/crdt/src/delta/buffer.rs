@@ -3,9 +3,11 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
+use crate::causal::ReplicaId;
 use crate::delta::inbox::Inbox;
-use crate::memory_use::tree_bytes;
-use crate::{Difference, Gap, MemoryUse, Packet, ReceiveError, Received, ReplicaId};
+use crate::delta::{Gap, Packet, ReceiveError, Received};
+use crate::lattice::Difference;
+use crate::memory_use::{MemoryUse, tree_bytes};
 
 /// One replica's state for delta replication over a network that loses, duplicates and reorders
 /// messages.

@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::ReplicaId;
+use crate::causal::ReplicaId;
 use crate::delta::packet::Packet;
 use crate::memory_use::tree_bytes;
 

@@ -64,7 +64,7 @@ impl<L: fmt::Display> fmt::Display for Packet<L> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Packet;
-    use crate::InvalidBytes;
+    use crate::encoding::InvalidBytes;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
 
@@ -92,7 +92,7 @@ mod wire {
     #[cfg(test)]
     mod tests {
         use super::*;
-        use crate::VersionVector;
+        use crate::causal::VersionVector;
 
         #[test]
         fn packets_of_no_deltas_are_refused() {

@@ -56,30 +56,30 @@ macro_rules! __impl_store {
             }
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::DotStore for $Self where $($bounds)* {
+            impl<$($generics)*> $crate::causal::DotStore for $Self where $($bounds)* {
                 fn is_bottom(&self) -> bool {
                     __store::is_bottom(self)
                 }
 
-                fn dots(&self) -> impl ::core::iter::Iterator<Item = $crate::Dot> + '_ {
+                fn dots(&self) -> impl ::core::iter::Iterator<Item = $crate::causal::Dot> + '_ {
                     __store::dots(self)
                 }
 
-                fn dot_ranges(&self) -> impl ::core::iter::Iterator<Item = $crate::DotRange> + '_ {
+                fn dot_ranges(&self) -> impl ::core::iter::Iterator<Item = $crate::causal::DotRange> + '_ {
                     __store::dot_ranges(self)
                 }
 
-                fn is_live(&self, dot: $crate::Dot) -> bool {
+                fn is_live(&self, dot: $crate::causal::Dot) -> bool {
                     __store::is_live(self, dot)
                 }
 
-                fn live_of(&self, events: &$crate::CausalContext) -> $crate::CausalContext {
+                fn live_of(&self, events: &$crate::causal::CausalContext) -> $crate::causal::CausalContext {
                     __store::live_of(self, events)
                 }
 
                 fn search_dots(
                     &self,
-                    among: ::core::option::Option<&$crate::CausalContext>,
+                    among: ::core::option::Option<&$crate::causal::CausalContext>,
                     search: &mut $crate::causal::Search,
                 ) {
                     __store::search_dots(self, among, search);
@@ -87,26 +87,26 @@ macro_rules! __impl_store {
 
                 fn join(
                     &mut self,
-                    mine: &impl $crate::Knows,
+                    mine: &impl $crate::causal::Knows,
                     other: &Self,
-                    theirs: &impl $crate::Knows,
+                    theirs: &impl $crate::causal::Knows,
                 ) -> bool {
                     __store::join(self, mine, other, theirs)
                 }
 
-                fn unknown_to(&self, known: &impl $crate::Knows) -> Self {
+                fn unknown_to(&self, known: &impl $crate::causal::Knows) -> Self {
                     __store::unknown_to(self, known)
                 }
 
-                fn losers_in(&self, other: &Self) -> $crate::CausalContext {
+                fn losers_in(&self, other: &Self) -> $crate::causal::CausalContext {
                     __store::losers_in(self, other)
                 }
 
-                fn conflict(&self, other: &Self) -> ::core::option::Option<$crate::Dot> {
+                fn conflict(&self, other: &Self) -> ::core::option::Option<$crate::causal::Dot> {
                     __store::conflict(self, other)
                 }
 
-                fn purge(&mut self, stable: &$crate::Stable) -> $crate::CausalContext {
+                fn purge(&mut self, stable: &$crate::causal::Stable) -> $crate::causal::CausalContext {
                     __store::purge(self, stable)
                 }
 
@@ -124,7 +124,7 @@ macro_rules! __impl_store {
             }
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::Cell for $Self where $($bounds)* {
+            impl<$($generics)*> $crate::store::Cell for $Self where $($bounds)* {
                 const PROVES_ITSELF: bool = false;
 
                 fn is_visible(&self) -> bool {
@@ -135,11 +135,11 @@ macro_rules! __impl_store {
                     __store::sibling_count(self)
                 }
 
-                fn tombstone(&self) -> ::core::option::Option<$crate::Timestamp> {
+                fn tombstone(&self) -> ::core::option::Option<$crate::clock::Timestamp> {
                     ::core::option::Option::None
                 }
 
-                fn validate(&self) -> ::core::result::Result<(), $crate::InvalidBytes> {
+                fn validate(&self) -> ::core::result::Result<(), $crate::encoding::InvalidBytes> {
                     __store::validate(self)
                 }
             }
@@ -148,8 +148,8 @@ macro_rules! __impl_store {
             impl<$($generics)*> $crate::causal::Clear for $Self where $($bounds)* {}
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::Crdt for $Self where $($bounds)* {
-                fn locate(&self, dots: &$crate::CausalContext, paths: &mut $crate::document::Paths) {
+            impl<$($generics)*> $crate::document::Crdt for $Self where $($bounds)* {
+                fn locate(&self, dots: &$crate::causal::CausalContext, paths: &mut $crate::document::Paths) {
                     __store::locate(self, dots, paths);
                 }
             }
@@ -172,7 +172,7 @@ macro_rules! __impl_generate {
             $(for<'__a> $store: $crate::laws::Generate,)*
             $(for<'__a> $key: $crate::laws::Sample,)*
         {
-            fn generate(_edit: &mut $crate::Edit<'_, Self>, choices: &mut $crate::laws::Choices) {
+            fn generate(_edit: &mut $crate::causal::Edit<'_, Self>, choices: &mut $crate::laws::Choices) {
                 match choices.pick(<[usize]>::len(&[$($index),*])) {
                     $($index => {
                         let mut field = $crate::derived::project(_edit, $field.get_mut);
@@ -243,7 +243,7 @@ macro_rules! __impl_serde {
             impl<'__de, $($generics)*> __wire::ReadFields<'__de> for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::Crdt + __wire::Deserialize<'__de>,)*
+                $(for<'__a> $store: $crate::document::Crdt + __wire::Deserialize<'__de>,)*
                 $($key: __wire::Deserialize<'__de>,)*
             {
                 fn read_field<__A: __wire::MapAccess<'__de>>(
@@ -262,7 +262,7 @@ macro_rules! __impl_serde {
             impl<'__de, $($generics)*> __wire::Deserialize<'__de> for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::Crdt + __wire::Deserialize<'__de>,)*
+                $(for<'__a> $store: $crate::document::Crdt + __wire::Deserialize<'__de>,)*
                 $($key: __wire::Deserialize<'__de>,)*
             {
                 fn deserialize<__D: __wire::Deserializer<'__de>>(
@@ -296,24 +296,24 @@ macro_rules! __impl_shape {
         [$($parameter:ident)*] $name:literal
     ) => {
         #[automatically_derived]
-        impl<$($generics)*> $crate::Shape for $Self
+        impl<$($generics)*> $crate::encoding::Shape for $Self
         where
             $($bounds)*
-            $(for<'__a> $store: $crate::Shape,)*
-            $(for<'__a> $key: $crate::Shape,)*
-            $($parameter: $crate::Shape,)*
+            $(for<'__a> $store: $crate::encoding::Shape,)*
+            $(for<'__a> $key: $crate::encoding::Shape,)*
+            $($parameter: $crate::encoding::Shape,)*
         {
-            const SHAPE: u32 = $crate::shape_of(
+            const SHAPE: u32 = $crate::encoding::shape_of(
                 ::core::concat!("struct ", $name),
-                &[$(<$parameter as $crate::Shape>::SHAPE),*],
+                &[$(<$parameter as $crate::encoding::Shape>::SHAPE),*],
             );
         }
 
         #[automatically_derived]
-        impl<$($generics)*> $crate::Enveloped for $Self
+        impl<$($generics)*> $crate::encoding::Enveloped for $Self
         where
             $($bounds)*
-            for<'__a> Self: $crate::Shape,
+            for<'__a> Self: $crate::encoding::Shape,
         {
             const KIND: u16 = $crate::derived::KIND;
         }
@@ -364,7 +364,7 @@ macro_rules! __impl_view {
                 }
 
                 fn write_json(
-                    edit: &mut $crate::Edit<'_, Self>,
+                    edit: &mut $crate::causal::Edit<'_, Self>,
                     json: &__view::Value,
                 ) -> __view::Viewed {
                     __view::write_json(edit, "", json)
@@ -373,7 +373,7 @@ macro_rules! __impl_view {
                 fn diff(
                     &self,
                     old: &Self,
-                    dots: &$crate::CausalContext,
+                    dots: &$crate::causal::CausalContext,
                     patches: &mut $crate::view::Patches,
                 ) -> __view::Viewed {
                     __view::diff([old, self], "", dots, patches)
@@ -391,7 +391,7 @@ macro_rules! __impl_view {
                 fn inverse(
                     &self,
                     _old: &Self,
-                    _dots: &$crate::CausalContext,
+                    _dots: &$crate::causal::CausalContext,
                 ) -> $crate::undo::Inverse<Self> {
                     ::core::iter::FromIterator::from_iter([$(
                         $crate::derived::undo::inverse::<Self, $Field>(&$field, [_old, self], _dots)

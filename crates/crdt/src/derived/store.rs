@@ -8,9 +8,10 @@ use smallvec::SmallVec;
 
 use super::{Field, Struct, StructVisitor};
 use crate::causal::dot_store::count_digest;
-use crate::causal::search::Search;
-use crate::document::Paths;
-use crate::{CausalContext, Crdt, Dot, DotRange, InvalidBytes, Knows, Lattice as _, Stable};
+use crate::causal::{CausalContext, Dot, DotRange, Knows, Search, Stable};
+use crate::document::{Crdt, Paths};
+use crate::encoding::InvalidBytes;
+use crate::lattice::Lattice as _;
 
 /// Creates the struct whose fields are all empty.
 pub fn default<S: Struct>() -> S {

@@ -1,8 +1,9 @@
 //! Reverts the changes to derived structs and enums.
 
 use super::{Enum, Field, project};
+use crate::causal::{CausalContext, DotStore, Edit};
+use crate::document::OneOf;
 use crate::undo::{Inverse, Undo};
-use crate::{CausalContext, DotStore, Edit, OneOf};
 
 /// Returns the inverse of the change to one field.
 pub fn inverse<S: DotStore + 'static, F: Undo>(

@@ -100,8 +100,8 @@ macro_rules! __impl_stored_value {
                 }
             }
 
-            impl<$($generics)*> $crate::Shape for $($this)* {
-                const SHAPE: u32 = $crate::shape_of(::core::concat!("value ", $name), &[]);
+            impl<$($generics)*> $crate::encoding::Shape for $($this)* {
+                const SHAPE: u32 = $crate::encoding::shape_of(::core::concat!("value ", $name), &[]);
             }
 
             impl<$($generics)*> __value::Serialize for $($this)* {

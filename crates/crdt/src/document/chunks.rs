@@ -8,7 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Crdt, Document, DocumentError, Format};
-use crate::{Causal, ReplicaId, Shape};
+use crate::causal::{Causal, ReplicaId};
+use crate::encoding::Shape;
 pub(super) use stored::{Ancestry, load};
 use stored::{Contents, Header, Stored};
 

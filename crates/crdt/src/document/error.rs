@@ -2,8 +2,9 @@
 
 use alloc::string::{String, ToString as _};
 
+use crate::causal::{ObjectId, ReplicaId};
 use crate::encoding::compact::{Fault, printable};
-use crate::{EnvelopeError, InvalidBytes, ObjectId, ReplicaId};
+use crate::encoding::{EnvelopeError, InvalidBytes};
 
 /// The reason why an operation on a [`Document`](super::Document) failed. The document is
 /// unchanged.

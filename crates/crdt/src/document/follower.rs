@@ -2,7 +2,9 @@
 
 use serde::Serialize;
 
-use crate::{Causal, Crdt, Difference as _, Document, Lattice as _, ReplicaId};
+use crate::causal::{Causal, ReplicaId};
+use crate::document::{Crdt, Document};
+use crate::lattice::{Difference as _, Lattice as _};
 
 /// The state that the handle `handle` had at `version`.
 #[derive(Debug)]

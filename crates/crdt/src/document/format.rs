@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::DocumentError::Envelope;
 use super::error::{refused, refused_compatible, unreadable, unwritable};
 use super::{DocumentError, frame};
+use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
 use crate::encoding::compact::{self, Tables};
 use crate::encoding::envelope::depth::Limit;
 use crate::encoding::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with, encode_with};
-use crate::{Causal, Digest, DotStore, EnvelopeError, Enveloped, ObjectId, ReplicaId, Shape};
+use crate::encoding::{EnvelopeError, Enveloped, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
 ///

@@ -11,7 +11,9 @@ use super::format::{File, Format};
 use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
-use crate::{Causal, CausalReplica, Difference as _, Edit, Knows as _, ObjectId, ReplicaId, Shape};
+use crate::causal::{Causal, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::encoding::Shape;
+use crate::lattice::Difference as _;
 
 /// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading.
 ///

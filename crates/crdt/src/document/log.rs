@@ -6,8 +6,9 @@ use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 
+use crate::causal::{Causal, DotStore, ReplicaId};
 use crate::encoding::compact::{self, Tables};
-use crate::{Causal, DotStore, Lattice as _, ReplicaId};
+use crate::lattice::Lattice as _;
 
 /// The most deltas that are kept. It bounds the joins that one message takes.
 const MAX_DELTAS: usize = 1024;

@@ -6,10 +6,13 @@ use core::hash::Hash;
 
 use super::{Paths, Segment};
 use crate::causal::search::has_any;
-use crate::{
-    AddWinsSet, CausalContext, Cell, DisableWinsFlag, DotFun, DotMap, DotSet, EnableWinsFlag,
-    MvCell, RemoveWinsSet, ResettableCounter, Siblings,
-};
+use crate::causal::{CausalContext, DotFun, DotSet};
+use crate::counter::ResettableCounter;
+use crate::flag::{DisableWinsFlag, EnableWinsFlag};
+use crate::map::DotMap;
+use crate::register::Siblings;
+use crate::set::{AddWinsSet, RemoveWinsSet};
+use crate::store::{Cell, MvCell};
 
 /// A causal type that can be a document, a field of a struct, a value of a map or an item of a
 /// list. Each of these types can be removed from its container.

@@ -4,12 +4,11 @@ use alloc::string::String;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use super::Paths;
-use crate::causal::remove_observed;
-use crate::causal::{Clear, forward_store};
+use super::{Crdt, Paths};
+use crate::causal::{CausalContext, Clear, Edit, forward_store, remove_observed};
 use crate::derived::{Enum, project};
 use crate::laws::{Choices, Generate};
-use crate::{CausalContext, Crdt, Edit, Register};
+use crate::register::Register;
 
 /// One variant of an enum with `#[derive(Crdt)]`, whose fields merge like those of a struct.
 ///
@@ -162,12 +161,13 @@ impl<E: Enum> fmt::Debug for OneOf<E> {
 }
 
 #[cfg(feature = "postcard")]
-impl<E: Enum<Fields: crate::Shape>> crate::Shape for OneOf<E> {
-    const SHAPE: u32 = crate::shape_of("one of", &[<E::Fields as crate::Shape>::SHAPE]);
+impl<E: Enum<Fields: crate::encoding::Shape>> crate::encoding::Shape for OneOf<E> {
+    const SHAPE: u32 =
+        crate::encoding::shape_of("one of", &[<E::Fields as crate::encoding::Shape>::SHAPE]);
 }
 
 #[cfg(feature = "postcard")]
-impl<E: Enum<Fields: crate::Shape>> crate::Enveloped for OneOf<E> {
+impl<E: Enum<Fields: crate::encoding::Shape>> crate::encoding::Enveloped for OneOf<E> {
     const KIND: u16 = crate::encoding::envelope::ONE_OF;
 }
 

@@ -1,9 +1,9 @@
 //! A nested value that can be absent.
 
-use super::Paths;
-use crate::causal::{Clear, forward_store};
+use super::{Crdt, Paths};
+use crate::causal::{CausalContext, Clear, DotFun, Edit, forward_store};
 use crate::laws::{Choices, Generate};
-use crate::{CausalContext, Crdt, DotFun, DotMap, Edit};
+use crate::map::DotMap;
 
 /// A CRDT that is either absent or present, like an `Option`. A present value can be empty.
 ///

@@ -35,8 +35,9 @@ use serde::de::DeserializeOwned;
 use super::DocumentError::{Envelope, UnknownField};
 use super::format::{Message, decode};
 use super::{Crdt, Document, DocumentError, Format, Path};
-use crate::EnvelopeError::{Invalid, InvalidValue};
-use crate::{Causal, Shape};
+use crate::causal::Causal;
+use crate::encoding::EnvelopeError::{Invalid, InvalidValue};
+use crate::encoding::Shape;
 use compact::Outcome;
 use packet::{Content, Packet, Route};
 

@@ -6,8 +6,9 @@ use twox_hash::XxHash3_64;
 
 use super::format::File;
 use super::{Document, DocumentError, Format};
+use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
+use crate::encoding::Shape;
 use crate::view::View;
-use crate::{Causal, CausalReplica, ObjectId, ReplicaId, Shape};
 
 /// Stands for every document in the hash of a template, because a cluster that imports a document
 /// changes its ID. The value is arbitrary, and frozen.

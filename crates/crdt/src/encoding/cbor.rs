@@ -12,8 +12,8 @@ use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
 use super::envelope::depth::Limit;
+use crate::encoding::{EnvelopeError, Shape, shape_of};
 use crate::laws::{Choices, Sample};
-use crate::{EnvelopeError, Shape, shape_of};
 use tree::{Keys, Readable, Tree};
 
 /// Makes any serde type a value or an element.

@@ -39,7 +39,7 @@ use alloc::string::{String, ToString as _};
 use core::fmt::Display;
 use core::ops::RangeInclusive;
 
-use crate::EnvelopeError;
+use crate::encoding::EnvelopeError;
 
 pub(crate) use decoder::{decode, decode_postcard};
 pub(crate) use encoder::encode;

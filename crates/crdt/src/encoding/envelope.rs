@@ -13,15 +13,20 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::compact::{self, Tables};
-use crate::causal::{Causal, Digest, DotFun, DotSet, Frontier, ReadContext, Report, Stability};
-use crate::legacy::{ReportWithoutObject, StabilityWithoutObject};
-use crate::{
-    AddWinsSet, CausalContext, CausalMap, Closed, Counter, DisableWinsFlag, DotMap, EnableWinsFlag,
-    GCounter, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, List, Listing, LwwCell,
-    LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister, Optional, OwnerView, Packet,
-    Pair, PnCounter, Promises, RecordList, RecordMap, Register, RemoveWinsSet, ResettableCounter,
-    RunningTotalCounter, SetUnion, Siblings, Text, Tree, TwoPhaseSet, VersionVector,
-};
+use crate::causal::{Causal, CausalContext, Digest, DotFun, DotSet};
+use crate::causal::{Frontier, ReadContext, Report, Stability, VersionVector};
+use crate::clock::{HybridClock, LamportClock};
+use crate::counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter};
+use crate::delta::{Gap, Packet};
+use crate::document::Optional;
+use crate::encoding::legacy::{ReportWithoutObject, StabilityWithoutObject};
+use crate::flag::{DisableWinsFlag, EnableWinsFlag};
+use crate::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
+use crate::map::{DotMap, LwwMap, RecordMap};
+use crate::register::{LwwRegister, MvRegister, Register, Siblings};
+use crate::sequence::{List, RecordList, Text, Tree};
+use crate::set::{AddWinsSet, LwwSet, RemoveWinsSet, TwoPhaseSet};
+use crate::store::{CausalMap, Closed, Knowledge, Listing, LwwCell, MvCell, OwnerView, Promises};
 
 /// What every envelope starts with.
 const MAGIC: [u8; 4] = *b"CRDT";

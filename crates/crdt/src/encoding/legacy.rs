@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use serde::Deserialize;
 
-use crate::{Digest, ObjectId, ReplicaId, Report, Stability};
+use crate::causal::{Digest, ObjectId, ReplicaId, Report, Stability};
 
 /// A [`Report`] in the legacy format, which has no object ID.
 ///

@@ -14,7 +14,7 @@ use serde::de::value::UnitDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::InvalidBytes;
+use crate::encoding::InvalidBytes;
 
 /// Returns `true` if `E` is the error type of the format of compact documents, which writes a
 /// repeated replica ID as an index into a table.

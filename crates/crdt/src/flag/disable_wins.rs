@@ -2,9 +2,7 @@
 
 use core::fmt;
 
-use crate::Edit;
-use crate::causal::RemoveWins;
-use crate::causal::forward_store;
+use crate::causal::{Edit, RemoveWins, forward_store};
 
 /// A boolean flag in which a disable wins over a concurrent enable. It is initially disabled.
 ///

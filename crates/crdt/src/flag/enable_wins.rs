@@ -2,8 +2,7 @@
 
 use core::fmt;
 
-use crate::causal::forward_store;
-use crate::{DotSet, Edit};
+use crate::causal::{DotSet, Edit, forward_store};
 
 /// A boolean flag in which an enable wins over a concurrent disable. It is initially disabled and
 /// leaves no tombstones.

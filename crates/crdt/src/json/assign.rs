@@ -13,7 +13,8 @@ use super::node::{Head, Node, NodeEdit, containers, edit_array, edit_object, edi
 use super::pairing::{Source, sources};
 use super::store::Boxed;
 use crate::causal::search::live_ranges;
-use crate::{Dot, DotStore, Edit, List};
+use crate::causal::{Dot, DotStore, Edit};
+use crate::sequence::List;
 
 /// How many levels are compared to skip an unchanged value. Without a limit, a deep value would be
 /// compared once for each of its ancestors.

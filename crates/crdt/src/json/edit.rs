@@ -9,7 +9,8 @@ use super::node::{Head, NodeEdit, edit_array, edit_object, edit_text, register};
 use super::pairing::is_another_record;
 use super::pointer::{Hop, Route};
 use super::{Json, JsonError, Pointer};
-use crate::{DotStore as _, Edit, Text};
+use crate::causal::{DotStore as _, Edit};
+use crate::sequence::Text;
 
 impl Edit<'_, Json> {
     /// Makes the value at `pointer` equal to `value`, and resolves a conflict at that place.

@@ -5,7 +5,7 @@ use alloc::string::String;
 use serde_json::Value;
 
 use super::Json;
-use crate::Edit;
+use crate::causal::Edit;
 use crate::laws::{Choices, Generate, Sample as _};
 
 impl Generate for Json {

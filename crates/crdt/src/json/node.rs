@@ -8,8 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value};
 
 use super::store::Boxed;
+use crate::causal::Edit;
 use crate::encoding::wire::number;
-use crate::{DotMap, Edit, Float, List, Register, Text};
+use crate::float::Float;
+use crate::map::DotMap;
+use crate::register::Register;
+use crate::sequence::{List, Text};
 
 /// What a write to a place says: the value itself, or the type of container that holds the value.
 ///

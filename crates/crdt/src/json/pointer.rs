@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::node::{Head, Node};
 use super::{JsonError, max_depth};
-use crate::Dot;
+use crate::causal::Dot;
 use crate::collections::sorted_map::Place;
 use crate::document::{Path, Segment};
 

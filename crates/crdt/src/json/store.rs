@@ -4,14 +4,13 @@ use alloc::boxed::Box;
 
 use super::Json;
 use super::node::Node;
-use crate::causal::forward_store;
-use crate::causal::live_digest;
-use crate::causal::search::{Search, live_ranges};
-use crate::document::Paths;
-use crate::{
-    CausalContext, Cell, Crdt, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Stable,
-    Timestamp,
-};
+use crate::causal::search::live_ranges;
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Edit};
+use crate::causal::{Knows, Search, Stable, forward_store, live_digest};
+use crate::clock::Timestamp;
+use crate::document::{Crdt, Paths};
+use crate::encoding::InvalidBytes;
+use crate::store::Cell;
 
 /// A store that takes one word while it is empty, and that may contain its own type.
 ///

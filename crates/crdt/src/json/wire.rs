@@ -11,9 +11,12 @@ use super::node::{Head, Node, Object};
 use super::store::Boxed;
 use super::{Json, JsonError, MAX_JSON_DEPTH, max_depth};
 use crate::encoding::compact::Deep;
-use crate::encoding::envelope::{JSON, depth::Limit};
+use crate::encoding::envelope::JSON;
+use crate::encoding::envelope::depth::Limit;
 use crate::encoding::wire::has_tables;
-use crate::{Enveloped, InvalidBytes, List, Register, Shape, Text, shape_of};
+use crate::encoding::{Enveloped, InvalidBytes, Shape, shape_of};
+use crate::register::Register;
+use crate::sequence::{List, Text};
 
 impl Shape for Json {
     const SHAPE: u32 = shape_of("crdt", &[JSON as u32]);

@@ -3,7 +3,7 @@
 use core::cmp::Reverse;
 use core::fmt;
 
-use crate::{Difference, Lattice};
+use crate::lattice::{Difference, Lattice};
 
 /// A register that keeps the largest value written to it.
 ///

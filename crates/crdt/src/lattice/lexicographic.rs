@@ -3,7 +3,7 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::{Difference, Lattice};
+use crate::lattice::{Difference, Lattice};
 
 /// A version paired with a state, where a higher version replaces the state of a lower one.
 ///

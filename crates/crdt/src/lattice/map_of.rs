@@ -7,9 +7,9 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::RangeBounds;
 
+use crate::lattice::{Difference, Lattice};
 use crate::laws::product_order;
-use crate::memory_use::tree_bytes;
-use crate::{Difference, Lattice, MemoryUse};
+use crate::memory_use::{MemoryUse, tree_bytes};
 
 /// A grow-only map whose values are lattices. A missing key is equivalent to a bottom (empty)
 /// value.
@@ -263,7 +263,8 @@ impl<K: fmt::Display, L: fmt::Display> fmt::Display for MapOf<K, L> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::MapOf;
-    use crate::{InvalidBytes, Lattice};
+    use crate::encoding::InvalidBytes;
+    use crate::lattice::Lattice;
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

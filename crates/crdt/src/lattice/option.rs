@@ -1,6 +1,6 @@
 //! A lattice with one more state below it.
 
-use crate::{Difference, Lattice};
+use crate::lattice::{Difference, Lattice};
 
 /// Makes a lattice optional. `None` is below every `Some`, including `Some` of bottom.
 ///

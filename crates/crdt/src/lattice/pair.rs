@@ -3,8 +3,8 @@
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::lattice::{Difference, Lattice};
 use crate::laws::product_order;
-use crate::{Difference, Lattice};
 
 /// The product of two lattices: two states that are joined independently.
 ///

@@ -5,8 +5,8 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::memory_use::tree_bytes;
-use crate::{Difference, Lattice, MemoryUse};
+use crate::lattice::{Difference, Lattice};
+use crate::memory_use::{MemoryUse, tree_bytes};
 
 /// A grow-only set: elements can be inserted but never removed. Also available as
 /// [`GSet`](crate::GSet).

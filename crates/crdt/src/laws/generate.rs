@@ -5,10 +5,14 @@ use core::hash::Hash;
 
 use super::shrink::shrinking;
 use super::{Choice, Choices, History, LawViolation, Sample, Script, Subject, check_script};
-use crate::{
-    AddWinsSet, Causal, CausalReplica, Crdt, DisableWinsFlag, DotFun, DotMap, DotSet, Edit,
-    EnableWinsFlag, MvCell, ObjectId, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings,
-};
+use crate::causal::{Causal, CausalReplica, DotFun, DotSet, Edit, ObjectId, ReplicaId};
+use crate::counter::ResettableCounter;
+use crate::document::Crdt;
+use crate::flag::{DisableWinsFlag, EnableWinsFlag};
+use crate::map::DotMap;
+use crate::register::Siblings;
+use crate::set::{AddWinsSet, RemoveWinsSet};
+use crate::store::MvCell;
 
 /// A type that can make arbitrary changes to itself, so that [`check`] can test it.
 ///

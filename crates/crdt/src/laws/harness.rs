@@ -11,7 +11,7 @@ use core::fmt::{self, Debug};
 use super::run::Checked;
 use super::shrink::{attempt, shrinking};
 use super::{Choice, Event, History, LawViolation, Sample, Script, check_equal, check_specified};
-use crate::ReplicaId;
+use crate::causal::ReplicaId;
 use driver::Pass;
 
 type Merge<T> = dyn Fn(&mut T, &T);

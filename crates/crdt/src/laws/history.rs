@@ -1,6 +1,7 @@
 //! What happened in a run, and who had seen what: all that a specification may look at.
 
-use crate::{Dot, ReplicaId, Timestamp};
+use crate::causal::{Dot, ReplicaId};
+use crate::clock::Timestamp;
 
 /// Changes that a run can hold; a script makes no more.
 pub(crate) const MAX_CHANGES: usize = 128;

@@ -7,7 +7,8 @@ use foldhash::quality::FixedState;
 
 use super::history::EventSet;
 use super::{Choice, Event, History, LawViolation, Script, Step, check_equal};
-use crate::{Dot, ReplicaId, Timestamp};
+use crate::causal::{Dot, ReplicaId};
+use crate::clock::Timestamp;
 
 /// The time to which a hostile clock steps back. Many types use 0 for "never written".
 const EARLIEST: u64 = 1;

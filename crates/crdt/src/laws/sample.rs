@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::{Dot, ObjectId, ReplicaId};
+use crate::causal::{Dot, ObjectId, ReplicaId};
 
 /// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
 pub(super) const WIDE: u8 = 0x80;

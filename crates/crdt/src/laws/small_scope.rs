@@ -3,13 +3,11 @@
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use crate::Lattice;
+use crate::lattice::Lattice;
 use crate::laws::run::{Checked, Run};
 use crate::laws::subject::driver::{SubjectDriver, check_least, check_orders, converge, hash_of};
-use crate::laws::{
-    LawViolation, Subject, check_difference, check_equal, check_lattice, check_least_difference,
-    join,
-};
+use crate::laws::{LawViolation, Subject, check_difference};
+use crate::laws::{check_equal, check_lattice, check_least_difference, join};
 
 /// The bounds for an exhaustive search by [`check_small_scope`].
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,10 @@ pub(super) mod driver;
 use core::fmt::Debug;
 use core::hash::Hash;
 
+use crate::causal::ReplicaId;
+use crate::clock::Timestamp;
+use crate::lattice::Difference;
 use crate::laws::{Choices, History, Sample};
-use crate::{Difference, ReplicaId, Timestamp};
 
 /// The generated input from which [`Subject::op`] builds an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

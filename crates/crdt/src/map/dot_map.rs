@@ -13,17 +13,17 @@ use core::hash::{Hash, Hasher};
 use core::ops::RangeBounds;
 
 use self::searching::index;
-use crate::causal::dot_store::live_digest;
-use crate::causal::search::{Search, live_ranges};
+use crate::causal::search::live_ranges;
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, Search, Stable, live_digest};
+use crate::clock::Timestamp;
 use crate::collections::lazy::Lazy;
 use crate::collections::sorted_map::{Pairs, Place, SortedMap};
 use crate::collections::text;
+use crate::encoding::InvalidBytes;
 use crate::iter::iterator;
+use crate::lattice::Lattice as _;
 use crate::map::key_index::KeyIndex;
-use crate::{
-    CausalContext, Cell, Dot, DotRange, DotStore, InvalidBytes, Knows, Lattice as _, Stable,
-    Timestamp,
-};
+use crate::store::Cell;
 
 /// An observed-remove map (OR-Map) whose values are other CRDTs.
 ///

@@ -4,8 +4,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::causal::context::sort_ranges;
+use crate::causal::{Dot, DotRange};
 use crate::memory_use::tree_bytes;
-use crate::{Dot, DotRange};
 
 /// From live dots to keys, as runs of consecutive dots.
 ///

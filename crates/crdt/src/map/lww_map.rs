@@ -10,10 +10,13 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::RangeBounds;
 
+use crate::clock::Timestamp;
 use crate::collections::sorted_map::{Pairs, SortedMap};
 use crate::iter::iterator;
+use crate::lattice::{Difference, Lattice};
+use crate::memory_use::MemoryUse;
 use crate::register::lww_order::LwwWrite;
-use crate::{Difference, Horizon, Lattice, MemoryUse, Timestamp};
+use crate::store::Horizon;
 
 /// A map in which the last write to each key wins. Removing a key writes a tombstone.
 ///

@@ -5,11 +5,11 @@ use core::borrow::Borrow;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
-use crate::causal::{Clear, forward_store};
-use crate::document::Paths;
+use crate::causal::{CausalContext, Clear, Edit, forward_store};
+use crate::document::{Crdt, Optional, Paths};
 use crate::iter::{DotMapIter, iterator};
 use crate::laws::{Choices, Generate, Sample};
-use crate::{CausalContext, Crdt, DotMap, Edit, Optional};
+use crate::map::DotMap;
 
 /// A map of records, in which a removed entry stays removed and an entry can be empty.
 ///

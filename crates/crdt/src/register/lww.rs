@@ -2,8 +2,9 @@
 
 use core::fmt;
 
+use crate::clock::Timestamp;
+use crate::lattice::{Difference, Lattice};
 use crate::register::lww_order::LwwWrite;
-use crate::{Difference, Lattice, Timestamp};
 
 /// A last-writer-wins (LWW) register: a single value, in which the write with the highest timestamp
 /// wins.
@@ -132,7 +133,7 @@ impl<V: Ord + fmt::Display> fmt::Display for LwwRegister<V> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{LwwRegister, LwwWrite};
-    use crate::Timestamp;
+    use crate::clock::Timestamp;
     use serde::de::Error as _;
     use serde::ser::SerializeMap as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

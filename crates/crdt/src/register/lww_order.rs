@@ -3,7 +3,7 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::Timestamp;
+use crate::clock::Timestamp;
 
 /// The frozen order of writes: the greater one wins. The higher timestamp wins; at equal timestamps a
 /// value beats a tombstone (`None`), and the smaller value beats the larger. Where writes are events

@@ -5,7 +5,9 @@ use core::cmp::Ordering;
 use core::fmt;
 use smallvec::SmallVec;
 
-use crate::{CounterOverflow, Difference, Dot, Lattice, ReplicaId, VersionVector};
+use crate::causal::{Dot, ReplicaId, VersionVector};
+use crate::counter::CounterOverflow;
+use crate::lattice::{Difference, Lattice};
 
 /// One version in an [`MvRegister`]: a value and the vector clock of the write that produced it.
 ///
@@ -246,7 +248,7 @@ impl<V: fmt::Display> fmt::Display for MvRegister<V> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{MvRegister, Version};
-    use crate::InvalidBytes;
+    use crate::encoding::InvalidBytes;
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, de::Error as _};
 

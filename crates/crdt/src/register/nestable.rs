@@ -6,9 +6,11 @@ use core::cmp::Reverse;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::forward_store;
+use crate::causal::{DotFun, Edit, forward_store};
+use crate::clock::Timestamp;
+use crate::document::Crdt;
+use crate::float::Float;
 use crate::laws::{Choices, Generate, Sample};
-use crate::{Crdt, DotFun, Edit, Float, Timestamp};
 
 /// A last-writer-wins register for a field of a struct, a value of a map or an item of a list.
 ///

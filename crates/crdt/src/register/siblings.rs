@@ -3,8 +3,9 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::forward_store;
-use crate::{Causal, CausalReplica, Cell, Dot, DotFun, Edit, ReadContext, ReadContextError};
+use crate::causal::{Causal, CausalReplica, Dot, DotFun};
+use crate::causal::{Edit, ReadContext, ReadContextError, forward_store};
+use crate::store::Cell;
 
 /// The concurrent values (siblings) of one key in a Dynamo-style store, implemented as a dotted
 /// version vector set.

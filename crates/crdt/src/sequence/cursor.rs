@@ -1,6 +1,6 @@
 //! Positions that follow edits.
 
-use crate::Dot;
+use crate::causal::Dot;
 use crate::laws::{Choices, Sample};
 
 /// The neighbouring character to which a [`Cursor`] is attached.

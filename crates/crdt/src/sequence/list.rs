@@ -16,16 +16,16 @@ use self::index::Index;
 use super::PositionError;
 use super::run::Run;
 use super::runs::Runs;
-use crate::causal::forward_store;
 use crate::causal::search::has_any;
+use crate::causal::{CausalContext, Dot, DotSet, DotStore, Edit, Knows, Stable, forward_store};
+use crate::clock::Timestamp;
 use crate::collections::lazy::Lazy;
 use crate::collections::text;
-use crate::document::{Paths, Segment};
+use crate::document::{Crdt, Paths, Segment};
+use crate::encoding::InvalidBytes;
 use crate::laws::{Choices, Generate};
-use crate::{
-    CausalContext, Cell, Crdt, Dot, DotMap, DotSet, DotStore, Edit, InvalidBytes, Knows, Stable,
-    Timestamp,
-};
+use crate::map::DotMap;
+use crate::store::Cell;
 
 /// The items by ID. The dot set keeps an item present while its value is empty.
 pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;

@@ -18,8 +18,8 @@ use self::spans::{At, Spans};
 use super::position::{ITEM_SIZE, Size, Unit, measure};
 use super::run::{Anchor, BLOCK, Head, Run, Side, first, max_len, plus, range};
 use super::runs::Runs;
+use crate::causal::{CausalContext, Dot, DotRange};
 use crate::memory_use::spilled_bytes;
-use crate::{CausalContext, Dot, DotRange};
 
 /// A join gives up after it has visited this many spans for each span and each new run, because
 /// building the order again is then faster.

@@ -4,11 +4,10 @@ use core::fmt;
 use core::ops::Deref;
 
 use super::{List, PositionError};
-use crate::causal::{Clear, forward_store};
-use crate::document::Paths;
+use crate::causal::{CausalContext, Clear, Edit, forward_store};
+use crate::document::{Crdt, Paths};
 use crate::iter::ListIter;
 use crate::laws::{Choices, Generate};
-use crate::{CausalContext, Crdt, Edit};
 
 /// A list of records, in which a removed item stays removed.
 ///

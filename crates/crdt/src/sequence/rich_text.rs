@@ -20,10 +20,11 @@ pub use self::mark::Expand;
 use self::mark::Mark;
 use self::spans::Spans;
 use super::{PositionError, Text};
-use crate::causal::{Clear, forward_store};
+use crate::causal::{Clear, DotFun, DotStore as _, forward_store};
+use crate::document::Crdt;
 use crate::encoding::envelope::RICH_TEXT;
+use crate::encoding::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::view::ViewError;
-use crate::{Crdt, DotFun, DotStore as _, Enveloped, InvalidBytes, Shape, shape_of};
 
 /// The character that stands for an embed.
 pub(crate) const EMBED: &str = "\u{fffc}";

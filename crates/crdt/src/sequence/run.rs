@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 
-use crate::{Dot, DotRange, ReplicaId};
+use crate::causal::{Dot, DotRange, ReplicaId};
 
 /// A run never crosses a multiple of this counter (S2).
 pub(super) const BLOCK: u64 = 512;

@@ -9,9 +9,8 @@ use smallvec::{SmallVec, smallvec};
 
 use super::run::{Anchor, Content, Run, first, key, last, max_len, offset_in, plus, range};
 use crate::causal::dot_store::digest_of_range;
-use crate::causal::search::Search;
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Events, Knows, Search};
 use crate::memory_use::spilled_bytes;
-use crate::{CausalContext, Dot, DotRange, DotStore, Events, Knows};
 
 /// The largest number of runs in a chunk, which bounds the memory that an insertion moves.
 const CHUNK_RUNS: usize = 32;

@@ -25,10 +25,13 @@ use super::position::{check, check_range};
 use super::run::{BLOCK, split_chars};
 use super::runs::Runs;
 use super::{Bias, Cursor, PositionError, Unit};
-use crate::causal::live_digest;
+use crate::causal::{Edit, live_digest};
+use crate::clock::Timestamp;
 use crate::collections::lazy::Lazy;
+use crate::document::Crdt;
+use crate::encoding::InvalidBytes;
 use crate::laws::{Choices, Generate, Sample as _};
-use crate::{Cell, Crdt, Edit, InvalidBytes, Timestamp};
+use crate::store::Cell;
 
 /// Plain text that several replicas can edit at the same time.
 ///

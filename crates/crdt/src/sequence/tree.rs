@@ -26,12 +26,13 @@ use core::hash::{Hash, Hasher};
 
 use self::index::{Index, Placement};
 use super::{PositionError, Text};
-use crate::causal::Clear;
-use crate::causal::forward_store;
+use crate::causal::{CausalContext, Clear, Dot, DotFun};
+use crate::causal::{DotSet, DotStore, Knows, Stable, forward_store};
 use crate::collections::lazy::Lazy;
-use crate::document::{Paths, Segment};
-use crate::{CausalContext, Cell, Crdt, Dot, DotFun, DotMap, DotSet, DotStore};
-use crate::{InvalidBytes, Knows, Stable};
+use crate::document::{Crdt, Paths, Segment};
+use crate::encoding::InvalidBytes;
+use crate::map::DotMap;
+use crate::store::Cell;
 
 type Layout = (Text, DotMap<Dot, DotFun<Placement>>);
 type Nodes<T> = DotMap<Dot, (DotSet, T)>;

@@ -12,11 +12,13 @@ use hashbrown::HashSet;
 
 use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
-use crate::causal::value_index;
+use crate::causal::{CausalContext, Dot, DotStore, Edit, Knows, value_index};
+use crate::clock::Timestamp;
 use crate::collections::lazy::Lazy;
 use crate::collections::text;
+use crate::encoding::InvalidBytes;
 use crate::set::lookup::Lookup;
-use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::store::Cell;
 
 /// An observed-remove set (OR-Set), in which an add wins over a concurrent remove of the same
 /// element. It leaves no tombstones.

@@ -5,8 +5,12 @@ use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::ops::RangeBounds;
 
+use crate::clock::Timestamp;
 use crate::iter::{LwwMapIter, iterator};
-use crate::{Behind, Difference, Horizon, Lattice, LwwMap, MemoryUse, Timestamp};
+use crate::lattice::{Difference, Lattice};
+use crate::map::{Behind, LwwMap};
+use crate::memory_use::MemoryUse;
+use crate::store::Horizon;
 
 /// A last-writer-wins set (LWW-Element-Set): for each element, the insert or remove with the
 /// highest timestamp wins.

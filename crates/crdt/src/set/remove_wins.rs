@@ -5,11 +5,10 @@ use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::RemoveWins;
-use crate::causal::forward_store;
+use crate::causal::{Edit, RemoveWins, forward_store};
 use crate::collections::text;
 use crate::iter::{DotMapIter, iterator};
-use crate::{DotMap, Edit};
+use crate::map::DotMap;
 
 /// A set in which a remove wins over a concurrent add of the same element.
 ///

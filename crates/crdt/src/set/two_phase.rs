@@ -5,8 +5,8 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::memory_use::tree_bytes;
-use crate::{Difference, Lattice, MemoryUse};
+use crate::lattice::{Difference, Lattice};
+use crate::memory_use::{MemoryUse, tree_bytes};
 
 /// A two-phase set (2P-Set): an element can be inserted and removed, but never inserted again after
 /// its removal.
@@ -230,7 +230,8 @@ impl<T: fmt::Display> fmt::Display for TwoPhaseSet<T> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::TwoPhaseSet;
-    use crate::{InvalidBytes, SetUnion};
+    use crate::encoding::InvalidBytes;
+    use crate::lattice::SetUnion;
     use serde::{Deserialize, Deserializer};
 
     impl<'de, T: Ord + Deserialize<'de>> Deserialize<'de> for TwoPhaseSet<T> {

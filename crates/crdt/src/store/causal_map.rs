@@ -9,16 +9,16 @@ use core::hash::{Hash, Hasher};
 use core::ops::{Bound, RangeBounds};
 use smallvec::SmallVec;
 
+use crate::causal::{CausalContext, Dot, DotConflict, DotRange, DotStore, Knows, ReplicaId};
+use crate::clock::Timestamp;
 use crate::iter::iterator;
+use crate::lattice::{Difference, Lattice};
+use crate::store::Cell;
 use crate::store::change::{Change, Joined};
 use crate::store::cut::Interval;
 use crate::store::entries::{self, Entries};
 use crate::store::knowledge::Knowledge;
 use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
-use crate::{
-    CausalContext, Cell, Difference, Dot, DotConflict, DotRange, DotStore, Knows, Lattice,
-    ReplicaId, Timestamp,
-};
 
 /// A replicated map whose keys share one causal context, so that a removed key needs no permanent
 /// metadata.
@@ -453,21 +453,21 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
     }
 
     /// Whether I1 holds and no dot is live under two keys.
-    pub(crate) fn validate(&self) -> Result<(), crate::InvalidBytes> {
+    pub(crate) fn validate(&self) -> Result<(), crate::encoding::InvalidBytes> {
         for (key, cell) in self.entries.iter() {
             cell.validate()?;
             if cell.is_bottom() {
-                return Err(crate::InvalidBytes::Empty("a cell"));
+                return Err(crate::encoding::InvalidBytes::Empty("a cell"));
             }
             let known = self.knowledge.of_key(key);
             if !known.unknown_of(&cell.dot_ranges().collect()).is_empty() {
-                return Err(crate::InvalidBytes::LiveDotUnknown);
+                return Err(crate::encoding::InvalidBytes::LiveDotUnknown);
             }
         }
         let live = self.entries().flat_map(|(_, cell)| cell.dot_ranges());
         match CausalContext::of_disjoint(live) {
             Some(_) => Ok(()),
-            None => Err(crate::InvalidBytes::DotTwice),
+            None => Err(crate::encoding::InvalidBytes::DotTwice),
         }
     }
 }

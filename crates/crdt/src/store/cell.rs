@@ -6,7 +6,9 @@ mod multi_value;
 pub use lww::{LwwCell, LwwEntry};
 pub use multi_value::MvCell;
 
-use crate::{DotStore, InvalidBytes, Timestamp};
+use crate::causal::DotStore;
+use crate::clock::Timestamp;
+use crate::encoding::InvalidBytes;
 
 /// A [`DotStore`] that can be the value of one key in a [`CausalMap`](crate::CausalMap).
 pub trait Cell: DotStore {

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use crate::Dot;
+use crate::causal::Dot;
 
 /// How a join changed the visible value of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -68,7 +68,8 @@ pub struct Joined<K> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{Change, Joined};
-    use crate::{Dot, InvalidBytes};
+    use crate::causal::Dot;
+    use crate::encoding::InvalidBytes;
     use alloc::collections::BTreeSet;
     use alloc::vec::Vec;
     use serde::de::Error as _;

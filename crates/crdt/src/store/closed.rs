@@ -4,7 +4,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use crate::{CausalContext, Difference, DotRange, Lattice, ReplicaId};
+use crate::causal::{CausalContext, DotRange, ReplicaId};
+use crate::lattice::{Difference, Lattice};
 
 /// The set of closed (sealed) writers, with the surviving events of each.
 ///
@@ -173,7 +174,8 @@ impl PartialOrd for Closed {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{Closed, is_tail};
-    use crate::{CausalContext, InvalidBytes, ReplicaId};
+    use crate::causal::{CausalContext, ReplicaId};
+    use crate::encoding::InvalidBytes;
     use alloc::collections::BTreeSet;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};

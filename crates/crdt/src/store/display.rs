@@ -10,7 +10,7 @@ use crate::store::cut::{Cut, Interval};
 use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
 use crate::store::stability::{OwnerView, Promise, Promises};
-use crate::{Cell, LwwCell};
+use crate::store::{Cell, LwwCell};
 
 impl<V: Display> Display for LwwCell<V> {
     /// Formats the cell as `tea@5` for a value, `deleted@5` for a tombstone, or `absent` if it is

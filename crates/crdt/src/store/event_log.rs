@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::{CausalContext, Dot, DotRange, ReplicaId};
+use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
 
 /// An index from the dot of each event to the key that the event affected.
 ///

@@ -4,8 +4,9 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::causal::CausalContext;
+use crate::lattice::Lattice;
 use crate::store::cut::{Cut, Interval};
-use crate::{CausalContext, Lattice};
 
 /// A step function from keys to contexts beyond the base; nearly always empty.
 ///

@@ -4,8 +4,9 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
+use crate::causal::Dot;
+use crate::store::Cell;
 use crate::store::map_replica::{MapReplica, Written};
-use crate::{Cell, Dot};
 
 impl<K: Ord + Hash + Clone + Debug, C: Cell> MapReplica<K, C> {
     /// Writes several keys, and returns one delta per item, in the order of `items`.

@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::causal::{CausalContext, Dot, DotRange, Knows, ReplicaId};
+use crate::lattice::{Difference, Lattice};
 use crate::store::cut::Interval;
 use crate::store::exceptions::Exceptions;
-use crate::{CausalContext, Difference, Dot, DotRange, Knows, Lattice, ReplicaId};
 
 /// The causal context of a map: the events that a replica has seen, tracked per key range.
 ///
@@ -350,9 +351,10 @@ impl<K: Ord + Clone + fmt::Debug> fmt::Debug for Knowledge<K> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Knowledge;
+    use crate::causal::CausalContext;
+    use crate::encoding::InvalidBytes;
     use crate::store::cut::Interval;
     use crate::store::exceptions::Exceptions;
-    use crate::{CausalContext, InvalidBytes};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -4,8 +4,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use smallvec::SmallVec;
 
+use crate::causal::{CausalContext, Dot, Knows};
+use crate::encoding::InvalidBytes;
+use crate::store::Cell;
 use crate::store::cut::Interval;
-use crate::{CausalContext, Cell, Dot, InvalidBytes, Knows};
 
 /// The causal context that the sender of a [`KeyListing`] declares for the key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -254,8 +256,9 @@ impl<K: Ord, C: Cell> IntervalListing<K, C> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{Claim, IntervalListing, KeyListing};
+    use crate::causal::{CausalContext, Dot};
+    use crate::store::Cell;
     use crate::store::cut::Interval;
-    use crate::{CausalContext, Cell, Dot};
     use alloc::sync::Arc;
     use alloc::vec::Vec;
     use serde::de::Error as _;

@@ -16,15 +16,16 @@ use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::minted_before;
+use crate::causal::{CausalContext, Dot, DotRange, Knows, ReplicaId, minted_before};
+use crate::clock::Timestamp;
+use crate::encoding::InvalidBytes;
+use crate::lattice::Lattice;
+use crate::store::Cell;
 use crate::store::causal_map::CausalMap;
 use crate::store::closed::Closed;
 use crate::store::event_log::EventLog;
 use crate::store::knowledge::{Knowledge, Known};
 use crate::store::stability::Horizon;
-use crate::{
-    CausalContext, Cell, Dot, DotRange, InvalidBytes, Knows, Lattice, ReplicaId, Timestamp,
-};
 
 /// A writable replica of a [`CausalMap`], with support for anti-entropy and tombstone garbage
 /// collection.

@@ -3,7 +3,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::{CausalContext, Difference, Lattice, ReplicaId, Timestamp};
+use crate::causal::{CausalContext, ReplicaId};
+use crate::clock::Timestamp;
+use crate::lattice::{Difference, Lattice};
 
 /// A membership view: the incarnations that have occupied each position in a replica set.
 ///
@@ -371,8 +373,9 @@ impl Horizon {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{OwnerView, Promise, Promises};
+    use crate::causal::ReplicaId;
+    use crate::encoding::InvalidBytes;
     use crate::encoding::wire::Number;
-    use crate::{InvalidBytes, ReplicaId};
     use alloc::collections::{BTreeMap, BTreeSet};
     use serde::{Deserialize, Deserializer};
 

@@ -6,8 +6,9 @@ use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
 use super::{Inverse, Undo};
-use crate::causal::remove_observed;
-use crate::{CausalContext, Dot, DotMap, DotStore, Edit, Optional, RecordMap};
+use crate::causal::{CausalContext, Dot, DotStore, Edit, remove_observed};
+use crate::document::Optional;
+use crate::map::{DotMap, RecordMap};
 
 impl<K, T: Undo> Undo for DotMap<K, T>
 where

@@ -9,9 +9,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Inverse, Undo};
+use crate::causal::{CausalContext, Edit};
 use crate::document::follower::Follower;
-use crate::document::{DocumentError, Format};
-use crate::{CausalContext, Crdt, Document, Edit, Lattice as _, Shape};
+use crate::document::{Crdt, Document, DocumentError, Format};
+use crate::encoding::Shape;
+use crate::lattice::Lattice as _;
 
 const DEFAULT_STEPS: usize = 1000;
 

@@ -6,11 +6,12 @@ use core::hash::Hash;
 
 use super::containers::{inverse_of, touched_entries};
 use super::{Inverse, Undo, is_untouched};
-use crate::causal::remove_wins::RemoveWins;
-use crate::{
-    CausalContext, Crdt, DisableWinsFlag, DotFun, DotSet, DotStore as _, Edit, EnableWinsFlag,
-    Events, MvCell, Register, RemoveWinsSet, Siblings,
-};
+use crate::causal::{CausalContext, DotFun, DotSet, DotStore as _, Edit, Events, RemoveWins};
+use crate::document::Crdt;
+use crate::flag::{DisableWinsFlag, EnableWinsFlag};
+use crate::register::{Register, Siblings};
+use crate::set::RemoveWinsSet;
+use crate::store::MvCell;
 
 /// The writes that a place had before and after a change.
 pub(crate) struct Overwrite<V>(pub(crate) [DotFun<V>; 2]);

@@ -9,8 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Action, Patches, View, ViewError, each_entry, from_json, to_json, write};
-use crate::document::Segment;
-use crate::{CausalContext, DotMap, Edit, Optional, RecordMap};
+use crate::causal::{CausalContext, Edit};
+use crate::document::{Optional, Segment};
+use crate::map::{DotMap, RecordMap};
 
 impl<K, T: View> View for DotMap<K, T>
 where

@@ -9,10 +9,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{View, ViewError, each_item, from_json, to_json};
-use crate::{
-    AddWinsSet, Counter, DisableWinsFlag, DotFun, DotSet, Edit, EnableWinsFlag, MvCell, Register,
-    RemoveWinsSet, ResettableCounter, Siblings,
-};
+use crate::causal::{DotFun, DotSet, Edit};
+use crate::counter::{Counter, ResettableCounter};
+use crate::flag::{DisableWinsFlag, EnableWinsFlag};
+use crate::register::{Register, Siblings};
+use crate::set::{AddWinsSet, RemoveWinsSet};
+use crate::store::MvCell;
 
 macro_rules! leaves {
     ($($name:ident $(<$V:ident: $Bound:ident>)?: |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr;)*) => {

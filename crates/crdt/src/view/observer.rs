@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use serde::Serialize;
 
 use super::{Patch, Patches, View, ViewError};
-use crate::Document;
+use crate::document::Document;
 use crate::document::follower::Follower;
 use crate::sequence::Unit;
 

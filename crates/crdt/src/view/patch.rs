@@ -6,7 +6,7 @@ use core::ops::Range;
 use serde_json::{Map, Value};
 
 use super::{View, ViewError, ops};
-use crate::Dot;
+use crate::causal::Dot;
 use crate::document::{Path, Segment};
 use crate::json::pointer::escape;
 use crate::sequence::Unit;

@@ -5,7 +5,7 @@ use either::Either;
 use smallvec::SmallVec;
 
 use super::{BLOCK, Block, DotBlocks, DotChange, bits};
-use crate::Knows;
+use crate::causal::Knows;
 
 impl<V> DotBlocks<V> {
     /// The values here of the dots that a join would remove. Looks only at what `theirs` names.

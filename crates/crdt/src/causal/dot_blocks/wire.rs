@@ -2,8 +2,9 @@
 //! gaps to the ones before, and a run of consecutive counters is one entry: (0, values).
 
 use super::DotBlocks;
+use crate::causal::{Dot, ReplicaId};
+use crate::encoding::InvalidBytes;
 use crate::encoding::wire::{MaybeCompact, Number, compact};
-use crate::{Dot, InvalidBytes, ReplicaId};
 use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;

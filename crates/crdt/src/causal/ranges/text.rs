@@ -6,7 +6,7 @@ use serde::de::{Error as _, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Range, Ranges};
-use crate::InvalidBytes;
+use crate::encoding::InvalidBytes;
 use crate::encoding::wire::number::MAX_EXACT;
 
 impl Serialize for Range {

@@ -1,7 +1,7 @@
 //! Runs the closure of a local change, and keeps the state valid if it panics.
 
 use super::CausalReplica;
-use crate::{Causal, CausalContext, DotStore, Edit, Events};
+use crate::causal::{Causal, CausalContext, DotStore, Edit, Events};
 
 impl<S: DotStore> CausalReplica<S> {
     /// Applies a local change, and returns the result of the closure with the delta.
@@ -17,7 +17,7 @@ impl<S: DotStore> CausalReplica<S> {
     }
 
     #[cfg(feature = "cluster")]
-    pub(crate) const fn set_object(&mut self, object: crate::ObjectId) {
+    pub(crate) const fn set_object(&mut self, object: crate::causal::ObjectId) {
         self.object = object;
     }
 

@@ -1,7 +1,8 @@
 //! Runs of consecutive events with one amount.
 
+use crate::causal::{Dot, DotRange, ReplicaId};
 use crate::collections::small_map::SmallMap;
-use crate::{Dot, DotRange, InvalidBytes, ReplicaId};
+use crate::encoding::InvalidBytes;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::RangeInclusive;

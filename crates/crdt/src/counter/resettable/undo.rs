@@ -1,9 +1,8 @@
 //! Reverts increments and resets.
 
 use super::{ResettableCounter, Run, restricted_to};
-use crate::causal::remove_observed;
+use crate::causal::{CausalContext, DotStore as _, Edit, remove_observed};
 use crate::undo::{Inverse, Undo, is_untouched};
-use crate::{CausalContext, DotStore as _, Edit};
 
 /// The most increments that restore one sum. It bounds the work for a forged sum above 2^83.
 const MAX_INCREMENTS: usize = 1 << 20;

@@ -2,8 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::causal::Clear;
-use crate::{CausalContext, DotFun, Edit, ReplicaId};
+use crate::causal::{CausalContext, Clear, DotFun, Edit, ReplicaId};
 
 /// One writer's part of a [`RunningTotalCounter`](super::RunningTotalCounter): its running total,
 /// and the totals that resets have cancelled.

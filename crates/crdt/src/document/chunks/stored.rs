@@ -10,13 +10,15 @@ use alloc::vec::Vec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::causal::{Causal, ObjectId, ReplicaId};
 use crate::document::error::refused;
 use crate::document::format::{File, decode};
 use crate::document::frame::{self, Damage};
 use crate::document::{Crdt, DocumentError};
 use crate::encoding::compact::{self, Tables};
 use crate::encoding::envelope::DOCUMENT_CHUNK;
-use crate::{Causal, EnvelopeError, Enveloped, Lattice as _, ObjectId, ReplicaId, Shape};
+use crate::encoding::{EnvelopeError, Enveloped, Shape};
+use crate::lattice::Lattice as _;
 
 /// The smallest unit that a disk writes.
 const SECTOR: usize = 512;

@@ -19,7 +19,7 @@ use super::presence::{Announcement, Entry, MAX_PRESENCE_BYTES, Presence};
 use super::store::{Operation, Reply, Request};
 use super::wire::{ToDevice, object_id};
 use super::{DocumentType, SyncError};
-use crate::{Digest, Dot, Edit};
+use crate::causal::{Digest, Dot, Edit};
 
 /// Identifies one channel of a device, or one call of server code. It is never used twice.
 pub type Member = u64;

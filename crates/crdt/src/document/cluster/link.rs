@@ -16,8 +16,8 @@ use super::presence::{Entry, MAX_PRESENCE_BYTES};
 use super::syncable::{Syncable, Version};
 use super::wire::{Open, ToDevice, ToNode, check_name, object_id};
 use super::{DocumentType, Status, SyncError};
-use crate::document::DocumentError;
-use crate::{Digest, Document, ReplicaId};
+use crate::causal::{Digest, ReplicaId};
+use crate::document::{Document, DocumentError};
 
 /// The most changes that wait for the node. Further edits are joined into one change.
 const MAX_UNCONFIRMED: usize = 16;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::Dot;
+use crate::causal::Dot;
 
 /// The replicas that an [`Operation`] involves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,8 +6,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::wire::{decode_delta, encode_checked, encode_delta};
-use crate::document::{DocumentError, frame};
-use crate::{Causal, Crdt, Digest, Document, EnvelopeError, ReplicaId, Shape};
+use crate::causal::{Causal, Digest, ReplicaId};
+use crate::document::{Crdt, Document, DocumentError, frame};
+use crate::encoding::{EnvelopeError, Shape};
 
 /// The origin of the deltas from a node in a document's log.
 const NODE: ReplicaId = ReplicaId(0);

@@ -14,10 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use super::SyncError;
 use super::presence::Entry;
+use crate::causal::{Digest, ObjectId};
 use crate::document::DocumentError;
 use crate::document::error::{refused, unreadable, unwritable};
 use crate::encoding::compact::{self, Tables};
-use crate::{Digest, EnvelopeError, ObjectId, Shape};
+use crate::encoding::{EnvelopeError, Shape};
 
 /// The name of the WebSocket subprotocol.
 pub const PROTOCOL: &str = "crdt-sync.1";

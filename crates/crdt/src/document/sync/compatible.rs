@@ -39,12 +39,14 @@
 use alloc::vec::Vec;
 use serde::Serialize;
 
+use crate::causal::{Causal, CausalReplica, Digest, DotStore, ObjectId, ReplicaId};
+use crate::document::DocumentError;
+use crate::document::error::refused;
 use crate::document::format::{MAX_DOCUMENT_BYTES, Message, check_size};
 use crate::document::log::Log;
-use crate::document::{DocumentError, error::refused};
+use crate::encoding::Shape;
 use crate::encoding::compact::decode_postcard;
 use crate::encoding::envelope::{CHECKSUM, PAYLOAD, checksum, decode_with};
-use crate::{Causal, CausalReplica, Digest, DotStore, ObjectId, ReplicaId, Shape};
 
 /// The knowledge of one handle about the handle that a peer last sent from.
 #[derive(Debug, Default)]

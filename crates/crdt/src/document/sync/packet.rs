@@ -26,11 +26,12 @@ use alloc::vec::Vec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
 use crate::document::error::{refused, unreadable, unwritable};
 use crate::document::format::{Message, check_size, unframe};
 use crate::document::{DocumentError, frame};
 use crate::encoding::compact::{self, Tables};
-use crate::{Causal, Digest, DotStore, EnvelopeError, Enveloped as _, ObjectId, ReplicaId, Shape};
+use crate::encoding::{EnvelopeError, Enveloped as _, Shape};
 
 type Result<T> = core::result::Result<T, DocumentError>;
 

@@ -13,7 +13,7 @@ use serde::{Deserializer, Serialize, Serializer};
 
 pub(crate) use ciborium::Value as Tree;
 
-use crate::MAX_ENVELOPE_DEPTH;
+use crate::encoding::MAX_ENVELOPE_DEPTH;
 use crate::encoding::envelope::depth::Limit;
 
 /// The tag of self-described CBOR. It is not UTF-8, so no decoder takes the bytes for a string.

@@ -5,8 +5,8 @@ use core::mem;
 use postcard::Error::{SerializeSeqLengthUnknown, WontImplement};
 use serde::ser::{self, Serialize, Serializer};
 
-use super::{DEEP, Error, Fault, Tables};
-use super::{ESCAPE, FIRST_INDEX, LARGE, MAX_DEPTH, NEW_NUMBER, SHORT, WIDE_NUMBER};
+use super::{DEEP, ESCAPE, Error, FIRST_INDEX, Fault};
+use super::{LARGE, MAX_DEPTH, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
 
 type Name = &'static str;
 type Result<T = (), E = Error> = core::result::Result<T, E>;
@@ -23,7 +23,7 @@ pub(crate) fn encode<T: Serialize>(
         half_full: None,
         leader: None,
         depth: 0,
-        limit: crate::MAX_ENVELOPE_DEPTH,
+        limit: crate::encoding::MAX_ENVELOPE_DEPTH,
     };
     let result = value.serialize(&mut encoder);
     tables.trim();

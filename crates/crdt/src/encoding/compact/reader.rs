@@ -30,7 +30,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
             rest,
             nibble: None,
             depth: 0,
-            limit: crate::MAX_ENVELOPE_DEPTH,
+            limit: crate::encoding::MAX_ENVELOPE_DEPTH,
             numbers: &mut tables.numbers.entries,
             followers: &mut tables.followers,
             leader: None,

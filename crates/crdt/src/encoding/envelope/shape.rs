@@ -8,7 +8,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
+use crate::causal::{Dot, DotRange, ObjectId, ReplicaId};
+use crate::clock::Timestamp;
+use crate::store::LwwEntry;
 
 /// A type with a schema fingerprint, which an [envelope](crate::encode) stores to detect type
 /// mismatches.

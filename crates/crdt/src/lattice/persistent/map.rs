@@ -11,8 +11,8 @@ use im::OrdMap;
 use im::ordmap::DiffItem;
 
 use super::is_much_smaller;
+use crate::lattice::{Difference, Lattice};
 use crate::laws::product_order;
-use crate::{Difference, Lattice};
 
 /// A grow-only map of lattices whose clones take constant time and share their entries. A missing
 /// key is equivalent to a bottom (empty) value.
@@ -311,7 +311,7 @@ impl<K: Ord + fmt::Display, L: fmt::Display> fmt::Display for PersistentMap<K, L
 #[cfg(feature = "serde")]
 mod wire {
     use super::PersistentMap;
-    use crate::{Lattice, MapOf};
+    use crate::lattice::{Lattice, MapOf};
     use serde::ser::SerializeSeq as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -335,11 +335,15 @@ mod wire {
 }
 
 #[cfg(feature = "postcard")]
-impl<K: crate::Shape, L: crate::Shape> crate::Shape for PersistentMap<K, L> {
-    const SHAPE: u32 = crate::MapOf::<K, L>::SHAPE;
+impl<K: crate::encoding::Shape, L: crate::encoding::Shape> crate::encoding::Shape
+    for PersistentMap<K, L>
+{
+    const SHAPE: u32 = crate::lattice::MapOf::<K, L>::SHAPE;
 }
 
 #[cfg(feature = "postcard")]
-impl<K: crate::Shape, L: crate::Shape> crate::Enveloped for PersistentMap<K, L> {
-    const KIND: u16 = crate::MapOf::<K, L>::KIND;
+impl<K: crate::encoding::Shape, L: crate::encoding::Shape> crate::encoding::Enveloped
+    for PersistentMap<K, L>
+{
+    const KIND: u16 = crate::lattice::MapOf::<K, L>::KIND;
 }

@@ -9,8 +9,8 @@ use im::OrdSet;
 use im::ordset::DiffItem;
 
 use super::is_much_smaller;
+use crate::lattice::{Difference, Lattice};
 use crate::laws::product_order;
-use crate::{Difference, Lattice};
 
 /// A grow-only set whose clones take constant time and share their elements.
 ///
@@ -253,11 +253,11 @@ mod wire {
 }
 
 #[cfg(feature = "postcard")]
-impl<T: crate::Shape> crate::Shape for PersistentSet<T> {
-    const SHAPE: u32 = crate::SetUnion::<T>::SHAPE;
+impl<T: crate::encoding::Shape> crate::encoding::Shape for PersistentSet<T> {
+    const SHAPE: u32 = crate::lattice::SetUnion::<T>::SHAPE;
 }
 
 #[cfg(feature = "postcard")]
-impl<T: crate::Shape> crate::Enveloped for PersistentSet<T> {
-    const KIND: u16 = crate::SetUnion::<T>::KIND;
+impl<T: crate::encoding::Shape> crate::encoding::Enveloped for PersistentSet<T> {
+    const KIND: u16 = crate::lattice::SetUnion::<T>::KIND;
 }

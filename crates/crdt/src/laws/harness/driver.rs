@@ -3,7 +3,7 @@
 use core::fmt::{self, Debug};
 
 use super::Harness;
-use crate::ReplicaId;
+use crate::causal::ReplicaId;
 use crate::laws::run::{Checked, Driver, Run, distinct, id_of};
 use crate::laws::{Choice, Choices, Event, History, Inputs, check_equal, check_merge};
 

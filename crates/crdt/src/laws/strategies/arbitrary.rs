@@ -3,9 +3,10 @@
 use ::arbitrary::{Arbitrary, Result, Unstructured};
 use alloc::vec::Vec;
 
+use crate::causal::{CausalContext, Dot, ReplicaId, VersionVector};
+use crate::clock::Timestamp;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS, STEPS};
 use crate::laws::{Script, Step};
-use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
 
 /// As many values as the bytes suffice for, at most `most`.
 fn list<'a, T: Arbitrary<'a>>(u: &mut Unstructured<'a>, most: usize) -> Result<Vec<T>> {

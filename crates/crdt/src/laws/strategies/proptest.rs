@@ -7,10 +7,11 @@ use ::proptest::strategy::{NewTree, ValueTree};
 use ::proptest::test_runner::TestRunner;
 use alloc::vec::Vec;
 
+use crate::causal::{CausalContext, Dot, ReplicaId, VersionVector};
+use crate::clock::Timestamp;
 use crate::laws::shrink::candidates;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS, STEPS};
 use crate::laws::{Script, Step};
-use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
 
 impl Script {
     /// Returns a proptest strategy for scripts with three to five replicas and a number of steps in

@@ -5,10 +5,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 
+use crate::causal::{CausalContext, Dot, ReplicaId, VersionVector};
+use crate::clock::Timestamp;
 use crate::laws::shrink::candidates;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS};
 use crate::laws::{Harness, Sample, Script, Step};
-use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
 
 /// A number from `first` to `last`.
 fn within(g: &mut Gen, first: u64, last: u64) -> u64 {

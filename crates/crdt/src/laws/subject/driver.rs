@@ -6,6 +6,8 @@ use core::hash::{BuildHasher as _, Hash};
 use core::marker::PhantomData;
 use foldhash::quality::FixedState;
 
+use crate::causal::ReplicaId;
+use crate::lattice::{Difference, Lattice};
 use crate::laws::run::{Checked, Driver, Run, distinct};
 use crate::laws::shrink::{attempt, shrinking};
 use crate::laws::{
@@ -13,7 +15,6 @@ use crate::laws::{
     check_difference, check_equal, check_lattice, check_least_difference, check_specified,
     violated,
 };
-use crate::{Difference, Lattice, ReplicaId};
 
 /// Triples of reached states on which one script checks the laws of the lattice.
 const TRIPLES: usize = 32;

@@ -7,8 +7,8 @@ use core::hash::Hash;
 
 use super::DotMap;
 use crate::causal::search::live_ranges;
+use crate::causal::{CausalContext, DotStore, Edit, live_digest};
 use crate::collections::sorted_map::Place;
-use crate::{CausalContext, DotStore, Edit, live_digest};
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
     /// Applies the closure `change` to the value of `key` and returns the closure's result.

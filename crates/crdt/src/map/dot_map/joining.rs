@@ -4,10 +4,9 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use super::DotMap;
-use crate::causal::dot_store::live_digest;
 use crate::causal::search::has_any;
+use crate::causal::{CausalContext, DotStore, Knows, live_digest};
 use crate::collections::sorted_map::{Fresh, Met, Policy};
-use crate::{CausalContext, DotStore, Knows};
 
 /// Up to this number of ranges, a context is cheap enough to examine once for each value.
 const FEW_RANGES: usize = 256;

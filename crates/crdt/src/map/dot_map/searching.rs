@@ -8,9 +8,9 @@ use smallvec::SmallVec;
 use super::DotMap;
 use super::joining::is_brief;
 use crate::causal::edit::Touched;
-use crate::causal::search::{Search, live_ranges};
+use crate::causal::search::live_ranges;
+use crate::causal::{CausalContext, DotStore, Knows, Search};
 use crate::map::key_index::KeyIndex;
-use crate::{CausalContext, DotStore, Knows};
 
 /// Below this number of keys asking each of them is as fast as the index.
 pub(super) const INDEX_FROM: usize = 32;

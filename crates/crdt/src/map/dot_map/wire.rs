@@ -1,7 +1,8 @@
 //! The map as it travels.
 
 use super::DotMap;
-use crate::{DotStore, InvalidBytes};
+use crate::causal::DotStore;
+use crate::encoding::InvalidBytes;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;

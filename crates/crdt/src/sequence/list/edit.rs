@@ -3,11 +3,12 @@
 use alloc::vec::Vec;
 
 use super::{Items, List};
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
+use crate::document::Crdt;
 use crate::sequence::PositionError;
 use crate::sequence::position::{ITEM_SIZE, check};
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::{CausalContext, Crdt, Dot, DotStore as _, Edit};
 
 impl<T: Crdt> Edit<'_, List<T>> {
     /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the

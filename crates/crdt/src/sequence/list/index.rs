@@ -3,11 +3,11 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::causal::{CausalContext, Dot};
 use crate::sequence::Unit;
 use crate::sequence::order::Order;
 use crate::sequence::run::{Anchor, Run};
 use crate::sequence::runs::Runs;
-use crate::{CausalContext, Dot};
 
 /// A join that brings more runs than this discards the index. Each can shift all unplaced items.
 const MAX_FOLLOWED_RUNS: usize = 256;

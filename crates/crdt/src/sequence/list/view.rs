@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::List;
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
 use crate::document::Segment;
+use crate::sequence::RecordList;
 use crate::sequence::run::Run;
 use crate::view::{Action, Patches, View, ViewError, each_item, write};
-use crate::{CausalContext, Dot, DotStore as _, Edit, RecordList};
 
 impl<T: View> View for List<T> {
     fn to_json(&self) -> Result<Value, ViewError> {

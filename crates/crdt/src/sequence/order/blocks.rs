@@ -3,10 +3,10 @@
 use either::Either;
 use smallvec::SmallVec;
 
+use crate::causal::{Dot, DotRange};
 use crate::collections::small_map::SmallMap;
 use crate::memory_use::spilled_bytes;
 use crate::sequence::run::{BLOCK, first, last, plus};
-use crate::{Dot, DotRange};
 
 /// A dot in six bytes: the index of one of the [`Blocks`], and an offset from its first dot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::Order;
 use super::blocks::{Blocks, Id};
 use super::span::{HAS_LEFT, HAS_OUTER, HAS_RIGHT, IS_ROOT, Span};
-use crate::Dot;
+use crate::causal::Dot;
 use crate::sequence::position::{ITEM_SIZE, Size, measure};
 use crate::sequence::run::{Anchor, Run, Side, key, max_len, offset_in, plus};
 use crate::sequence::runs::Runs;

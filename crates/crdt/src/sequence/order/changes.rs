@@ -1,8 +1,8 @@
 //! Compares the orders from before and after a join.
 
 use super::{Chain, Order};
+use crate::causal::{CausalContext, DotRange};
 use crate::sequence::run::{plus, range};
-use crate::{CausalContext, DotRange};
 
 impl Order {
     /// Returns `true` if this order has all nodes of `old` in the same sequence, and no node has

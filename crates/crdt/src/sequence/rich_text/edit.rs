@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::mark::{Expand, Style};
 use super::steps::{CHECKED, Step};
 use super::{EMBED, RichText, RichTextError, quill};
-use crate::Edit;
+use crate::causal::Edit;
 use crate::laws::{Choices, Generate, Sample as _};
 use crate::sequence::diff::hunks;
 use crate::sequence::position::{check, check_range};

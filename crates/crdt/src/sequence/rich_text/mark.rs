@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::EMBED;
-use crate::encoding::Cbor;
+use crate::causal::ReplicaId;
+use crate::encoding::{Cbor, InvalidBytes};
 use crate::sequence::{Bias, Cursor, Text};
 use crate::view::ViewError;
-use crate::{InvalidBytes, ReplicaId};
 
 /// The inserted text to which a format of a [`RichText`](super::RichText) extends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::RichText;
 use super::mark::{Mark, Style};
-use crate::Dot;
+use crate::causal::Dot;
 
 /// A mark with the positions that it covers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,7 +10,8 @@ use core::ops::Range;
 use super::RichText;
 use super::mark::{Expand, Mark, Style};
 use super::spans::{Spans, Styles};
-use crate::{Dot, DotFun, Edit, Text};
+use crate::causal::{Dot, DotFun, Edit};
+use crate::sequence::Text;
 
 pub(super) const CHECKED: &str = "the positions are within the text";
 

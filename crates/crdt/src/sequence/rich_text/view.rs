@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::spans::{Placed, Spans, Styles};
 use super::steps::CHECKED;
 use super::{EMBED, RichText, RichTextError};
+use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::sequence::diff::Hunk;
 use crate::sequence::{Text, Unit};
 use crate::view::{Action, Patches, View, ViewError, ops};
-use crate::{CausalContext, DotStore as _, Edit};
 
 impl View for RichText {
     fn to_json(&self) -> Result<Value, ViewError> {

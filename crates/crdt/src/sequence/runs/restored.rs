@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::Runs;
+use crate::causal::{CausalContext, Events};
 use crate::sequence::run::{Content, Run, clip, first, last, max_len};
-use crate::{CausalContext, Events};
 
 impl Runs {
     /// Generates events that declare `nodes` as these runs do: with their characters if

@@ -5,11 +5,11 @@ use smallvec::SmallVec;
 
 use super::Text;
 use super::form::Form;
+use crate::causal::{Dot, DotStore as _, Edit};
 use crate::sequence::Unit;
 use crate::sequence::position::measure;
 use crate::sequence::run::{Anchor, Head, Kind, max_len, plus, split_chars};
 use crate::sequence::runs::Runs;
-use crate::{Dot, DotStore as _, Edit};
 
 impl Edit<'_, Text> {
     pub(super) fn insert_at(&mut self, mut position: usize, mut text: &str) {

@@ -6,11 +6,11 @@ use alloc::string::String;
 use either::Either::{Left, Right};
 
 use super::table::Table;
+use crate::causal::{CausalContext, Dot, DotRange, DotStore as _};
 use crate::collections::lazy::Lazy;
 use crate::sequence::order::Order;
 use crate::sequence::run::{Anchor, Head, Run, clip};
 use crate::sequence::runs::Runs;
-use crate::{CausalContext, Dot, DotRange, DotStore as _};
 
 #[derive(Clone)]
 pub(in crate::sequence) enum Form {

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::Dot;
+use crate::causal::Dot;
 use crate::memory_use::tree_bytes;
 use crate::sequence::run::{Anchor, Head, offset_in, plus};
 

@@ -7,10 +7,10 @@ use smallvec::SmallVec;
 use super::Text;
 use super::form::Form;
 use super::restored::Restored;
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows};
 use crate::collections::lazy::Lazy;
 use crate::sequence::run::{Anchor, Head, Kind, Run, clip, plus, range};
 use crate::sequence::runs::{Runs, effect_of_join, live};
-use crate::{CausalContext, Dot, DotRange, DotStore, Knows};
 
 impl Text {
     pub(in crate::sequence) fn new(runs: Runs) -> Self {

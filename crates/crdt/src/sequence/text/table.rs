@@ -3,11 +3,11 @@
 use alloc::vec::Vec;
 
 use crate::causal::dot_store::digest_of_range;
+use crate::causal::{Dot, DotRange};
 use crate::collections::lazy::Lazy;
 use crate::collections::tight::{GROWTH, insert_at};
 use crate::sequence::order::blocks::{Blocks, Id, block_start};
 use crate::sequence::run::{Anchor, Head, Kind, plus, range};
-use crate::{Dot, DotRange};
 
 /// A [`Head`] in 12 bytes.
 #[derive(Clone, Copy)]

@@ -3,9 +3,10 @@
 use alloc::vec::Vec;
 
 use super::Text;
+use crate::causal::{CausalContext, Edit};
+use crate::lattice::Lattice as _;
 use crate::sequence::run::{Run, first};
 use crate::undo::{Inverse, Undo};
-use crate::{CausalContext, Edit, Lattice as _};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {

@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::Text;
+use crate::causal::{CausalContext, Edit};
+use crate::lattice::Lattice as _;
 use crate::sequence::Unit;
 use crate::sequence::run::{Run, first};
 use crate::view::{Action, Patches, View, ViewError, from_json};
-use crate::{CausalContext, Edit, Lattice as _};
 
 impl View for Text {
     fn to_json(&self) -> Result<Value, ViewError> {

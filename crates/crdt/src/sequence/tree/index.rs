@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 
 use super::Layout;
 use super::siblings::{Child, MISSING, Siblings, rank};
-use crate::{Dot, DotFun, Text};
+use crate::causal::{Dot, DotFun};
+use crate::sequence::Text;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use crate::sequence::{Bias, Cursor};
-use crate::{Dot, Text};
+use crate::causal::Dot;
+use crate::sequence::{Bias, Cursor, Text};
 
 /// The rank of a slot that has not arrived, or was removed together with the tree.
 pub(super) const MISSING: usize = usize::MAX;

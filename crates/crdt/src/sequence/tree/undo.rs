@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 
 use super::Tree;
 use super::index::{Placement, Position};
-use crate::causal::remove_observed;
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
+use crate::sequence::Text;
 use crate::sequence::run::plus;
 use crate::undo::containers::inverse_of;
 use crate::undo::{Inverse, Undo, is_untouched};
-use crate::{CausalContext, Dot, DotStore as _, Edit, Text};
 
 /// A node that a change has moved or removed.
 struct Departure {

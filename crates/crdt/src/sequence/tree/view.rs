@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 use serde_json::{Value, json};
 
 use super::Tree;
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
 use crate::document::Segment;
 use crate::json::pointer::escape;
 use crate::view::{Action, Patches, View, ViewError, each_entry, write};
-use crate::{CausalContext, Dot, DotStore as _, Edit};
 
 impl<T: View> View for Tree<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -79,7 +79,7 @@ impl<T: View> View for Tree<T> {
     }
 }
 
-impl<T: crate::Crdt> Tree<T> {
+impl<T: crate::document::Crdt> Tree<T> {
     /// Returns the nodes that have one of `dots` in either tree.
     pub(super) fn touched_since(&self, old: &Self, dots: &CausalContext) -> BTreeSet<Dot> {
         let mut ids = BTreeSet::new();

@@ -5,9 +5,10 @@ use core::hash::Hash;
 
 use super::AddWinsSet;
 use crate::causal::dot_store::digest_of_range;
+use crate::causal::{CausalContext, DotFun, DotStore as _, Edit};
+use crate::lattice::Lattice as _;
 use crate::undo::writes::Overwrite;
 use crate::undo::{Inverse, Undo};
-use crate::{CausalContext, DotFun, DotStore as _, Edit, Lattice as _};
 
 impl<E: Clone + Eq + Debug + Hash + Send + Sync + 'static> Undo for AddWinsSet<E> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {

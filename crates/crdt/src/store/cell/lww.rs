@@ -5,9 +5,11 @@ mod wire;
 
 use core::cmp::Ordering;
 
+use crate::causal::{CausalContext, Dot, DotStore, Edit, Knows};
+use crate::clock::Timestamp;
+use crate::encoding::InvalidBytes;
 use crate::register::lww_order::write_order;
 use crate::store::cell::Cell;
-use crate::{CausalContext, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
 /// A last-writer-wins write or delete, with the dot that identifies it.
 ///

@@ -3,9 +3,8 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::forward_store;
+use crate::causal::{Dot, DotFun, Edit, forward_store};
 use crate::store::cell::Cell;
-use crate::{Dot, DotFun, Edit};
 
 /// A multi-value register: concurrent writes are kept as siblings, and a write replaces the
 /// siblings that its author has seen.

@@ -8,11 +8,13 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
+use crate::causal::{CausalContext, Dot, DotRange};
+use crate::lattice::Lattice;
+use crate::store::Cell;
 use crate::store::cut::{Cut, Interval};
 use crate::store::knowledge::{Knowledge, Known};
 use crate::store::listing::{IntervalListing, Listing};
 use crate::store::map_replica::MapReplica;
-use crate::{CausalContext, Cell, Dot, DotRange, Lattice};
 
 /// The size limit for one anti-entropy reply or transfer chunk.
 ///

@@ -6,12 +6,13 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
-use crate::causal::{IdentityReused, JoinError, describe_minted};
+use crate::causal::{CausalContext, Dot, DotConflict, DotRange};
+use crate::causal::{DotStore, IdentityReused, JoinError, Knows, describe_minted};
+use crate::store::Cell;
 use crate::store::causal_map::dot_under_two_keys;
 use crate::store::change::Joined;
 use crate::store::listing::{Claim, Listing};
 use crate::store::map_replica::MapReplica;
-use crate::{CausalContext, Cell, Dot, DotConflict, DotRange, DotStore, Knows};
 
 /// Up to this number of runs, looking through them is faster than making a context.
 const FEW: usize = 4;

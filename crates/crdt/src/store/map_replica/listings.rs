@@ -5,10 +5,11 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
+use crate::causal::{CausalContext, Dot, Knows as _};
+use crate::store::Cell;
 use crate::store::knowledge::Known;
 use crate::store::listing::{Claim, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
-use crate::{CausalContext, Cell, Dot, Knows as _};
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Returns a delta with the current state of `key`, for read repair and write-back.

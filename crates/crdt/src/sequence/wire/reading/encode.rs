@@ -2,15 +2,15 @@
 
 use alloc::vec::Vec;
 
-use super::{ADJACENT, BLOCKS, CHAINED, HEADERS, LEFT_ADJACENT, LEFT_NEAR, LENGTHS, NEAR};
-use super::{IS_REPEAT, MAX_REPEATED_CHARS, MIN_RUNS, RIGHT_NEAR, Recent, START, WINDOW};
+use super::{ADJACENT, BLOCKS, CHAINED, HEADERS, IS_REPEAT, LEFT_ADJACENT, LEFT_NEAR};
+use super::{LENGTHS, MAX_REPEATED_CHARS, MIN_RUNS, NEAR, RIGHT_NEAR, Recent, START, WINDOW};
+use crate::causal::{Dot, DotRange, DotStore as _};
+use crate::sequence::Text;
 use crate::sequence::order::blocks::block_start;
 use crate::sequence::order::span::{IS_ROOT, Span};
-use crate::sequence::run::{
-    Anchor, BLOCK, Head, Kind, Side, clip, first, key, last, max_len, offset_in, plus, range,
-};
+use crate::sequence::run::{Anchor, BLOCK, Head, Kind, Side, clip};
+use crate::sequence::run::{first, key, last, max_len, offset_in, plus, range};
 use crate::sequence::wire::{Bytes, Column, Packed, TextWire, put};
-use crate::{Dot, DotRange, DotStore as _, Text};
 
 /// Encodes `text`, unless it has few runs or irregular events.
 pub(in crate::sequence::wire) fn encode(text: &Text) -> Option<TextWire> {

@@ -9,8 +9,10 @@ use serde::ser::SerializeStruct as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{LwwCell, LwwEntry};
+use crate::causal::Dot;
+use crate::clock::Timestamp;
+use crate::encoding::InvalidBytes;
 use crate::encoding::wire::{Null, from_null};
-use crate::{Dot, InvalidBytes, Timestamp};
 
 /// The fields of either form. The outer `Option`s say whether a field is present.
 #[derive(Deserialize)]
