@@ -10,12 +10,13 @@
 //! | find the keys that a join changed | [`MergeReport`] |
 //! | garbage-collect tombstones | [`Report`], [`Frontier`], [`Stability`], [`Stable`] |
 //! | delete a whole value | [`Clear`] |
-//! | write your own causal type | [`DotStore`], [`DotSet`], [`DotFun`], [`Events`] |
+//! | write your own causal type | [`DotStore`], [`Cell`], [`Crdt`], [`DotSet`], [`DotFun`], [`Events`] |
 
+mod cell;
 mod clear;
 pub(crate) mod context;
 mod digest;
-mod dot;
+pub(crate) mod dot;
 pub(crate) mod dot_blocks;
 mod dot_fun;
 #[cfg(feature = "serde")]
@@ -26,9 +27,12 @@ pub(crate) mod edit;
 mod forward;
 mod join_error;
 mod knows;
-mod merge_report;
+pub(crate) mod memory_use;
+pub(crate) mod merge_report;
+mod nesting;
 mod pair;
 mod parse;
+pub(crate) mod path;
 pub(crate) mod ranges;
 mod read_context;
 pub(crate) mod remove_wins;
@@ -38,6 +42,7 @@ mod stable;
 pub(crate) mod value_index;
 mod version_vector;
 
+pub use cell::Cell;
 pub use clear::{Clear, remove_observed};
 pub use context::{CausalContext, DotRange};
 pub use digest::Digest;
@@ -50,14 +55,17 @@ pub(crate) use edit::{describe_minted, minted_before};
 pub use join_error::JoinError;
 pub use knows::Knows;
 pub use merge_report::MergeReport;
+pub use nesting::Crdt;
 pub use parse::ParseIdError;
 pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
 pub use replica::{CausalReplica, IdentityReused, ObjectId};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
 pub use version_vector::VersionVector;
+pub(crate) use {dot::CounterOverflow, merge_report::Change, path::Paths, path::Segment};
+// `forward_store!` names these types when it expands in another crate.
 #[doc(hidden)]
-pub use {forward::forward_store, search::Search};
+pub use {crate::codec::InvalidBytes, forward::forward_store, search::Search};
 
 use core::cmp::Ordering;
 use core::fmt;
@@ -195,6 +203,19 @@ impl<S: DotStore> Causal<S> {
         }
     }
 
+    /// Joins `other`, and returns `true` if the causal context grew. `join` must join the stores.
+    pub(crate) fn join_by(
+        &mut self,
+        other: &Self,
+        join: impl FnOnce(&mut S, &CausalContext),
+    ) -> bool {
+        if self.is_known_equal(other) {
+            return false;
+        }
+        join(&mut self.store, &self.context);
+        self.context.join(&other.context)
+    }
+
     fn is_known_equal(&self, other: &Self) -> bool {
         let digests = self.store.live_digest().zip(other.store.live_digest());
         digests.is_some_and(|(mine, theirs)| mine == theirs) && self.context == other.context
@@ -270,7 +291,7 @@ impl<S: fmt::Debug> fmt::Debug for Causal<S> {
 mod wire {
     use super::Causal;
     use crate::causal::{CausalContext, DotStore};
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -1,7 +1,19 @@
 //! Private containers that several data types share.
 
+pub(crate) mod iterator;
 pub(crate) mod lazy;
 pub(crate) mod small_map;
 pub(crate) mod sorted_map;
 pub(crate) mod text;
 pub(crate) mod tight;
+
+/// How many items of a sorted list come before what is looked for: a search in steps that double, so that whoever
+/// looks up ascending items, each from where the last was, takes as long as the shorter of two lists, not the longer.
+pub(crate) fn count_before<T>(list: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+    let mut end = 1;
+    while list.get(end - 1).is_some_and(&is_before) {
+        end *= 2;
+    }
+    let (start, end) = ((end / 2).min(list.len()), end.min(list.len()));
+    start + list[start..end].partition_point(is_before)
+}

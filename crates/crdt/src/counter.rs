@@ -14,7 +14,8 @@ mod positive_negative;
 mod resettable;
 mod running_total;
 
-pub use grow_only::{CounterOverflow, GCounter};
+pub use crate::causal::dot::CounterOverflow;
+pub use grow_only::GCounter;
 pub use nestable::Counter;
 pub use positive_negative::PnCounter;
 pub use resettable::ResettableCounter;

@@ -25,7 +25,7 @@ macro_rules! fold {
 
         impl<'a, S $($(, $G: $Bound)+)?> $Visitor<S> for Fold<'a, S $($(, $G)+)?> {
             #[inline]
-            fn visit<F: $FieldBound>(&mut self, $field: super::Field<S, F>) {
+            fn visit<F: $FieldBound>(&mut self, $field: crate::derived::Field<S, F>) {
                 $(let $captured = &mut self.$captured;)*
                 let $result = &mut self.$result;
                 $step;
@@ -56,14 +56,14 @@ use core::cmp::Ordering;
 use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
 
+use crate::causal::Crdt;
 pub use crate::causal::edit::project;
-use crate::document::Crdt;
-pub use crate::document::one_of::{project_variant, select};
+pub use crate::document::one_of::{Enum, project_variant, select};
 use crate::lattice::Lattice;
 
 /// The envelope kind of every derived struct.
 #[cfg(feature = "postcard")]
-pub const KIND: u16 = crate::encoding::envelope::STRUCT;
+pub const KIND: u16 = crate::codec::envelope::STRUCT;
 
 /// A field of type `F` in the struct `S`.
 #[derive(Debug)]
@@ -95,20 +95,6 @@ pub trait Struct: Sized {
     /// Passes each field to `visitor`, in the order of the stored names. Returns a function that
     /// creates the empty struct.
     fn fields(visitor: &mut impl StructVisitor<Self>) -> impl FnOnce() -> Self;
-}
-
-/// An enum with `#[derive(Crdt)]`.
-#[diagnostic::on_unimplemented(message = "`{Self}` is not an enum with `#[derive(Crdt)]`")]
-pub trait Enum: Sized {
-    /// A [`Struct`] with the fields of all variants.
-    type Fields: Crdt;
-    /// The names of the variants in Rust.
-    const NAMES: &'static [&'static str];
-    /// The stored names of the variants.
-    const STORED_NAMES: &'static [&'static str];
-
-    /// Returns the variant `index`.
-    fn variant(fields: &Self::Fields, index: usize) -> &Self;
 }
 
 /// An operation on each field of a [`Struct`].

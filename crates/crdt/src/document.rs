@@ -104,24 +104,21 @@ mod frame;
 mod handle;
 #[cfg(feature = "postcard")]
 mod log;
-mod nesting;
 #[cfg(feature = "derive")]
 pub(crate) mod one_of;
-mod optional;
-mod path;
 #[cfg(feature = "postcard")]
 mod sync;
 #[cfg(feature = "json")]
 mod template;
 
 #[cfg(feature = "postcard")]
-pub use self::{
-    error::DocumentError, format::Format, format::MAX_DOCUMENT_BYTES, handle::Document,
-};
+pub use self::{error::DocumentError, format::MAX_DOCUMENT_BYTES, handle::Document};
+pub use crate::causal::Crdt;
+pub use crate::causal::path::{Path, Paths, Segment};
+#[cfg(feature = "postcard")]
+pub use crate::codec::Format;
+pub use crate::map::optional::Optional;
 #[cfg(feature = "postcard")]
 pub use chunks::{Chunk, SavePoint};
-pub use nesting::Crdt;
 #[cfg(feature = "derive")]
 pub use one_of::OneOf;
-pub use optional::Optional;
-pub use path::{Path, Paths, Segment};

@@ -52,19 +52,12 @@
 //! [`Stable`]: crate::Stable
 
 #[cfg(feature = "postcard")]
-pub(crate) mod cbor;
-#[cfg(feature = "postcard")]
-pub(crate) mod compact;
-#[cfg(feature = "postcard")]
-pub(crate) mod envelope;
-mod invalid_bytes;
+mod kinds;
 #[cfg(feature = "serde")]
 pub mod legacy;
-#[cfg(feature = "serde")]
-pub(crate) mod wire;
 
+pub use crate::codec::InvalidBytes;
 #[cfg(feature = "postcard")]
-pub use cbor::Cbor;
-#[cfg(feature = "postcard")]
-pub use envelope::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of};
-pub use invalid_bytes::InvalidBytes;
+pub use crate::codec::{
+    Cbor, EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
+};

@@ -4,7 +4,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use crate::laws::{Choices, Sample};
+use crate::traits::{Choices, Sample};
 
 /// An `f64` that implements `Eq`, `Ord` and `Hash`, so that it can be a value, key or element.
 ///
@@ -90,7 +90,7 @@ impl Sample for Float {
 }
 
 #[cfg(feature = "postcard")]
-impl crate::encoding::Shape for Float {
+impl crate::codec::Shape for Float {
     const SHAPE: u32 = f64::SHAPE;
 }
 
@@ -107,7 +107,7 @@ mod wire {
     impl Serialize for Float {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             #[cfg(feature = "json")]
-            if crate::view::is_view::<S>() && self.0.is_finite() {
+            if crate::traits::view::is_view::<S>() && self.0.is_finite() {
                 return serializer.serialize_f64(self.0);
             }
             #[cfg(feature = "postcard")]

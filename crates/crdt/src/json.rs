@@ -6,7 +6,7 @@ mod error;
 mod generate;
 mod node;
 mod pairing;
-pub(crate) mod pointer;
+mod pointer;
 mod store;
 mod undo;
 mod view;
@@ -20,6 +20,7 @@ use alloc::vec::Vec;
 use core::fmt::{self, Write as _};
 use serde_json::Value;
 
+use crate::causal::path::escape;
 use crate::sequence::Text;
 use node::{Head, Node};
 
@@ -162,7 +163,7 @@ fn collect_conflicts(node: &Node, pointer: &mut String, conflicts: &mut Vec<Conf
         pointer.truncate(length);
     };
     match heads.first() {
-        Some(Head::Object) => (node.entries()).for_each(|(k, v)| enter(&pointer::escape(k), v)),
+        Some(Head::Object) => (node.entries()).for_each(|(k, v)| enter(&escape(k), v)),
         Some(Head::Array) => (node.items().enumerate()).for_each(|(i, v)| enter(&i, v)),
         _ => {}
     }

@@ -15,6 +15,7 @@ pub use map_of::MapOf;
 pub use pair::Pair;
 pub use set_union::SetUnion;
 
+use core::cmp::Ordering;
 use core::fmt::Debug;
 
 /// A join-semilattice: a state that can be merged with any other state of the same type.
@@ -133,5 +134,23 @@ pub trait Difference: Lattice {
         let news = other.difference(self);
         self.join(&news);
         news
+    }
+}
+
+/// The order of two states of which it is known whether each includes the other.
+pub(crate) const fn order_of_inclusion(a_below_b: bool, b_below_a: bool) -> Option<Ordering> {
+    match (a_below_b, b_below_a) {
+        (true, true) => Some(Ordering::Equal),
+        (true, false) => Some(Ordering::Less),
+        (false, true) => Some(Ordering::Greater),
+        (false, false) => None,
+    }
+}
+
+/// The order of two states of which the orders of two parts are known.
+pub(crate) fn product_order(first: Ordering, second: Ordering) -> Option<Ordering> {
+    match (first, second) {
+        (Ordering::Equal, order) | (order, Ordering::Equal) => Some(order),
+        (first, second) => (first == second).then_some(first),
     }
 }

@@ -65,7 +65,6 @@ mod harness;
 mod history;
 mod report;
 mod run;
-mod sample;
 mod script;
 mod shrink;
 mod small_scope;
@@ -74,15 +73,15 @@ mod strategies;
 mod subject;
 mod violation;
 
+pub use crate::traits::{Choices, Generate, Sample};
 use alloc::vec::Vec;
 #[cfg(feature = "derive")]
 pub use crdt_derive::Sample;
 #[cfg(feature = "json")]
 pub use document::{check_document, check_document_script};
-pub use generate::{Generate, Generated, check};
+pub use generate::{Generated, check};
 pub use harness::Harness;
 pub use history::{Event, History};
-pub use sample::{Choices, Sample};
 pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::driver::{check_and_shrink, check_script, reached_states};
@@ -342,29 +341,12 @@ pub fn check_canonical<T: PartialEq + Debug>(
     )
 }
 
-/// The order of two states of which it is known whether each includes the other.
-pub(crate) const fn order_of_inclusion(a_below_b: bool, b_below_a: bool) -> Option<Ordering> {
-    match (a_below_b, b_below_a) {
-        (true, true) => Some(Ordering::Equal),
-        (true, false) => Some(Ordering::Less),
-        (false, true) => Some(Ordering::Greater),
-        (false, false) => None,
-    }
-}
-
-/// The order of two states of which the orders of two parts are known.
-pub(crate) fn product_order(first: Ordering, second: Ordering) -> Option<Ordering> {
-    match (first, second) {
-        (Ordering::Equal, order) | (order, Ordering::Equal) => Some(order),
-        (first, second) => (first == second).then_some(first),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use alloc::collections::BTreeSet;
 
     use super::*;
+    use crate::lattice::order_of_inclusion;
     use crate::{CausalContext, Dot, ReplicaId};
 
     /// A context that its replica adds dots to; `DEAF` ones never show what others did.

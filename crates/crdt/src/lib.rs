@@ -163,6 +163,7 @@ extern crate std;
 
 pub mod causal;
 pub mod clock;
+mod codec;
 mod collections;
 pub mod counter;
 pub mod delta;
@@ -178,12 +179,15 @@ pub mod iter;
 pub mod json;
 pub mod lattice;
 pub mod laws;
+#[cfg(test)]
+mod layout_tests;
 pub mod map;
 mod memory_use;
 pub mod register;
 pub mod sequence;
 pub mod set;
 pub mod store;
+mod traits;
 #[cfg(feature = "json")]
 pub mod undo;
 #[cfg(feature = "json")]
@@ -197,20 +201,19 @@ struct Readme;
 // The names that most users need. They are documented at the root as well as in their modules.
 #[doc(inline)]
 pub use self::{
-    causal::{Causal, CausalReplica, Edit, ObjectId, ReplicaId},
+    causal::{Causal, CausalReplica, Crdt, Edit, ObjectId, ReplicaId},
     clock::Timestamp,
     counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter},
     delta::DeltaBuffer,
-    document::{Crdt, Optional},
+    document::Optional,
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
     lattice::Lattice,
     map::{LwwMap, OrMap, RecordMap},
     memory_use::MemoryUse,
-    register::{LwwRegister, MvRegister, Register},
+    register::{LwwRegister, MvCell, MvRegister, Register},
     sequence::{List, RecordList, Text, Tree},
     set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet},
-    store::MvCell,
 };
 
 #[cfg(feature = "postcard")]
@@ -240,7 +243,7 @@ pub use self::encoding::{
 #[doc(no_inline)]
 pub use self::{
     causal::{
-        BehindFrontier, CausalContext, Digest, Dot, DotConflict, DotFun, DotRange, DotSet,
+        BehindFrontier, CausalContext, Cell, Digest, Dot, DotConflict, DotFun, DotRange, DotSet,
         DotStore, Events, Frontier, IdentityReused, JoinError, Knows, MergeReport, NotStable,
         ReadContext, ReadContextError, Report, Stability, Stable, VersionVector, live_digest,
     },
@@ -252,7 +255,7 @@ pub use self::{
     map::{Behind, DotMap},
     register::{PutError, Siblings, TooManySiblings, Version},
     store::{
-        Budget, CausalMap, Cell, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
+        Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
         Interval, IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell,
         LwwEntry, MapReplica, OwnerView, Promise, Promises, TransferChunk, Truncated, Written,
     },

@@ -39,16 +39,15 @@ mod rich_text;
 mod run;
 mod runs;
 mod text;
-pub(crate) mod tree;
+mod tree;
 #[cfg(feature = "serde")]
 mod wire;
 
+pub use crate::traits::Unit;
 pub use cursor::{Bias, Cursor};
 pub use list::List;
-pub use position::{PositionError, Unit};
+pub use position::PositionError;
 pub use record_list::RecordList;
-#[cfg(feature = "json")]
-pub(crate) use rich_text::EMBED;
 #[cfg(feature = "json")]
 pub use rich_text::{Expand, RichText, RichTextError};
 pub use text::Text;

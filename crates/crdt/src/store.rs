@@ -16,7 +16,6 @@
 //! | the watermarks for garbage-collecting tombstones | [`Promise`], [`Promises`], [`Horizon`] |
 
 pub(crate) mod causal_map;
-mod cell;
 mod change;
 mod closed;
 mod cut;
@@ -27,16 +26,20 @@ mod exceptions;
 mod extend;
 mod knowledge;
 mod listing;
+mod lww_cell;
 mod map_replica;
+mod memory_use;
 mod stability;
 
+pub use crate::causal::{Cell, merge_report::Change};
+pub use crate::register::MvCell;
 pub use causal_map::CausalMap;
-pub use cell::{Cell, LwwCell, LwwEntry, MvCell};
-pub use change::{Change, Joined};
+pub use change::Joined;
 pub use closed::Closed;
 pub use cut::{Cut, Interval};
 pub use event_log::EventLog;
 pub use knowledge::{Knowledge, Known};
 pub use listing::{Claim, IntervalListing, KeyListing, Listing};
+pub use lww_cell::{LwwCell, LwwEntry};
 pub use map_replica::{Budget, Delta, MapReplica, TransferChunk, Truncated, Written};
 pub use stability::{HeldBack, Horizon, OwnerView, Promise, Promises};

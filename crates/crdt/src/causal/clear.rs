@@ -1,17 +1,6 @@
 //! Deleting the whole value of a cell.
 
-use core::fmt::Debug;
-use core::hash::Hash;
-
-use crate::causal::{CausalContext, DotSet, DotStore, Edit};
-use crate::counter::{Counter, ResettableCounter};
-use crate::document::Crdt;
-use crate::flag::{DisableWinsFlag, EnableWinsFlag};
-use crate::map::DotMap;
-use crate::register::{Register, Siblings};
-use crate::sequence::{List, Text};
-use crate::set::{AddWinsSet, RemoveWinsSet};
-use crate::store::{Cell, MvCell};
+use crate::causal::{CausalContext, Cell, DotSet, DotStore, Edit};
 
 /// A cell whose whole value can be deleted, for example when it expires.
 ///
@@ -90,18 +79,4 @@ impl<A: Clear, B: Clear> Clear for (A, B) {
     }
 }
 
-impl Clear for Counter {}
-impl Clear for DisableWinsFlag {}
 impl Clear for DotSet {}
-impl Clear for EnableWinsFlag {}
-#[cfg(feature = "json")]
-impl Clear for crate::json::Json {}
-impl Clear for ResettableCounter {}
-impl Clear for Text {}
-impl<E: Eq + Clone + Debug + Hash> Clear for AddWinsSet<E> {}
-impl<E: Ord + Clone + Debug + Hash> Clear for RemoveWinsSet<E> {}
-impl<K: Ord + Clone + Debug + Hash, S: Cell> Clear for DotMap<K, S> {}
-impl<T: Crdt> Clear for List<T> {}
-impl<V: Ord + Clone + Debug + Hash> Clear for MvCell<V> {}
-impl<V: Ord + Clone + Debug + Hash> Clear for Register<V> {}
-impl<V: Ord + Clone + Debug + Hash> Clear for Siblings<V> {}

@@ -19,10 +19,10 @@ pub struct DotRange {
     /// The replica that generated the events.
     pub replica: ReplicaId,
     /// The counter of the first event.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub first: u64,
     /// The counter of the last event.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub last: u64,
 }
 
@@ -326,7 +326,7 @@ impl Difference for CausalContext {
 
 impl PartialOrd for CausalContext {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        crate::laws::order_of_inclusion(other.includes(self), self.includes(other))
+        crate::lattice::order_of_inclusion(other.includes(self), self.includes(other))
     }
 }
 
@@ -420,8 +420,8 @@ mod wire {
     use crate::causal::ReplicaId;
     use crate::causal::ranges::Ranges;
     use crate::causal::ranges::text::Readable;
-    use crate::encoding::InvalidBytes;
-    use crate::encoding::wire::{MaybeCompact, Number, compact, has_tables};
+    use crate::codec::InvalidBytes;
+    use crate::codec::wire::{MaybeCompact, Number, compact, has_tables};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

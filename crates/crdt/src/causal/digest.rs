@@ -110,7 +110,7 @@ impl PartialOrd for Digest {
         let below = |a: &Self, b: &Self| {
             b.context.includes(&a.context) && a.live.includes(&b.live.intersection(&a.context))
         };
-        crate::laws::order_of_inclusion(below(self, other), below(other, self))
+        crate::lattice::order_of_inclusion(below(self, other), below(other, self))
     }
 }
 
@@ -125,7 +125,7 @@ impl fmt::Display for Digest {
 mod wire {
     use super::Digest;
     use crate::causal::CausalContext;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
 

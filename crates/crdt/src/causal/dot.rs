@@ -15,7 +15,7 @@ use core::fmt;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct ReplicaId(
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] pub u64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );
 
 /// The unique ID of an event: the replica that generated it and a per-replica counter that starts
@@ -30,7 +30,7 @@ pub struct Dot {
     /// The replica that generated the event.
     pub replica: ReplicaId,
     /// The sequence number of the event at that replica, starting at 1.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub counter: u64,
 }
 
@@ -68,6 +68,17 @@ impl fmt::Debug for Dot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Dot({self})")
     }
+}
+
+/// The error returned when a replica's counter would exceed `u64::MAX`.
+///
+/// Restoring a replica also returns this error if its dot counter is already so high that it could
+/// overflow. The cause is either the caller's argument or an invalid state. The state is unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the counter of replica {replica} would overflow 64 bits")]
+pub struct CounterOverflow {
+    /// The replica whose counter would overflow.
+    pub replica: ReplicaId,
 }
 
 #[cfg(test)]

@@ -7,12 +7,11 @@ use core::hash::{Hash, Hasher};
 use smallvec::SmallVec;
 
 use crate::causal::search::Search;
-use crate::causal::{CausalContext, Dot, DotStore, Edit, Knows};
+use crate::causal::{CausalContext, Cell, Dot, DotStore, Edit, Knows};
 use crate::clock::Timestamp;
+use crate::codec::InvalidBytes;
 use crate::collections::text;
-use crate::encoding::InvalidBytes;
 use crate::memory_use::spilled_bytes;
-use crate::store::Cell;
 
 /// A dot store that maps the dot of each live event to a value. It is the building block of
 /// registers and counters.
@@ -322,7 +321,7 @@ mod wire {
     mod tests {
         use super::*;
         use crate::causal::{Dot, ReplicaId};
-        use crate::encoding::InvalidBytes;
+        use crate::codec::InvalidBytes;
 
         #[test]
         fn dots_that_are_not_ascending_are_refused() {

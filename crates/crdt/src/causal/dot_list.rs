@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer, Serializer};
 use smallvec::SmallVec;
 
 use crate::causal::{Dot, ReplicaId};
-use crate::encoding::InvalidBytes;
-use crate::encoding::wire::{MaybeCompact, Number, compact};
+use crate::codec::InvalidBytes;
+use crate::codec::wire::{MaybeCompact, Number, compact};
 
 /// The state of coding a sorted list of dots.
 #[derive(Debug, Default)]

@@ -2,9 +2,8 @@
 
 use core::fmt;
 
-use crate::causal::{Dot, DotFun, DotStore, Edit, forward_store};
+use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 use crate::collections::text;
-use crate::store::Cell;
 
 /// A dot store whose events carry no values. It is the building block of flags and set elements.
 ///
@@ -127,9 +126,8 @@ impl fmt::Display for DotSet {
 #[cfg(feature = "serde")]
 mod wire {
     use super::DotSet;
-    use crate::causal::DotStore as _;
     use crate::causal::dot_list::{self, DeltaDots};
-    use crate::store::Cell as _;
+    use crate::causal::{Cell as _, DotStore as _};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

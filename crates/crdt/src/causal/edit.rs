@@ -5,8 +5,7 @@ use alloc::string::String;
 use core::ops::Deref;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, ReplicaId};
-use crate::counter::CounterOverflow;
+use crate::causal::{CausalContext, CounterOverflow, Dot, DotRange, DotStore, Knows, ReplicaId};
 use crate::lattice::Lattice;
 
 /// Number of events minted by an identity before its handle was made, as a state tells it.
@@ -49,7 +48,7 @@ pub struct Events {
     pub(super) needs_delta: bool,
     /// The format of the document that is changed, which limits what the change may write.
     #[cfg(feature = "postcard")]
-    pub(crate) format: crate::document::Format,
+    pub(crate) format: crate::codec::Format,
 }
 
 /// Dots that a mutation minted or made obsolete.
@@ -70,7 +69,7 @@ impl Events {
             touched: SmallVec::new(),
             needs_delta: true,
             #[cfg(feature = "postcard")]
-            format: crate::document::Format::default(),
+            format: crate::codec::Format::default(),
         }
     }
 
@@ -319,7 +318,7 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// Returns `true` if the change is made to a document in the compact format.
     #[cfg(feature = "json")]
     pub(crate) fn is_compact(&self) -> bool {
-        self.events.format == crate::document::Format::Compact
+        self.events.format == crate::codec::Format::Compact
     }
 }
 

@@ -40,7 +40,7 @@ macro_rules! __forward_store {
     ([$($generics:tt)*] $type:ty, $field:tt, |$this:ident| $is_visible:expr) => {
         $crate::causal::forward_store!([$($generics)*] $type, $field);
 
-        impl<$($generics)*> $crate::store::Cell for $type {
+        impl<$($generics)*> $crate::causal::Cell for $type {
             $crate::causal::forward_store!(cell to $field);
 
             fn is_visible(&self) -> bool {
@@ -104,7 +104,7 @@ macro_rules! __forward_store {
             None
         }
 
-        fn validate(&self) -> Result<(), $crate::encoding::InvalidBytes> {
+        fn validate(&self) -> Result<(), $crate::causal::InvalidBytes> {
             self.$field.validate()
         }
     };

@@ -1,13 +1,36 @@
 //! The keys that a join changed in a map.
 
 use alloc::vec::Vec;
-use core::fmt::Debug;
-use core::hash::Hash;
 
-use crate::causal::{Causal, CausalReplica, IdentityReused};
-use crate::lattice::Lattice;
-use crate::map::DotMap;
-use crate::store::{Cell, Change};
+/// How a join changed the visible value of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum Change {
+    /// The key had no value and now has one.
+    Added,
+    /// The key had at least one value and now has none.
+    Removed,
+    /// The key had at least one value and now has exactly one. The new value may equal the old one.
+    Overwritten,
+    /// The key now has several concurrent values, regardless of how many it had before.
+    Conflicting,
+    /// The key has no value before or after the join, but its cell changed: a tombstone was added,
+    /// replaced or removed.
+    Hidden,
+}
+
+impl Change {
+    /// The change from one number of visible values to another.
+    pub(crate) const fn between(before: usize, after: usize) -> Self {
+        match (before, after) {
+            (0, 0) => Self::Hidden,
+            (0, 1) => Self::Added,
+            (_, 0) => Self::Removed,
+            (_, 1) => Self::Overwritten,
+            (_, _) => Self::Conflicting,
+        }
+    }
+}
 
 /// The keys that a join added, removed or changed in a map.
 ///
@@ -17,6 +40,9 @@ use crate::store::{Cell, Change};
 /// The `join_report` methods of [`CausalReplica`], [`Causal`] and [`LwwMap`](crate::LwwMap) return
 /// this type. The joins of a [`MapReplica`](crate::MapReplica) return a [`Joined`](crate::Joined)
 /// instead.
+///
+/// [`Causal`]: super::Causal
+/// [`CausalReplica`]: super::CausalReplica
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
@@ -65,7 +91,7 @@ pub struct MergeReport<K> {
     /// Keys that changed and now have several concurrent values, whether or not they were present
     /// before the join.
     ///
-    /// [`sibling_count`](Cell::sibling_count) gives the number of values. A nested map or set
+    /// [`sibling_count`](super::Cell::sibling_count) gives the number of values. A nested map or set
     /// counts as one value.
     pub conflicting: Vec<K>,
     /// Whether the join changed the state, including its metadata.
@@ -104,7 +130,7 @@ impl<K> MergeReport<K> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::MergeReport;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use alloc::collections::BTreeSet;
     use alloc::vec::Vec;
     use serde::de::Error as _;
@@ -150,7 +176,7 @@ mod wire {
         D: Deserializer<'de>,
         K: Ord + Deserialize<'de>,
     {
-        crate::encoding::wire::ascending(deserializer, "the keys of a report")
+        crate::codec::wire::ascending(deserializer, "the keys of a report")
     }
 }
 
@@ -163,45 +189,5 @@ impl<K> Default for MergeReport<K> {
             conflicting: Vec::new(),
             grew: false,
         }
-    }
-}
-
-impl<K: Ord + Clone + Debug + Hash, S: Cell> Causal<DotMap<K, S>> {
-    /// Joins `other` like [`join`](Lattice::join), at the same cost, and reports which keys
-    /// changed.
-    ///
-    /// As in [`contains_key`](DotMap::contains_key), a key counts as present while it has any live
-    /// event, even a tombstone that is invisible to readers.
-    pub fn join_report(&mut self, other: &Self) -> MergeReport<K> {
-        let mut report = MergeReport::default();
-        if self.is_known_equal(other) {
-            return report;
-        }
-        self.store.join_telling(
-            &self.context,
-            &other.store,
-            &other.context,
-            |key, was, is| {
-                let values = is.map_or(0, |value| value.sibling_count().max(1));
-                report.note(key.clone(), Change::between(usize::from(was), values));
-            },
-        );
-        report.grew = self.context.join(&other.context) || !report.is_empty();
-        report
-    }
-}
-
-impl<K: Ord + Clone + Debug + Hash, S: Cell> CausalReplica<DotMap<K, S>> {
-    /// Joins a state or a delta, and reports which keys changed.
-    ///
-    /// # Errors
-    /// [`IdentityReused`] if `other` refers to a dot that has this replica's ID but that this
-    /// replica did not generate.
-    pub fn join_report(
-        &mut self,
-        other: &Causal<DotMap<K, S>>,
-    ) -> Result<MergeReport<K>, IdentityReused> {
-        self.check_identity(other)?;
-        Ok(self.state_mut().join_report(other))
     }
 }

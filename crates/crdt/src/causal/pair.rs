@@ -2,11 +2,10 @@
 
 use crate::causal::dot_store::count_digest;
 use crate::causal::search::Search;
-use crate::causal::{CausalContext, Dot, DotRange, DotStore, Edit, Knows, Stable};
+use crate::causal::{CausalContext, Cell, Dot, DotRange, DotStore, Edit, Knows, Stable};
 use crate::clock::Timestamp;
-use crate::encoding::InvalidBytes;
+use crate::codec::InvalidBytes;
 use crate::lattice::Lattice as _;
-use crate::store::Cell;
 
 /// A pair of dot stores is a record with two fields, such as a title and a set of tags. Nest pairs
 /// to get more fields.

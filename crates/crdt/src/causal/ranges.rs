@@ -5,6 +5,8 @@ pub(crate) mod text;
 
 use smallvec::SmallVec;
 
+use crate::collections::count_before;
+
 /// Counters `first..=last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Range {
@@ -15,17 +17,6 @@ pub(crate) struct Range {
 /// A set of counters as sorted ranges that neither overlap nor touch; so equal sets are equal lists.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Ranges(SmallVec<[Range; 1]>);
-
-/// How many items of a sorted list come before what is looked for: a search in steps that double, so that whoever
-/// looks up ascending items, each from where the last was, takes as long as the shorter of two lists, not the longer.
-pub(crate) fn count_before<T>(list: &[T], is_before: impl Fn(&T) -> bool) -> usize {
-    let mut end = 1;
-    while list.get(end - 1).is_some_and(&is_before) {
-        end *= 2;
-    }
-    let (start, end) = ((end / 2).min(list.len()), end.min(list.len()));
-    start + list[start..end].partition_point(is_before)
-}
 
 /// The ranges that do not end before `counter`.
 fn reaching(ranges: &[Range], counter: u64) -> &[Range] {
@@ -257,7 +248,7 @@ mod wire {
     //! counts the absent counters before the range, a length is one less than the number of counters in it.
 
     use super::{Range, Ranges};
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use alloc::vec::Vec;
 
     impl Ranges {

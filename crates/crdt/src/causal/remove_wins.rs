@@ -1,9 +1,8 @@
 //! The one core of everything in which a concurrent removal wins: live adds and live removes.
 
-use crate::causal::{CausalContext, Dot, DotSet, DotStore, Edit, Events, Knows, Stable};
+use crate::causal::{CausalContext, Cell, Dot, DotSet, DotStore, Edit, Events, Knows, Stable};
 use crate::clock::Timestamp;
-use crate::encoding::InvalidBytes;
-use crate::store::Cell;
+use crate::codec::InvalidBytes;
 
 /// The adds and the removes of one element that no later operation has seen.
 ///
@@ -140,8 +139,7 @@ impl Cell for RemoveWins {
 #[cfg(feature = "serde")]
 mod wire {
     use super::RemoveWins;
-    use crate::causal::DotSet;
-    use crate::store::Cell as _;
+    use crate::causal::{Cell as _, DotSet};
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
 
@@ -163,7 +161,7 @@ mod wire {
     mod tests {
         use super::*;
         use crate::causal::{Dot, ReplicaId};
-        use crate::encoding::InvalidBytes;
+        use crate::codec::InvalidBytes;
 
         #[test]
         fn a_dot_that_is_an_add_and_a_remove_is_refused() {

@@ -9,10 +9,9 @@ use core::ops::Deref;
 
 use crate::causal::edit::{Edit, minted_before};
 use crate::causal::{
-    BehindFrontier, Causal, CausalContext, Digest, DotStore, Frontier, JoinError, NotStable,
-    ReadContext, ReadContextError, ReplicaId, Report, Stability,
+    BehindFrontier, Causal, CausalContext, CounterOverflow, Digest, DotStore, Frontier, JoinError,
+    NotStable, ReadContext, ReadContextError, ReplicaId, Report, Stability,
 };
-use crate::counter::CounterOverflow;
 use crate::lattice::Lattice;
 
 /// Identifies a replicated object. The application chooses the ID, and all replicas of the object
@@ -23,7 +22,7 @@ use crate::lattice::Lattice;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct ObjectId(
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] pub u64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );
 
 /// One replica of a causal CRDT. It owns a [`Causal`] state, applies local changes and joins remote
@@ -220,14 +219,14 @@ impl<S: DotStore> CausalReplica<S> {
         &mut self,
         delta: &mut Causal<S>,
         is_needed: bool,
-        format: crate::document::Format,
+        format: crate::codec::Format,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, bool) {
         self.apply(None, delta, |edit| {
             let events = edit.parts().2;
             events.format = format;
             // In the compatible format, `Edit::parts` promises the whole delta.
-            events.needs_delta = is_needed || format == crate::document::Format::Compatible;
+            events.needs_delta = is_needed || format == crate::codec::Format::Compatible;
             (change(edit), Edit::modification_count(edit) > 0)
         })
     }
@@ -452,11 +451,11 @@ impl<S: DotStore> CausalReplica<S> {
         Err(BehindFrontier { missing })
     }
 
-    pub(super) const fn state_mut(&mut self) -> &mut Causal<S> {
+    pub(crate) const fn state_mut(&mut self) -> &mut Causal<S> {
         &mut self.state
     }
 
-    pub(super) fn check_identity(&self, other: &Causal<S>) -> Result<(), IdentityReused> {
+    pub(crate) fn check_identity(&self, other: &Causal<S>) -> Result<(), IdentityReused> {
         let counter = other.context.last_counter(self.id);
         IdentityReused::check(self.id, self.minted, counter)
     }

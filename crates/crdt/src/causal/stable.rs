@@ -323,7 +323,7 @@ impl PartialOrd for Stability {
             let mut reports = a.reports.iter();
             reports.all(|(member, mine)| b.reports.get(member).is_some_and(|theirs| mine <= theirs))
         };
-        crate::laws::order_of_inclusion(below(self, other), below(other, self))
+        crate::lattice::order_of_inclusion(below(self, other), below(other, self))
     }
 }
 
@@ -357,7 +357,7 @@ impl fmt::Display for Frontier {
 mod wire {
     use super::Stability;
     use crate::causal::{Digest, ObjectId, ReplicaId};
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

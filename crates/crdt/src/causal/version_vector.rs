@@ -7,8 +7,7 @@ use core::hash::{Hash, Hasher};
 use either::Either;
 use smallvec::SmallVec;
 
-use crate::causal::{Dot, ReplicaId};
-use crate::counter::CounterOverflow;
+use crate::causal::{CounterOverflow, Dot, ReplicaId};
 use crate::lattice::{Difference, Lattice};
 
 /// Replicas kept inline, without a heap allocation.
@@ -313,9 +312,9 @@ impl PartialOrd for VersionVector {
                 below &= mine <= theirs;
                 above &= mine >= theirs;
             }
-            return crate::laws::order_of_inclusion(below, above);
+            return crate::lattice::order_of_inclusion(below, above);
         }
-        crate::laws::order_of_inclusion(other.dominates(self), self.dominates(other))
+        crate::lattice::order_of_inclusion(other.dominates(self), self.dominates(other))
     }
 }
 
@@ -353,8 +352,8 @@ impl fmt::Debug for VersionVector {
 mod wire {
     use super::VersionVector;
     use crate::causal::ReplicaId;
-    use crate::encoding::InvalidBytes;
-    use crate::encoding::wire::{MaybeCompact, Number, compact};
+    use crate::codec::InvalidBytes;
+    use crate::codec::wire::{MaybeCompact, Number, compact};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -488,7 +487,7 @@ mod tests {
                 assert_eq!(a.dominates(&b), above);
                 assert_eq!(
                     a.partial_cmp(&b),
-                    crate::laws::order_of_inclusion(below, above)
+                    crate::lattice::order_of_inclusion(below, above)
                 );
                 let mut joined = a.clone();
                 assert_eq!(joined.join(&b), !above, "{a} {b}");

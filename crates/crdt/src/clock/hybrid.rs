@@ -57,10 +57,10 @@ const SLOT_BITS: u32 = 10;
 #[cfg_attr(feature = "serde", serde(try_from = "Wire"))]
 pub struct HybridClock {
     /// The last timestamp given or observed, without its slot.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     last: u64,
     slot: u16,
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     drift_bound_ms: u64,
 }
 
@@ -204,10 +204,10 @@ impl fmt::Display for HybridClock {
 #[cfg(feature = "serde")]
 #[derive(serde::Deserialize)]
 struct Wire {
-    #[serde(with = "crate::encoding::wire::number")]
+    #[serde(with = "crate::codec::wire::number")]
     last: u64,
     slot: u16,
-    #[serde(with = "crate::encoding::wire::number")]
+    #[serde(with = "crate::codec::wire::number")]
     drift_bound_ms: u64,
 }
 

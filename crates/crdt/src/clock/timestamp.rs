@@ -11,7 +11,7 @@ use core::fmt;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct Timestamp(
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] pub u64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );
 
 impl fmt::Display for Timestamp {

@@ -8,7 +8,7 @@ use core::slice;
 use either::Either;
 use smallvec::SmallVec;
 
-use crate::causal::ranges::count_before;
+use crate::collections::count_before;
 use crate::memory_use::{spilled_bytes, tree_bytes};
 
 /// The most entries that are stored as a list, which bounds the entries that an insertion moves.

@@ -419,7 +419,7 @@ mod wire {
         V: Clone + Deserialize<'de>,
     {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let entries = crate::encoding::wire::ascending_keys(deserializer, "keys of a map")?;
+            let entries = crate::codec::wire::ascending_keys(deserializer, "keys of a map")?;
             Ok(Self::from_ascending(entries))
         }
     }

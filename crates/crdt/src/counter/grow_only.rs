@@ -3,19 +3,8 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::causal::{Dot, ReplicaId, VersionVector};
+use crate::causal::{CounterOverflow, Dot, ReplicaId, VersionVector};
 use crate::lattice::{Difference, Lattice};
-
-/// The error returned when a replica's counter would exceed `u64::MAX`.
-///
-/// Restoring a replica also returns this error if its dot counter is already so high that it could
-/// overflow. The cause is either the caller's argument or an invalid state. The state is unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the counter of replica {replica} would overflow 64 bits")]
-pub struct CounterOverflow {
-    /// The replica whose counter would overflow.
-    pub replica: ReplicaId,
-}
 
 /// A grow-only counter (G-Counter), which every replica can increment.
 ///

@@ -5,10 +5,8 @@ mod undo;
 
 use core::fmt;
 
-use crate::causal::{DotFun, Edit, forward_store};
-use crate::document::Crdt;
-use crate::laws::{Choices, Generate, Sample as _};
-use crate::store::Cell;
+use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
+use crate::traits::{Choices, Generate, Sample as _};
 
 /// A counter for a field of a struct, a value of a map or an item of a list. Its size does not
 /// depend on the number of increments.
@@ -87,8 +85,8 @@ pub struct Counter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Total(
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] i64,
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] i64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] i64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] i64,
 );
 
 impl Total {
@@ -171,6 +169,8 @@ impl Cell for Counter {
         !self.totals.is_empty()
     }
 }
+
+impl Clear for Counter {}
 
 impl Crdt for Counter {}
 

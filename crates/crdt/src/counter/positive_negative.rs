@@ -3,10 +3,9 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::causal::ReplicaId;
-use crate::counter::{CounterOverflow, GCounter};
-use crate::lattice::{Difference, Lattice};
-use crate::laws::product_order;
+use crate::causal::{CounterOverflow, ReplicaId};
+use crate::counter::GCounter;
+use crate::lattice::{Difference, Lattice, product_order};
 
 /// A positive-negative counter (PN-Counter), which every replica can increment and decrement.
 ///

@@ -8,11 +8,10 @@ use alloc::vec::Vec;
 use core::fmt;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, DotRange, DotStore, Edit, Knows};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore, Edit, Knows};
 use crate::clock::Timestamp;
-use crate::encoding::InvalidBytes;
+use crate::codec::InvalidBytes;
 use crate::lattice::Lattice as _;
-use crate::store::Cell;
 use run::{Run, Runs, overlaps};
 
 /// An observed-reset counter, which can be incremented, decremented, reset, and used as a value in
@@ -264,6 +263,10 @@ impl Cell for ResettableCounter {
         validate(&self.list())
     }
 }
+
+impl Clear for ResettableCounter {}
+
+impl Crdt for ResettableCounter {}
 
 impl fmt::Display for ResettableCounter {
     /// Formats the counter's value as a plain number.

@@ -6,8 +6,7 @@ pub use count::Count;
 
 use core::fmt;
 
-use crate::causal::{Dot, DotFun, DotStore, Edit, forward_store};
-use crate::store::Cell;
+use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 
 /// An observed-reset counter that stores one running total per writer, so that its size does not
 /// depend on the number of increments.

@@ -24,10 +24,10 @@ pub(super) struct Inbox {
 )]
 pub struct Gap {
     /// The sequence number of the next delta that the receiver expects.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub expected: u64,
     /// The sequence number of the first delta in the packet.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub first: u64,
 }
 

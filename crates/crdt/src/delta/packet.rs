@@ -22,9 +22,9 @@ use core::fmt;
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[must_use = "the packet must reach the peer it was made for"]
 pub struct Packet<L> {
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     first: u64,
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     last: u64,
     payload: L,
 }
@@ -64,7 +64,7 @@ impl<L: fmt::Display> fmt::Display for Packet<L> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Packet;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
 
@@ -72,9 +72,9 @@ mod wire {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             #[derive(Deserialize)]
             struct Wire<L> {
-                #[serde(with = "crate::encoding::wire::number")]
+                #[serde(with = "crate::codec::wire::number")]
                 first: u64,
-                #[serde(with = "crate::encoding::wire::number")]
+                #[serde(with = "crate::codec::wire::number")]
                 last: u64,
                 payload: L,
             }

@@ -15,6 +15,7 @@
 macro_rules! __impl_store {
     ([$($generics:tt)*] $Self:ty, [$($bounds:tt)*] $name:literal) => {
         const _: () = {
+            use $crate::causal as __causal;
             use $crate::derived::store as __store;
 
             #[automatically_derived]
@@ -56,57 +57,59 @@ macro_rules! __impl_store {
             }
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::causal::DotStore for $Self where $($bounds)* {
+            impl<$($generics)*> __causal::DotStore for $Self where $($bounds)* {
                 fn is_bottom(&self) -> bool {
                     __store::is_bottom(self)
                 }
 
-                fn dots(&self) -> impl ::core::iter::Iterator<Item = $crate::causal::Dot> + '_ {
+                fn dots(&self) -> impl ::core::iter::Iterator<Item = __causal::Dot> + '_ {
                     __store::dots(self)
                 }
 
-                fn dot_ranges(&self) -> impl ::core::iter::Iterator<Item = $crate::causal::DotRange> + '_ {
+                fn dot_ranges(
+                    &self,
+                ) -> impl ::core::iter::Iterator<Item = __causal::DotRange> + '_ {
                     __store::dot_ranges(self)
                 }
 
-                fn is_live(&self, dot: $crate::causal::Dot) -> bool {
+                fn is_live(&self, dot: __causal::Dot) -> bool {
                     __store::is_live(self, dot)
                 }
 
-                fn live_of(&self, events: &$crate::causal::CausalContext) -> $crate::causal::CausalContext {
+                fn live_of(&self, events: &__causal::CausalContext) -> __causal::CausalContext {
                     __store::live_of(self, events)
                 }
 
                 fn search_dots(
                     &self,
-                    among: ::core::option::Option<&$crate::causal::CausalContext>,
-                    search: &mut $crate::causal::Search,
+                    among: ::core::option::Option<&__causal::CausalContext>,
+                    search: &mut __causal::Search,
                 ) {
                     __store::search_dots(self, among, search);
                 }
 
                 fn join(
                     &mut self,
-                    mine: &impl $crate::causal::Knows,
+                    mine: &impl __causal::Knows,
                     other: &Self,
-                    theirs: &impl $crate::causal::Knows,
+                    theirs: &impl __causal::Knows,
                 ) -> bool {
                     __store::join(self, mine, other, theirs)
                 }
 
-                fn unknown_to(&self, known: &impl $crate::causal::Knows) -> Self {
+                fn unknown_to(&self, known: &impl __causal::Knows) -> Self {
                     __store::unknown_to(self, known)
                 }
 
-                fn losers_in(&self, other: &Self) -> $crate::causal::CausalContext {
+                fn losers_in(&self, other: &Self) -> __causal::CausalContext {
                     __store::losers_in(self, other)
                 }
 
-                fn conflict(&self, other: &Self) -> ::core::option::Option<$crate::causal::Dot> {
+                fn conflict(&self, other: &Self) -> ::core::option::Option<__causal::Dot> {
                     __store::conflict(self, other)
                 }
 
-                fn purge(&mut self, stable: &$crate::causal::Stable) -> $crate::causal::CausalContext {
+                fn purge(&mut self, stable: &__causal::Stable) -> __causal::CausalContext {
                     __store::purge(self, stable)
                 }
 
@@ -124,7 +127,7 @@ macro_rules! __impl_store {
             }
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::store::Cell for $Self where $($bounds)* {
+            impl<$($generics)*> __causal::Cell for $Self where $($bounds)* {
                 const PROVES_ITSELF: bool = false;
 
                 fn is_visible(&self) -> bool {
@@ -145,11 +148,15 @@ macro_rules! __impl_store {
             }
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::causal::Clear for $Self where $($bounds)* {}
+            impl<$($generics)*> __causal::Clear for $Self where $($bounds)* {}
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::document::Crdt for $Self where $($bounds)* {
-                fn locate(&self, dots: &$crate::causal::CausalContext, paths: &mut $crate::document::Paths) {
+            impl<$($generics)*> __causal::Crdt for $Self where $($bounds)* {
+                fn locate(
+                    &self,
+                    dots: &__causal::CausalContext,
+                    paths: &mut $crate::document::Paths,
+                ) {
                     __store::locate(self, dots, paths);
                 }
             }
@@ -172,7 +179,10 @@ macro_rules! __impl_generate {
             $(for<'__a> $store: $crate::laws::Generate,)*
             $(for<'__a> $key: $crate::laws::Sample,)*
         {
-            fn generate(_edit: &mut $crate::causal::Edit<'_, Self>, choices: &mut $crate::laws::Choices) {
+            fn generate(
+                _edit: &mut $crate::causal::Edit<'_, Self>,
+                choices: &mut $crate::laws::Choices,
+            ) {
                 match choices.pick(<[usize]>::len(&[$($index),*])) {
                     $($index => {
                         let mut field = $crate::derived::project(_edit, $field.get_mut);
@@ -243,7 +253,7 @@ macro_rules! __impl_serde {
             impl<'__de, $($generics)*> __wire::ReadFields<'__de> for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::document::Crdt + __wire::Deserialize<'__de>,)*
+                $(for<'__a> $store: $crate::causal::Crdt + __wire::Deserialize<'__de>,)*
                 $($key: __wire::Deserialize<'__de>,)*
             {
                 fn read_field<__A: __wire::MapAccess<'__de>>(
@@ -262,7 +272,7 @@ macro_rules! __impl_serde {
             impl<'__de, $($generics)*> __wire::Deserialize<'__de> for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::document::Crdt + __wire::Deserialize<'__de>,)*
+                $(for<'__a> $store: $crate::causal::Crdt + __wire::Deserialize<'__de>,)*
                 $($key: __wire::Deserialize<'__de>,)*
             {
                 fn deserialize<__D: __wire::Deserializer<'__de>>(

@@ -3,7 +3,7 @@
 use core::cmp::Ordering;
 
 use super::{LatticeField, Product, ProductVisitor};
-use crate::laws::product_order;
+use crate::lattice::product_order;
 
 /// Joins each field. Returns `true` if any field changed.
 pub fn join<S: Product>(this: &mut S, other: &S) -> bool {

@@ -8,9 +8,8 @@ use smallvec::SmallVec;
 
 use super::{Field, Struct, StructVisitor};
 use crate::causal::dot_store::count_digest;
-use crate::causal::{CausalContext, Dot, DotRange, Knows, Search, Stable};
-use crate::document::{Crdt, Paths};
-use crate::encoding::InvalidBytes;
+use crate::causal::{CausalContext, Crdt, Dot, DotRange, Knows, Paths, Search, Stable};
+use crate::codec::InvalidBytes;
 use crate::lattice::Lattice as _;
 
 /// Creates the struct whose fields are all empty.

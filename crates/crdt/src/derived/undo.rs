@@ -3,7 +3,7 @@
 use super::{Enum, Field, project};
 use crate::causal::{CausalContext, DotStore, Edit};
 use crate::document::OneOf;
-use crate::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Undo};
 
 /// Returns the inverse of the change to one field.
 pub fn inverse<S: DotStore + 'static, F: Undo>(

@@ -9,8 +9,8 @@ use serde::ser::Error as _;
 
 pub use serde::{self, Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::encoding::cbor::tree::{self, Keys, SKIPPED, Tree};
-use crate::encoding::cbor::{Bytes, CHANGED, invalid};
+use crate::codec::cbor::tree::{self, Keys, SKIPPED, Tree};
+use crate::codec::cbor::{Bytes, CHANGED, invalid};
 
 /// The bounds of the serde implementations. Each direction runs the other one as a check.
 pub trait Stored: Serialize + DeserializeOwned + super::ValueField {}

@@ -101,7 +101,8 @@ macro_rules! __impl_stored_value {
             }
 
             impl<$($generics)*> $crate::encoding::Shape for $($this)* {
-                const SHAPE: u32 = $crate::encoding::shape_of(::core::concat!("value ", $name), &[]);
+                const SHAPE: u32 =
+                    $crate::encoding::shape_of(::core::concat!("value ", $name), &[]);
             }
 
             impl<$($generics)*> __value::Serialize for $($this)* {

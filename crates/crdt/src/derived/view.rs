@@ -8,7 +8,7 @@ pub use serde_json::Value;
 use super::{Enum, Field, project, select};
 use crate::causal::{CausalContext, Edit};
 use crate::document::OneOf;
-use crate::view::{Patches, View, ViewError, each_entry, write};
+use crate::traits::view::{Patches, View, ViewError, each_entry, write};
 
 /// The result of the functions in this module.
 pub type Viewed<T = ()> = Result<T, ViewError>;

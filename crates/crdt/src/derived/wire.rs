@@ -16,8 +16,8 @@ pub use serde::ser::SerializeMap;
 pub use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Struct, StructVisitor, store};
-use crate::document::Crdt;
-use crate::encoding::InvalidBytes;
+use crate::causal::Crdt;
+use crate::codec::InvalidBytes;
 
 const SHAPE_FOLLOWS: u8 = 0xff;
 
@@ -27,7 +27,7 @@ const SHAPE_FOLLOWS: u8 = 0xff;
 pub struct Probe<T>(PhantomData<T>);
 
 #[cfg(feature = "postcard")]
-impl<T: crate::encoding::Shape> Probe<T> {
+impl<T: crate::codec::Shape> Probe<T> {
     /// The shape of `T`.
     pub const SHAPE: Option<u32> = Some(T::SHAPE);
 }

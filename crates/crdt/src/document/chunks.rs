@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Crdt, Document, DocumentError, Format};
 use crate::causal::{Causal, ReplicaId};
-use crate::encoding::Shape;
+use crate::codec::Shape;
 pub(super) use stored::{Ancestry, load};
 use stored::{Contents, Header, Stored};
 

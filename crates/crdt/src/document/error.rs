@@ -3,8 +3,8 @@
 use alloc::string::{String, ToString as _};
 
 use crate::causal::{ObjectId, ReplicaId};
-use crate::encoding::compact::{Fault, printable};
-use crate::encoding::{EnvelopeError, InvalidBytes};
+use crate::codec::compact::{Fault, printable};
+use crate::codec::{EnvelopeError, InvalidBytes};
 
 /// The reason why an operation on a [`Document`](super::Document) failed. The document is
 /// unchanged.
@@ -104,7 +104,7 @@ pub enum DocumentError {
     /// Plain data does not fit the type of the document.
     #[cfg(feature = "json")]
     #[error(transparent)]
-    View(#[from] crate::view::ViewError),
+    View(#[from] crate::traits::view::ViewError),
 }
 
 /// Explains why the payload of an intact file or message does not decode.

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use crate::causal::{Causal, ReplicaId};
-use crate::document::{Crdt, Document};
+use crate::causal::{Causal, Crdt, ReplicaId};
+use crate::document::Document;
 use crate::lattice::{Difference as _, Lattice as _};
 
 /// The state that the handle `handle` had at `version`.

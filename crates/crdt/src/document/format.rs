@@ -9,43 +9,15 @@ use super::DocumentError::Envelope;
 use super::error::{refused, refused_compatible, unreadable, unwritable};
 use super::{DocumentError, frame};
 use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
-use crate::encoding::compact::{self, Tables};
-use crate::encoding::envelope::depth::Limit;
-use crate::encoding::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with, encode_with};
-use crate::encoding::{EnvelopeError, Enveloped, Shape};
+use crate::codec::compact::{self, Tables};
+use crate::codec::envelope::depth::Limit;
+use crate::codec::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with, encode_with};
+use crate::codec::{EnvelopeError, Enveloped, Format, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
 ///
 /// To enforce a lower limit on untrusted input, check its length before you pass it in.
 pub const MAX_DOCUMENT_BYTES: usize = 256 << 20;
-
-/// The format in which a [`Document`](super::Document) writes files and sync messages.
-///
-/// A document reads both formats. Choose [`Compact`](Self::Compact) unless a program that lacks
-/// that format must read the data.
-///
-/// ```
-/// use crdt::document::Format;
-/// use crdt::{Document, Text};
-///
-/// let mut note = Document::<Text>::new()?.with_format(Format::Compact);
-/// note.change(|text| text.push_str("Hello"));
-/// let reopened = Document::<Text>::open(&note.save()?)?;
-/// assert_eq!(reopened.format(), Format::Compact);
-/// # Ok::<(), crdt::document::DocumentError>(())
-/// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-#[non_exhaustive]
-pub enum Format {
-    /// The [envelope](crate::encode) of version 3, which every program with documents reads.
-    #[default]
-    Compatible,
-    /// The envelope of version 4, which writes each replica ID and each short key once, and lets
-    /// `Json` nest 128 levels deep.
-    ///
-    /// A program without this format refuses it with [`EnvelopeError::UnknownVersion`].
-    Compact,
-}
 
 /// A saved document. `S` is a [`Causal`] state or a reference to one.
 #[derive(Serialize, Deserialize)]

@@ -7,12 +7,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::chunks::{Ancestry, load};
-use super::format::{File, Format};
+use super::format::File;
 use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
 use crate::causal::{Causal, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId};
-use crate::encoding::Shape;
+use crate::codec::{Format, Shape};
 use crate::lattice::Difference as _;
 
 /// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading.

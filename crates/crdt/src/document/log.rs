@@ -7,7 +7,7 @@ use postcard::ser_flavors::Size;
 use serde::Serialize;
 
 use crate::causal::{Causal, DotStore, ReplicaId};
-use crate::encoding::compact::{self, Tables};
+use crate::codec::compact::{self, Tables};
 use crate::lattice::Lattice as _;
 
 /// The most deltas that are kept. It bounds the joins that one message takes.

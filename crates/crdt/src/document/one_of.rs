@@ -5,10 +5,10 @@ use core::fmt;
 use core::hash::{Hash, Hasher};
 
 use super::{Crdt, Paths};
+use crate::causal::edit::project;
 use crate::causal::{CausalContext, Clear, Edit, forward_store, remove_observed};
-use crate::derived::{Enum, project};
-use crate::laws::{Choices, Generate};
 use crate::register::Register;
+use crate::traits::{Choices, Generate};
 
 /// One variant of an enum with `#[derive(Crdt)]`, whose fields merge like those of a struct.
 ///
@@ -81,6 +81,20 @@ impl<E: Enum> Edit<'_, OneOf<E>> {
     pub fn clear(&mut self) {
         remove_observed(self, &CausalContext::default());
     }
+}
+
+/// An enum with `#[derive(Crdt)]`.
+#[diagnostic::on_unimplemented(message = "`{Self}` is not an enum with `#[derive(Crdt)]`")]
+pub trait Enum: Sized {
+    /// A derived struct with the fields of all variants.
+    type Fields: Crdt;
+    /// The names of the variants in Rust.
+    const NAMES: &'static [&'static str];
+    /// The stored names of the variants.
+    const STORED_NAMES: &'static [&'static str];
+
+    /// Returns the variant `index`.
+    fn variant(fields: &Self::Fields, index: usize) -> &Self;
 }
 
 /// Switches to the variant `index` unless it is current, and returns an edit of all fields.
@@ -161,14 +175,14 @@ impl<E: Enum> fmt::Debug for OneOf<E> {
 }
 
 #[cfg(feature = "postcard")]
-impl<E: Enum<Fields: crate::encoding::Shape>> crate::encoding::Shape for OneOf<E> {
+impl<E: Enum<Fields: crate::codec::Shape>> crate::codec::Shape for OneOf<E> {
     const SHAPE: u32 =
-        crate::encoding::shape_of("one of", &[<E::Fields as crate::encoding::Shape>::SHAPE]);
+        crate::codec::shape_of("one of", &[<E::Fields as crate::codec::Shape>::SHAPE]);
 }
 
 #[cfg(feature = "postcard")]
-impl<E: Enum<Fields: crate::encoding::Shape>> crate::encoding::Enveloped for OneOf<E> {
-    const KIND: u16 = crate::encoding::envelope::ONE_OF;
+impl<E: Enum<Fields: crate::codec::Shape>> crate::codec::Enveloped for OneOf<E> {
+    const KIND: u16 = crate::codec::envelope::ONE_OF;
 }
 
 #[cfg(feature = "serde")]

@@ -36,8 +36,8 @@ use super::DocumentError::{Envelope, UnknownField};
 use super::format::{Message, decode};
 use super::{Crdt, Document, DocumentError, Format, Path};
 use crate::causal::Causal;
-use crate::encoding::EnvelopeError::{Invalid, InvalidValue};
-use crate::encoding::Shape;
+use crate::codec::EnvelopeError::{Invalid, InvalidValue};
+use crate::codec::Shape;
 use compact::Outcome;
 use packet::{Content, Packet, Route};
 

@@ -7,8 +7,8 @@ use twox_hash::XxHash3_64;
 use super::format::File;
 use super::{Document, DocumentError, Format};
 use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
-use crate::encoding::Shape;
-use crate::view::View;
+use crate::codec::Shape;
+use crate::traits::view::View;
 
 /// Stands for every document in the hash of a template, because a cluster that imports a document
 /// changes its ID. The value is arbitrary, and frozen.
@@ -37,7 +37,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// [`DocumentError::View`] if `plain` does not fit `T`, and the errors of [`save`](Self::save).
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
-        let mut json = crate::view::to_json(plain)?;
+        let mut json = crate::traits::view::to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         json.sort_all_objects();
         let (document, format) = (ANY_DOCUMENT, self.format());

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::causal::{Edit, RemoveWins, forward_store};
+use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
 
 /// A boolean flag in which a disable wins over a concurrent enable. It is initially disabled.
 ///
@@ -80,6 +80,10 @@ impl Edit<'_, DisableWinsFlag> {
 }
 
 forward_store!([] DisableWinsFlag, marks, |this| this.is_enabled());
+
+impl Clear for DisableWinsFlag {}
+
+impl Crdt for DisableWinsFlag {}
 
 impl fmt::Display for DisableWinsFlag {
     /// Formats the flag as `enabled` or `disabled`.

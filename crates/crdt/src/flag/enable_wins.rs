@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::causal::{DotSet, Edit, forward_store};
+use crate::causal::{Clear, Crdt, DotSet, Edit, forward_store};
 
 /// A boolean flag in which an enable wins over a concurrent disable. It is initially disabled and
 /// leaves no tombstones.
@@ -79,6 +79,10 @@ impl Edit<'_, EnableWinsFlag> {
 }
 
 forward_store!([] EnableWinsFlag, enables, |this| this.is_enabled());
+
+impl Clear for EnableWinsFlag {}
+
+impl Crdt for EnableWinsFlag {}
 
 impl fmt::Display for EnableWinsFlag {
     /// Formats the flag as `enabled` or `disabled`.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::Json;
 use crate::causal::Edit;
-use crate::laws::{Choices, Generate, Sample as _};
+use crate::traits::{Choices, Generate, Sample as _};
 
 impl Generate for Json {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {

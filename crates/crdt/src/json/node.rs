@@ -9,7 +9,7 @@ use serde_json::{Number, Value};
 
 use super::store::Boxed;
 use crate::causal::Edit;
-use crate::encoding::wire::number;
+use crate::codec::wire::number;
 use crate::float::Float;
 use crate::map::DotMap;
 use crate::register::Register;

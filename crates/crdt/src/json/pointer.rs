@@ -8,9 +8,9 @@ use smallvec::SmallVec;
 
 use super::node::{Head, Node};
 use super::{JsonError, max_depth};
-use crate::causal::Dot;
+use crate::causal::path::{Path, escape};
+use crate::causal::{Dot, Segment};
 use crate::collections::sorted_map::Place;
-use crate::document::{Path, Segment};
 
 /// The address of a value in a [`Json`](super::Json) document. Methods convert it from one of
 /// these:
@@ -177,10 +177,6 @@ impl<'n> Route<'n> {
 fn parse_index(text: &str) -> Option<usize> {
     let is_plain = text == "0" || !text.starts_with(['0', '+']);
     text.parse().ok().filter(|_| is_plain)
-}
-
-pub(crate) fn escape(key: &str) -> String {
-    key.replace('~', "~0").replace('/', "~1")
 }
 
 fn parse(mut rest: &str) -> Option<SmallVec<[Token<'_>; 4]>> {

@@ -5,12 +5,10 @@ use alloc::boxed::Box;
 use super::Json;
 use super::node::Node;
 use crate::causal::search::live_ranges;
-use crate::causal::{CausalContext, Dot, DotRange, DotStore, Edit};
-use crate::causal::{Knows, Search, Stable, forward_store, live_digest};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore};
+use crate::causal::{Edit, Knows, Paths, Search, Stable, forward_store, live_digest};
 use crate::clock::Timestamp;
-use crate::document::{Crdt, Paths};
-use crate::encoding::InvalidBytes;
-use crate::store::Cell;
+use crate::codec::InvalidBytes;
 
 /// A store that takes one word while it is empty, and that may contain its own type.
 ///
@@ -127,6 +125,8 @@ impl Cell for Node {
         Ok(())
     }
 }
+
+impl Clear for Json {}
 
 impl Crdt for Node {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {

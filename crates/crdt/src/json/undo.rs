@@ -5,8 +5,7 @@ use super::assign::discard;
 use super::node::{Head, Node, NodeEdit, edit_array, edit_object, edit_text, register};
 use crate::causal::CausalContext;
 use crate::sequence::{List, Text};
-use crate::undo::containers::inverse_of;
-use crate::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Undo, inverse_of};
 
 impl Undo for Json {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::Json;
 use super::node::{Head, Node};
 use crate::causal::{CausalContext, Edit};
-use crate::view::{Patches, View, ViewError};
+use crate::traits::view::{Patches, View, ViewError};
 
 impl View for Json {
     fn to_json(&self) -> Result<Value, ViewError> {

@@ -10,11 +10,11 @@ use super::error::TOO_DEEP;
 use super::node::{Head, Node, Object};
 use super::store::Boxed;
 use super::{Json, JsonError, MAX_JSON_DEPTH, max_depth};
-use crate::encoding::compact::Deep;
-use crate::encoding::envelope::JSON;
-use crate::encoding::envelope::depth::Limit;
-use crate::encoding::wire::has_tables;
-use crate::encoding::{Enveloped, InvalidBytes, Shape, shape_of};
+use crate::codec::compact::Deep;
+use crate::codec::envelope::JSON;
+use crate::codec::envelope::depth::Limit;
+use crate::codec::wire::has_tables;
+use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::register::Register;
 use crate::sequence::{List, Text};
 

@@ -47,7 +47,7 @@ use crate::lattice::{Difference, Lattice};
     ))
 )]
 pub struct Max<T> {
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::option"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::option"))]
     value: Option<T>,
 }
 
@@ -149,7 +149,7 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
     ))
 )]
 pub struct Min<T> {
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::option"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::option"))]
     value: Option<Reverse<T>>,
 }
 

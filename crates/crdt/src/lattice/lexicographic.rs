@@ -55,7 +55,7 @@ use crate::lattice::{Difference, Lattice};
     ))
 )]
 pub struct LexicographicPair<A, B> {
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::option"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::option"))]
     parts: Option<(A, B)>,
 }
 

@@ -7,8 +7,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::RangeBounds;
 
-use crate::lattice::{Difference, Lattice};
-use crate::laws::product_order;
+use crate::lattice::{Difference, Lattice, product_order};
 use crate::memory_use::{MemoryUse, tree_bytes};
 
 /// A grow-only map whose values are lattices. A missing key is equivalent to a bottom (empty)
@@ -263,7 +262,7 @@ impl<K: fmt::Display, L: fmt::Display> fmt::Display for MapOf<K, L> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::MapOf;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use crate::lattice::Lattice;
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -280,8 +279,7 @@ mod wire {
         L: Lattice + Deserialize<'de>,
     {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let entries: Vec<(K, L)> =
-                crate::encoding::wire::ascending_keys(deserializer, "a map")?;
+            let entries: Vec<(K, L)> = crate::codec::wire::ascending_keys(deserializer, "a map")?;
             if entries.iter().any(|(_, value)| *value == L::default()) {
                 let error = InvalidBytes::Empty("an entry of a map");
                 return Err(serde::de::Error::custom(error));

@@ -3,8 +3,7 @@
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::lattice::{Difference, Lattice};
-use crate::laws::product_order;
+use crate::lattice::{Difference, Lattice, product_order};
 
 /// The product of two lattices: two states that are joined independently.
 ///

@@ -141,7 +141,7 @@ impl<T: Ord + Clone + fmt::Debug> Difference for SetUnion<T> {
 
 impl<T: Ord> PartialOrd for SetUnion<T> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        crate::laws::order_of_inclusion(
+        crate::lattice::order_of_inclusion(
             self.elements.is_subset(&other.elements),
             other.elements.is_subset(&self.elements),
         )
@@ -193,7 +193,7 @@ impl<T: fmt::Display> fmt::Display for SetUnion<T> {
 #[cfg(feature = "serde")]
 impl<'de, T: Ord + serde::Deserialize<'de>> serde::Deserialize<'de> for SetUnion<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let elements = crate::encoding::wire::ascending(deserializer, "a set")?;
+        let elements = crate::codec::wire::ascending(deserializer, "a set")?;
         Ok(elements.into_iter().collect())
     }
 }

@@ -4,27 +4,14 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use super::shrink::shrinking;
-use super::{Choice, Choices, History, LawViolation, Sample, Script, Subject, check_script};
+use super::{Choice, Choices, Generate, History};
+use super::{LawViolation, Sample, Script, Subject, check_script};
 use crate::causal::{Causal, CausalReplica, DotFun, DotSet, Edit, ObjectId, ReplicaId};
 use crate::counter::ResettableCounter;
-use crate::document::Crdt;
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::map::DotMap;
-use crate::register::Siblings;
+use crate::register::{MvCell, Siblings};
 use crate::set::{AddWinsSet, RemoveWinsSet};
-use crate::store::MvCell;
-
-/// A type that can make arbitrary changes to itself, so that [`check`] can test it.
-///
-/// `#[derive(Crdt)]` implements this trait if all fields do.
-#[diagnostic::on_unimplemented(
-    message = "the law kit cannot generate changes for `{Self}`",
-    note = "implement `crdt::laws::Sample` for each of your own key, element and value types in it"
-)]
-pub trait Generate: Crdt {
-    /// Makes one change that depends only on the current state and on `choices`.
-    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices);
-}
 
 /// Checks all laws for `T` on 64 fixed scripts of 24 steps each.
 ///

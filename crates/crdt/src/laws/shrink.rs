@@ -5,8 +5,8 @@ use core::iter;
 use core::ops::Range;
 
 use super::run::{Checked, Driver, Run};
-use super::sample::WIDE;
 use super::{Script, Step};
+use crate::traits::sample::WIDE;
 
 /// Runs `check` on `script`. If it fails, returns the violation of a script that has no failing
 /// candidate.

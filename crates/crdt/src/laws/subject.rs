@@ -8,7 +8,8 @@ use core::hash::Hash;
 use crate::causal::ReplicaId;
 use crate::clock::Timestamp;
 use crate::lattice::Difference;
-use crate::laws::{Choices, History, Sample};
+use crate::laws::History;
+use crate::traits::{Choices, Sample};
 
 /// The generated input from which [`Subject::op`] builds an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -2,10 +2,12 @@
 
 mod edit;
 mod joining;
+mod report;
 mod searching;
 #[cfg(feature = "serde")]
 mod wire;
 
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt::{self, Debug};
@@ -14,16 +16,16 @@ use core::ops::RangeBounds;
 
 use self::searching::index;
 use crate::causal::search::live_ranges;
-use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, Search, Stable, live_digest};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange};
+use crate::causal::{DotStore, Knows, Paths, Search, Segment, Stable, live_digest};
 use crate::clock::Timestamp;
+use crate::codec::InvalidBytes;
+use crate::collections::iterator::iterator;
 use crate::collections::lazy::Lazy;
 use crate::collections::sorted_map::{Pairs, Place, SortedMap};
 use crate::collections::text;
-use crate::encoding::InvalidBytes;
-use crate::iter::iterator;
 use crate::lattice::Lattice as _;
 use crate::map::key_index::KeyIndex;
-use crate::store::Cell;
 
 /// An observed-remove map (OR-Map) whose values are other CRDTs.
 ///
@@ -341,6 +343,18 @@ impl<K: Ord + Clone + Debug + Hash, S: Cell> Cell for DotMap<K, S> {
         self.values().try_for_each(Cell::validate)
     }
 }
+
+impl<K: Clone + Ord + Debug + fmt::Display + Hash, S: Crdt> Crdt for DotMap<K, S> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        for (key, value) in self.touched(dots) {
+            paths.enter(Segment::Key(key.to_string()), |paths| {
+                value.locate(dots, paths);
+            });
+        }
+    }
+}
+
+impl<K: Ord + Clone + Debug + Hash, S: Cell> Clear for DotMap<K, S> {}
 
 impl<K, S> Default for DotMap<K, S> {
     fn default() -> Self {

@@ -11,8 +11,8 @@ use core::fmt;
 use core::ops::RangeBounds;
 
 use crate::clock::Timestamp;
+use crate::collections::iterator::iterator;
 use crate::collections::sorted_map::{Pairs, SortedMap};
-use crate::iter::iterator;
 use crate::lattice::{Difference, Lattice};
 use crate::memory_use::MemoryUse;
 use crate::register::lww_order::LwwWrite;
@@ -294,7 +294,7 @@ where
 
 impl<K: Ord + Clone, V: Ord + Clone> PartialOrd for LwwMap<K, V> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        crate::laws::order_of_inclusion(self.is_below(other), other.is_below(self))
+        crate::lattice::order_of_inclusion(self.is_below(other), other.is_below(self))
     }
 }
 

@@ -5,11 +5,11 @@ use core::borrow::Borrow;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
-use crate::causal::{CausalContext, Clear, Edit, forward_store};
-use crate::document::{Crdt, Optional, Paths};
-use crate::iter::{DotMapIter, iterator};
-use crate::laws::{Choices, Generate, Sample};
-use crate::map::DotMap;
+use crate::causal::{CausalContext, Clear, Crdt, Edit, Paths, forward_store};
+use crate::collections::iterator::iterator;
+use crate::map::dot_map::DotMapIter;
+use crate::map::{DotMap, Optional};
+use crate::traits::{Choices, Generate, Sample};
 
 /// A map of records, in which a removed entry stays removed and an entry can be empty.
 ///

@@ -1,8 +1,8 @@
 use super::*;
 use crate::{
-    AddWinsSet, CausalReplica, DeltaBuffer, DisableWinsFlag, Edit, EnableWinsFlag, Lattice as _,
-    LwwCell, LwwEntry, LwwMap, LwwSet, MvCell, ObjectId, OrMap, Received, RemoveWinsSet,
-    ResettableCounter, Siblings, TwoPhaseSet,
+    AddWinsSet, Causal, CausalReplica, DeltaBuffer, DisableWinsFlag, DotStore, Edit,
+    EnableWinsFlag, Lattice as _, LwwCell, LwwEntry, LwwMap, LwwSet, MapReplica, MvCell, ObjectId,
+    OrMap, Received, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings, Timestamp, TwoPhaseSet,
 };
 
 fn edited<S: DotStore>(change: impl FnOnce(&mut Edit<'_, S>)) -> Causal<S> {

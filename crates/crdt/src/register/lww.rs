@@ -148,7 +148,7 @@ mod wire {
 
     #[derive(Deserialize)]
     #[serde(bound = "V: Deserialize<'de>")]
-    struct Value<V>(#[serde(with = "crate::encoding::wire::option")] Option<V>);
+    struct Value<V>(#[serde(with = "crate::codec::wire::option")] Option<V>);
 
     impl<V: Ord + Serialize> Serialize for LwwRegister<V> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -34,7 +34,7 @@ pub(crate) fn write_order<V: Ord>(
 pub(crate) struct LwwWrite<V> {
     pub(crate) timestamp: Timestamp,
     /// `None` for a tombstone.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::option"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::option"))]
     pub(crate) value: Option<V>,
 }
 

@@ -5,8 +5,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use smallvec::SmallVec;
 
-use crate::causal::{Dot, ReplicaId, VersionVector};
-use crate::counter::CounterOverflow;
+use crate::causal::{CounterOverflow, Dot, ReplicaId, VersionVector};
 use crate::lattice::{Difference, Lattice};
 
 /// One version in an [`MvRegister`]: a value and the vector clock of the write that produced it.
@@ -228,7 +227,7 @@ impl<V: Ord + Clone + fmt::Debug> Difference for MvRegister<V> {
 
 impl<V: Ord> PartialOrd for MvRegister<V> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        crate::laws::order_of_inclusion(self.is_covered_by(other), other.is_covered_by(self))
+        crate::lattice::order_of_inclusion(self.is_covered_by(other), other.is_covered_by(self))
     }
 }
 
@@ -248,7 +247,7 @@ impl<V: fmt::Display> fmt::Display for MvRegister<V> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{MvRegister, Version};
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use alloc::vec::Vec;
     use serde::{Deserialize, Deserializer, de::Error as _};
 

@@ -6,11 +6,10 @@ use core::cmp::Reverse;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::{DotFun, Edit, forward_store};
+use crate::causal::{Clear, Crdt, DotFun, Edit, forward_store};
 use crate::clock::Timestamp;
-use crate::document::Crdt;
 use crate::float::Float;
-use crate::laws::{Choices, Generate, Sample};
+use crate::traits::{Choices, Generate, Sample};
 
 /// A last-writer-wins register for a field of a struct, a value of a map or an item of a list.
 ///
@@ -181,6 +180,8 @@ impl<T> Default for Register<T> {
 }
 
 forward_store!([T: Clone + Ord + Debug + Hash] Register<T>, writes, |this| !this.writes.is_empty());
+
+impl<V: Ord + Clone + Debug + Hash> Clear for Register<V> {}
 
 impl<T: Clone + Ord + Debug + Hash> Crdt for Register<T> {}
 

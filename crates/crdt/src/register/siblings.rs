@@ -3,9 +3,8 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::{Causal, CausalReplica, Dot, DotFun};
-use crate::causal::{Edit, ReadContext, ReadContextError, forward_store};
-use crate::store::Cell;
+use crate::causal::{Causal, CausalReplica, Cell, Clear, Crdt};
+use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_store};
 
 /// The concurrent values (siblings) of one key in a Dynamo-style store, implemented as a dotted
 /// version vector set.
@@ -75,7 +74,7 @@ pub struct Siblings<V> {
 )]
 pub struct TooManySiblings {
     /// The maximum number of siblings that the put was allowed to leave.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub limit: usize,
 }
 
@@ -189,6 +188,10 @@ impl<V: Clone + Ord + Debug + Hash> Cell for Siblings<V> {
         self.len()
     }
 }
+
+impl<V: Ord + Clone + Debug + Hash> Clear for Siblings<V> {}
+
+impl<V: Clone + Ord + Debug + Hash> Crdt for Siblings<V> {}
 
 impl<V: fmt::Display> fmt::Display for Siblings<V> {
     /// Formats each sibling as `dot: value`, for example `{1.3: tea, 2.1: coffee}`.

@@ -1,7 +1,7 @@
 //! Positions that follow edits.
 
 use crate::causal::Dot;
-use crate::laws::{Choices, Sample};
+use crate::traits::{Choices, Sample};
 
 /// The neighbouring character to which a [`Cursor`] is attached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -17,15 +17,14 @@ use super::PositionError;
 use super::run::Run;
 use super::runs::Runs;
 use crate::causal::search::has_any;
-use crate::causal::{CausalContext, Dot, DotSet, DotStore, Edit, Knows, Stable, forward_store};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotSet};
+use crate::causal::{DotStore, Edit, Knows, Paths, Segment, Stable, forward_store};
 use crate::clock::Timestamp;
+use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
 use crate::collections::text;
-use crate::document::{Crdt, Paths, Segment};
-use crate::encoding::InvalidBytes;
-use crate::laws::{Choices, Generate};
 use crate::map::DotMap;
-use crate::store::Cell;
+use crate::traits::{Choices, Generate};
 
 /// The items by ID. The dot set keeps an item present while its value is empty.
 pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
@@ -263,6 +262,8 @@ impl<T: Crdt> Cell for List<T> {
         self.store.1.validate()
     }
 }
+
+impl<T: Crdt> Clear for List<T> {}
 
 impl<T: Crdt> Crdt for List<T> {
     /// Records the list's own path for insertions, removals and moves, and a path through

@@ -15,11 +15,12 @@ use smallvec::SmallVec;
 use self::blocks::{Blocks, Id};
 use self::span::{HAS_OUTER, HAS_RIGHT, Span, has_child};
 use self::spans::{At, Spans};
-use super::position::{ITEM_SIZE, Size, Unit, measure};
+use super::position::{ITEM_SIZE, Size, measure};
 use super::run::{Anchor, BLOCK, Head, Run, Side, first, max_len, plus, range};
 use super::runs::Runs;
 use crate::causal::{CausalContext, Dot, DotRange};
 use crate::memory_use::spilled_bytes;
+use crate::sequence::Unit;
 
 /// A join gives up after it has visited this many spans for each span and each new run, because
 /// building the order again is then faster.

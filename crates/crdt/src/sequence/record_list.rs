@@ -4,10 +4,9 @@ use core::fmt;
 use core::ops::Deref;
 
 use super::{List, PositionError};
-use crate::causal::{CausalContext, Clear, Edit, forward_store};
-use crate::document::{Crdt, Paths};
-use crate::iter::ListIter;
-use crate::laws::{Choices, Generate};
+use crate::causal::{CausalContext, Clear, Crdt, Edit, Paths, forward_store};
+use crate::sequence::list::iter::ListIter;
+use crate::traits::{Choices, Generate};
 
 /// A list of records, in which a removed item stays removed.
 ///

@@ -20,14 +20,11 @@ pub use self::mark::Expand;
 use self::mark::Mark;
 use self::spans::Spans;
 use super::{PositionError, Text};
-use crate::causal::{Clear, DotFun, DotStore as _, forward_store};
-use crate::document::Crdt;
-use crate::encoding::envelope::RICH_TEXT;
-use crate::encoding::{Enveloped, InvalidBytes, Shape, shape_of};
-use crate::view::ViewError;
-
-/// The character that stands for an embed.
-pub(crate) const EMBED: &str = "\u{fffc}";
+use crate::causal::{Clear, Crdt, DotFun, DotStore as _, forward_store};
+use crate::codec::envelope::RICH_TEXT;
+use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
+use crate::traits::view::ViewError;
+use crate::traits::view::ops::EMBED;
 
 /// Text with formats, such as bold, links and headings, and with embeds, such as images.
 ///

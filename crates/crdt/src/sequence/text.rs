@@ -25,13 +25,11 @@ use super::position::{check, check_range};
 use super::run::{BLOCK, split_chars};
 use super::runs::Runs;
 use super::{Bias, Cursor, PositionError, Unit};
-use crate::causal::{Edit, live_digest};
+use crate::causal::{Cell, Clear, Crdt, Edit, live_digest};
 use crate::clock::Timestamp;
+use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
-use crate::document::Crdt;
-use crate::encoding::InvalidBytes;
-use crate::laws::{Choices, Generate, Sample as _};
-use crate::store::Cell;
+use crate::traits::{Choices, Generate, Sample as _};
 
 /// Plain text that several replicas can edit at the same time.
 ///
@@ -382,6 +380,8 @@ impl Cell for Text {
         Ok(())
     }
 }
+
+impl Clear for Text {}
 
 impl Crdt for Text {}
 

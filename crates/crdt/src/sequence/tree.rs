@@ -18,7 +18,7 @@ mod siblings;
 #[cfg(feature = "json")]
 mod undo;
 #[cfg(feature = "json")]
-pub(crate) mod view;
+mod view;
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -26,13 +26,12 @@ use core::hash::{Hash, Hasher};
 
 use self::index::{Index, Placement};
 use super::{PositionError, Text};
-use crate::causal::{CausalContext, Clear, Dot, DotFun};
-use crate::causal::{DotSet, DotStore, Knows, Stable, forward_store};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun};
+use crate::causal::{DotSet, DotStore, Knows, Paths, Segment, Stable, forward_store};
+#[cfg(feature = "serde")]
+use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
-use crate::document::{Crdt, Paths, Segment};
-use crate::encoding::InvalidBytes;
 use crate::map::DotMap;
-use crate::store::Cell;
 
 type Layout = (Text, DotMap<Dot, DotFun<Placement>>);
 type Nodes<T> = DotMap<Dot, (DotSet, T)>;

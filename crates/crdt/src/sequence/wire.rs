@@ -34,9 +34,9 @@ use super::run::{Anchor, BLOCK, Content, Run, Side, max_len, plus, split_chars};
 use super::runs::Runs;
 use super::{List, Text};
 use crate::causal::{Dot, DotStore, ReplicaId};
+use crate::codec::InvalidBytes;
+use crate::codec::wire::has_tables;
 use crate::collections::small_map::SmallMap;
-use crate::encoding::InvalidBytes;
-use crate::encoding::wire::has_tables;
 
 /// The largest accepted counter. The margin lets the code add a run's length without overflow.
 const MAX_COUNTER: u64 = u64::MAX - 4 * BLOCK;

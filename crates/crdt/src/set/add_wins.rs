@@ -12,13 +12,12 @@ use hashbrown::HashSet;
 
 use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
-use crate::causal::{CausalContext, Dot, DotStore, Edit, Knows, value_index};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotStore, Edit, Knows, value_index};
 use crate::clock::Timestamp;
+use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
 use crate::collections::text;
-use crate::encoding::InvalidBytes;
 use crate::set::lookup::Lookup;
-use crate::store::Cell;
 
 /// An observed-remove set (OR-Set), in which an add wins over a concurrent remove of the same
 /// element. It leaves no tombstones.
@@ -411,6 +410,10 @@ impl<E: Eq + Clone + Debug + Hash> Cell for AddWinsSet<E> {
         Ok(())
     }
 }
+
+impl<E: Eq + Clone + Debug + Hash> Clear for AddWinsSet<E> {}
+
+impl<E: Clone + Eq + Debug + Hash> Crdt for AddWinsSet<E> {}
 
 impl<E: Debug> Debug for AddWinsSet<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,8 +6,9 @@ use core::fmt::{self, Debug};
 use core::ops::RangeBounds;
 
 use crate::clock::Timestamp;
-use crate::iter::{LwwMapIter, iterator};
+use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
+use crate::map::lww_map::LwwMapIter;
 use crate::map::{Behind, LwwMap};
 use crate::memory_use::MemoryUse;
 use crate::store::Horizon;

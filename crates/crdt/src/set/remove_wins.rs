@@ -5,10 +5,11 @@ use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::{Edit, RemoveWins, forward_store};
+use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
+use crate::collections::iterator::iterator;
 use crate::collections::text;
-use crate::iter::{DotMapIter, iterator};
 use crate::map::DotMap;
+use crate::map::dot_map::DotMapIter;
 
 /// A set in which a remove wins over a concurrent add of the same element.
 ///
@@ -181,6 +182,10 @@ impl<E> Default for RemoveWinsSet<E> {
 }
 
 forward_store!([E: Ord + Clone + Debug + Hash] RemoveWinsSet<E>, elements, |this| !this.is_empty());
+
+impl<E: Ord + Clone + Debug + Hash> Clear for RemoveWinsSet<E> {}
+
+impl<E: Clone + Ord + Debug + Hash> Crdt for RemoveWinsSet<E> {}
 
 impl<E: Debug> Debug for RemoveWinsSet<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

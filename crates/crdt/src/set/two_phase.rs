@@ -187,7 +187,7 @@ impl<T: Ord + Clone + fmt::Debug> Difference for TwoPhaseSet<T> {
 
 impl<T: Ord> PartialOrd for TwoPhaseSet<T> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        crate::laws::order_of_inclusion(self.is_below(other), other.is_below(self))
+        crate::lattice::order_of_inclusion(self.is_below(other), other.is_below(self))
     }
 }
 
@@ -230,7 +230,7 @@ impl<T: fmt::Display> fmt::Display for TwoPhaseSet<T> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::TwoPhaseSet;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use crate::lattice::SetUnion;
     use serde::{Deserialize, Deserializer};
 

@@ -9,12 +9,12 @@ use core::hash::{Hash, Hasher};
 use core::ops::{Bound, RangeBounds};
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, DotConflict, DotRange, DotStore, Knows, ReplicaId};
+use crate::causal::{CausalContext, Cell, Change, Dot};
+use crate::causal::{DotConflict, DotRange, DotStore, Knows, ReplicaId};
 use crate::clock::Timestamp;
-use crate::iter::iterator;
+use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
-use crate::store::Cell;
-use crate::store::change::{Change, Joined};
+use crate::store::change::Joined;
 use crate::store::cut::Interval;
 use crate::store::entries::{self, Entries};
 use crate::store::knowledge::Knowledge;
@@ -453,21 +453,21 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
     }
 
     /// Whether I1 holds and no dot is live under two keys.
-    pub(crate) fn validate(&self) -> Result<(), crate::encoding::InvalidBytes> {
+    pub(crate) fn validate(&self) -> Result<(), crate::codec::InvalidBytes> {
         for (key, cell) in self.entries.iter() {
             cell.validate()?;
             if cell.is_bottom() {
-                return Err(crate::encoding::InvalidBytes::Empty("a cell"));
+                return Err(crate::codec::InvalidBytes::Empty("a cell"));
             }
             let known = self.knowledge.of_key(key);
             if !known.unknown_of(&cell.dot_ranges().collect()).is_empty() {
-                return Err(crate::encoding::InvalidBytes::LiveDotUnknown);
+                return Err(crate::codec::InvalidBytes::LiveDotUnknown);
             }
         }
         let live = self.entries().flat_map(|(_, cell)| cell.dot_ranges());
         match CausalContext::of_disjoint(live) {
             Some(_) => Ok(()),
-            None => Err(crate::encoding::InvalidBytes::DotTwice),
+            None => Err(crate::codec::InvalidBytes::DotTwice),
         }
     }
 }
@@ -543,7 +543,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> PartialOrd for CausalMap<K, C> {
             b.knowledge.includes(&a.knowledge)
                 && held.all(|(key, cell)| a.obsolete_of(key, cell).is_empty())
         };
-        crate::laws::order_of_inclusion(below(self, other), below(other, self))
+        crate::lattice::order_of_inclusion(below(self, other), below(other, self))
     }
 }
 

@@ -2,37 +2,7 @@
 
 use smallvec::SmallVec;
 
-use crate::causal::Dot;
-
-/// How a join changed the visible value of a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum Change {
-    /// The key had no value and now has one.
-    Added,
-    /// The key had at least one value and now has none.
-    Removed,
-    /// The key had at least one value and now has exactly one. The new value may equal the old one.
-    Overwritten,
-    /// The key now has several concurrent values, regardless of how many it had before.
-    Conflicting,
-    /// The key has no value before or after the join, but its cell changed: a tombstone was added,
-    /// replaced or removed.
-    Hidden,
-}
-
-impl Change {
-    /// The change from one number of visible values to another.
-    pub(crate) const fn between(before: usize, after: usize) -> Self {
-        match (before, after) {
-            (0, 0) => Self::Hidden,
-            (0, 1) => Self::Added,
-            (_, 0) => Self::Removed,
-            (_, 1) => Self::Overwritten,
-            (_, _) => Self::Conflicting,
-        }
-    }
-}
+use crate::causal::{Change, Dot};
 
 /// The changes made by joining a [`Listing`](crate::Listing) into a map.
 ///
@@ -69,7 +39,7 @@ pub struct Joined<K> {
 mod wire {
     use super::{Change, Joined};
     use crate::causal::Dot;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use alloc::collections::BTreeSet;
     use alloc::vec::Vec;
     use serde::de::Error as _;

@@ -167,7 +167,7 @@ impl PartialOrd for Closed {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         let includes =
             |a: &Self, b: &Self| a.writers.is_superset(&b.writers) && a.left.includes(&b.left);
-        crate::laws::order_of_inclusion(includes(other, self), includes(self, other))
+        crate::lattice::order_of_inclusion(includes(other, self), includes(self, other))
     }
 }
 
@@ -175,7 +175,7 @@ impl PartialOrd for Closed {
 mod wire {
     use super::{Closed, is_tail};
     use crate::causal::{CausalContext, ReplicaId};
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use alloc::collections::BTreeSet;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer};
@@ -201,7 +201,7 @@ mod wire {
     }
 
     fn writers<'de, D: Deserializer<'de>>(decoder: D) -> Result<BTreeSet<ReplicaId>, D::Error> {
-        let writers = crate::encoding::wire::ascending(decoder, "closed writers")?;
+        let writers = crate::codec::wire::ascending(decoder, "closed writers")?;
         Ok(writers.into_iter().collect())
     }
 }

@@ -124,7 +124,7 @@ impl<K: Ord> Interval<K> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{Cut, Interval};
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use serde::{Deserialize, Deserializer};
 
     impl<'de, K: Ord + Deserialize<'de>> Deserialize<'de> for Interval<K> {

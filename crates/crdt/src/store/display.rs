@@ -3,14 +3,15 @@
 use core::fmt::{self, Debug, Display};
 use core::hash::Hash;
 
+use crate::causal::Cell;
 use crate::collections::text;
+use crate::store::LwwCell;
 use crate::store::causal_map::CausalMap;
 use crate::store::closed::Closed;
 use crate::store::cut::{Cut, Interval};
 use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
 use crate::store::stability::{OwnerView, Promise, Promises};
-use crate::store::{Cell, LwwCell};
 
 impl<V: Display> Display for LwwCell<V> {
     /// Formats the cell as `tea@5` for a value, `deleted@5` for a tombstone, or `absent` if it is

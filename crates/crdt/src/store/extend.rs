@@ -4,8 +4,7 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use crate::causal::Dot;
-use crate::store::Cell;
+use crate::causal::{Cell, Dot};
 use crate::store::map_replica::{MapReplica, Written};
 
 impl<K: Ord + Hash + Clone + Debug, C: Cell> MapReplica<K, C> {

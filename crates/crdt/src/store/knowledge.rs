@@ -316,7 +316,7 @@ impl<K: Ord + Clone + fmt::Debug> Difference for Knowledge<K> {
 
 impl<K: Ord + Clone> PartialOrd for Knowledge<K> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        crate::laws::order_of_inclusion(other.includes(self), self.includes(other))
+        crate::lattice::order_of_inclusion(other.includes(self), self.includes(other))
     }
 }
 
@@ -352,7 +352,7 @@ impl<K: Ord + Clone + fmt::Debug> fmt::Debug for Knowledge<K> {
 mod wire {
     use super::Knowledge;
     use crate::causal::CausalContext;
-    use crate::encoding::InvalidBytes;
+    use crate::codec::InvalidBytes;
     use crate::store::cut::Interval;
     use crate::store::exceptions::Exceptions;
     use alloc::vec::Vec;

@@ -4,9 +4,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, Knows};
-use crate::encoding::InvalidBytes;
-use crate::store::Cell;
+use crate::causal::{CausalContext, Cell, Dot, Knows};
+use crate::codec::InvalidBytes;
 use crate::store::cut::Interval;
 
 /// The causal context that the sender of a [`KeyListing`] declares for the key.
@@ -256,8 +255,7 @@ impl<K: Ord, C: Cell> IntervalListing<K, C> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{Claim, IntervalListing, KeyListing};
-    use crate::causal::{CausalContext, Dot};
-    use crate::store::Cell;
+    use crate::causal::{CausalContext, Cell, Dot};
     use crate::store::cut::Interval;
     use alloc::sync::Arc;
     use alloc::vec::Vec;

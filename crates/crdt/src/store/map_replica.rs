@@ -16,11 +16,10 @@ use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::{CausalContext, Dot, DotRange, Knows, ReplicaId, minted_before};
+use crate::causal::{CausalContext, Cell, Dot, DotRange, Knows, ReplicaId, minted_before};
 use crate::clock::Timestamp;
-use crate::encoding::InvalidBytes;
+use crate::codec::InvalidBytes;
 use crate::lattice::Lattice;
-use crate::store::Cell;
 use crate::store::causal_map::CausalMap;
 use crate::store::closed::Closed;
 use crate::store::event_log::EventLog;

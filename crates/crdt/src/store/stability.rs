@@ -136,7 +136,7 @@ impl PartialOrd for OwnerView {
                 .iter()
                 .all(|(p, ids)| a.positions.get(p).is_some_and(|all| all.is_superset(ids)))
         };
-        crate::laws::order_of_inclusion(includes(other, self), includes(self, other))
+        crate::lattice::order_of_inclusion(includes(other, self), includes(self, other))
     }
 }
 
@@ -151,7 +151,7 @@ pub struct Promise {
     /// The exclusive lower bound on the timestamps of the incarnation's later events.
     pub time: Timestamp,
     /// The number of events that the incarnation had generated when it made the promise.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub counter: u64,
 }
 
@@ -307,7 +307,7 @@ pub enum HeldBack {
     #[error("some of the replica's first {promised} writes have not arrived at this node")]
     EventsMissing {
         /// The number of events that the incarnation had generated when it made the promise.
-        #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+        #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
         promised: u64,
     },
     /// The incarnation's promise is below the tombstone's timestamp, so it may still issue an older
@@ -340,7 +340,7 @@ impl Difference for Promises {
 impl PartialOrd for Promises {
     fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
         let includes = |a: &Self, b: &Self| b.iter().all(|(r, p)| a.of(r).is_some_and(|q| q >= p));
-        crate::laws::order_of_inclusion(includes(other, self), includes(self, other))
+        crate::lattice::order_of_inclusion(includes(other, self), includes(self, other))
     }
 }
 
@@ -374,8 +374,8 @@ impl Horizon {
 mod wire {
     use super::{OwnerView, Promise, Promises};
     use crate::causal::ReplicaId;
-    use crate::encoding::InvalidBytes;
-    use crate::encoding::wire::Number;
+    use crate::codec::InvalidBytes;
+    use crate::codec::wire::Number;
     use alloc::collections::{BTreeMap, BTreeSet};
     use serde::{Deserialize, Deserializer};
 
@@ -384,7 +384,7 @@ mod wire {
 
     impl<'de> Deserialize<'de> for Incarnations {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let all = crate::encoding::wire::ascending(deserializer, "incarnations")?;
+            let all = crate::codec::wire::ascending(deserializer, "incarnations")?;
             if all.is_empty() {
                 let error = InvalidBytes::Empty("a position of an owner view");
                 return Err(serde::de::Error::custom(error));
@@ -413,7 +413,7 @@ mod wire {
     fn positions<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<BTreeMap<Number<u32>, Incarnations>, D::Error> {
-        crate::encoding::wire::ascending_map(deserializer, "positions of an owner view")
+        crate::codec::wire::ascending_map(deserializer, "positions of an owner view")
     }
 
     impl<'de> Deserialize<'de> for Promises {
@@ -432,7 +432,7 @@ mod wire {
     fn by_replica<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<BTreeMap<ReplicaId, Promise>, D::Error> {
-        crate::encoding::wire::ascending_map(deserializer, "promises")
+        crate::codec::wire::ascending_map(deserializer, "promises")
     }
 }
 

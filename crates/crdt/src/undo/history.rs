@@ -9,10 +9,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Inverse, Undo};
-use crate::causal::{CausalContext, Edit};
+use crate::causal::{CausalContext, Crdt, Edit};
+use crate::codec::{Format, Shape};
 use crate::document::follower::Follower;
-use crate::document::{Crdt, Document, DocumentError, Format};
-use crate::encoding::Shape;
+use crate::document::{Document, DocumentError};
 use crate::lattice::Lattice as _;
 
 const DEFAULT_STEPS: usize = 1000;

@@ -1,59 +1,14 @@
 //! Reverts the writes to one place: a register, a flag or an element of a set.
 
-use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use super::containers::{inverse_of, touched_entries};
-use super::{Inverse, Undo, is_untouched};
-use crate::causal::{CausalContext, DotFun, DotSet, DotStore as _, Edit, Events, RemoveWins};
-use crate::document::Crdt;
+use crate::causal::{CausalContext, Crdt, DotFun, DotSet, DotStore as _, Edit, Events, RemoveWins};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
-use crate::register::{Register, Siblings};
+use crate::map::undo::touched_entries;
+use crate::register::{MvCell, Register, Siblings};
 use crate::set::RemoveWinsSet;
-use crate::store::MvCell;
-
-/// The writes that a place had before and after a change.
-pub(crate) struct Overwrite<V>(pub(crate) [DotFun<V>; 2]);
-
-impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
-    /// Reverts the change in `now`, unless another replica has replaced its result.
-    ///
-    /// Old writes are reissued in the order of their dots, so a register keeps its winner. A write
-    /// that another replica has reissued counts only if its payload `is_distinctive`.
-    pub(crate) fn revert(
-        &self,
-        now: &mut DotFun<V>,
-        events: &mut Events,
-        is_distinctive: fn(&V) -> bool,
-    ) {
-        let ([old, new], local) = (&self.0, events.next_dot().replica);
-        let mut others = now.clone();
-        let mut added = Vec::new();
-        for (dot, value) in new.iter() {
-            let equal = others
-                .iter()
-                .filter(|it| !new.is_live(it.0) && it.1 == value);
-            let reissued = equal
-                .map(|(dot, _)| dot)
-                .filter(|dot| dot.replica == local || is_distinctive(value))
-                .min_by_key(|dot| dot.replica != local);
-            let live = others.is_live(dot).then_some(dot).or(reissued);
-            others.retain(|dot, _| Some(dot) != live);
-            added.extend((!old.is_live(dot)).then_some(live));
-        }
-        let stands = match added.is_empty() {
-            true => others.is_empty(),
-            false => added.iter().any(Option::is_some),
-        };
-        if stands {
-            now.retain(|dot, _| !(added.contains(&Some(dot)) && events.make_obsolete(dot)));
-            for (_, value) in old.iter().filter(|(dot, _)| !new.is_live(*dot)) {
-                now.insert(events.mint(), value.clone());
-            }
-        }
-    }
-}
+use crate::traits::undo::{Inverse, Overwrite, Undo, inverse_of, is_untouched};
 
 /// Returns the writes that the change in progress has made.
 fn written<V: Clone>(writes: &DotFun<V>, events: &Events) -> DotFun<V> {

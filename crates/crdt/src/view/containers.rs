@@ -8,10 +8,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Action, Patches, View, ViewError, each_entry, from_json, to_json, write};
-use crate::causal::{CausalContext, Edit};
-use crate::document::{Optional, Segment};
-use crate::map::{DotMap, RecordMap};
+use crate::causal::{CausalContext, Edit, Segment};
+use crate::map::{DotMap, Optional, RecordMap};
+use crate::traits::view::{Action, Patches, View, ViewError};
+use crate::traits::view::{each_entry, from_json, to_json, write};
 
 impl<K, T: View> View for DotMap<K, T>
 where

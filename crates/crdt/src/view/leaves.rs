@@ -8,13 +8,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{View, ViewError, each_item, from_json, to_json};
 use crate::causal::{DotFun, DotSet, Edit};
 use crate::counter::{Counter, ResettableCounter};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
-use crate::register::{Register, Siblings};
+use crate::register::{MvCell, Register, Siblings};
 use crate::set::{AddWinsSet, RemoveWinsSet};
-use crate::store::MvCell;
+use crate::traits::view::{View, ViewError, each_item, from_json, to_json};
 
 macro_rules! leaves {
     ($($name:ident $(<$V:ident: $Bound:ident>)?: |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr;)*) => {

@@ -3,8 +3,8 @@
 
 use super::DotBlocks;
 use crate::causal::{Dot, ReplicaId};
-use crate::encoding::InvalidBytes;
-use crate::encoding::wire::{MaybeCompact, Number, compact};
+use crate::codec::InvalidBytes;
+use crate::codec::wire::{MaybeCompact, Number, compact};
 use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;

@@ -6,8 +6,8 @@ use serde::de::{Error as _, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Range, Ranges};
-use crate::encoding::InvalidBytes;
-use crate::encoding::wire::number::MAX_EXACT;
+use crate::codec::InvalidBytes;
+use crate::codec::wire::number::MAX_EXACT;
 
 impl Serialize for Range {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

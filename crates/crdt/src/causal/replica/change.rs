@@ -8,7 +8,7 @@ impl<S: DotStore> CausalReplica<S> {
     #[cfg(feature = "postcard")]
     pub(crate) fn change_returning<R>(
         &mut self,
-        format: crate::document::Format,
+        format: crate::codec::Format,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, Causal<S>) {
         let mut delta = Causal::default();

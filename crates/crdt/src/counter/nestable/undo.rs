@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 
 use super::{Counter, Total};
 use crate::causal::{CausalContext, DotStore as _, Edit, ReplicaId};
-use crate::undo::{Inverse, Undo, is_untouched};
+use crate::traits::undo::{Inverse, Undo, is_untouched};
 
 impl Undo for Counter {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {

@@ -1,8 +1,8 @@
 //! Runs of consecutive events with one amount.
 
 use crate::causal::{Dot, DotRange, ReplicaId};
+use crate::codec::InvalidBytes;
 use crate::collections::small_map::SmallMap;
-use crate::encoding::InvalidBytes;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::RangeInclusive;
@@ -13,12 +13,12 @@ use core::ops::RangeInclusive;
 pub(super) struct Run {
     pub(super) replica: ReplicaId,
     /// Counter of the first increment.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     first: u64,
     /// Counter of the last increment.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub(super) last: u64,
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     amount: i64,
 }
 

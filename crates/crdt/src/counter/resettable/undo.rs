@@ -2,7 +2,7 @@
 
 use super::{ResettableCounter, Run, restricted_to};
 use crate::causal::{CausalContext, DotStore as _, Edit, remove_observed};
-use crate::undo::{Inverse, Undo, is_untouched};
+use crate::traits::undo::{Inverse, Undo, is_untouched};
 
 /// The most increments that restore one sum. It bounds the work for a forged sum above 2^83.
 const MAX_INCREMENTS: usize = 1 << 20;

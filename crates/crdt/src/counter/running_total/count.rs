@@ -218,7 +218,7 @@ impl serde::Serialize for Totals {
 impl<'de> serde::Deserialize<'de> for Totals {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let what = "cancelled totals of a counter";
-        let totals = crate::encoding::wire::ascending_map(deserializer, what)?;
+        let totals = crate::codec::wire::ascending_map(deserializer, what)?;
         let mut totals: Vec<_> = totals.into_iter().collect();
         totals.shrink_to_fit();
         Ok(Self(totals))

@@ -10,14 +10,14 @@ use alloc::vec::Vec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::causal::{Causal, ObjectId, ReplicaId};
+use crate::causal::{Causal, Crdt, ObjectId, ReplicaId};
+use crate::codec::compact::{self, Tables};
+use crate::codec::envelope::DOCUMENT_CHUNK;
+use crate::codec::{EnvelopeError, Enveloped, Shape};
+use crate::document::DocumentError;
 use crate::document::error::refused;
 use crate::document::format::{File, decode};
 use crate::document::frame::{self, Damage};
-use crate::document::{Crdt, DocumentError};
-use crate::encoding::compact::{self, Tables};
-use crate::encoding::envelope::DOCUMENT_CHUNK;
-use crate::encoding::{EnvelopeError, Enveloped, Shape};
 use crate::lattice::Lattice as _;
 
 /// The smallest unit that a disk writes.

@@ -11,9 +11,9 @@ use core::mem;
 use super::wire::{decode_delta, encode_checked, encode_delta};
 use super::{DocumentType, SyncError};
 use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::codec::{Format, Shape};
+use crate::document::DocumentError;
 use crate::document::chunks::load;
-use crate::document::{DocumentError, Format};
-use crate::encoding::Shape;
 use crate::lattice::{Difference as _, Lattice as _};
 
 /// The kinds of chunk: new changes, and the join of other chunks.

@@ -5,8 +5,8 @@ use alloc::string::{String, ToString as _};
 use core::fmt::Display;
 use serde::{Deserialize, Serialize};
 
+use crate::codec::compact::printable;
 use crate::document::DocumentError;
-use crate::encoding::compact::printable;
 
 /// The reason why a cluster does not serve a document or does not take its changes.
 ///

@@ -6,9 +6,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::wire::{decode_delta, encode_checked, encode_delta};
-use crate::causal::{Causal, Digest, ReplicaId};
-use crate::document::{Crdt, Document, DocumentError, frame};
-use crate::encoding::{EnvelopeError, Shape};
+use crate::causal::{Causal, Crdt, Digest, ReplicaId};
+use crate::codec::{EnvelopeError, Shape};
+use crate::document::{Document, DocumentError, frame};
 
 /// The origin of the deltas from a node in a document's log.
 const NODE: ReplicaId = ReplicaId(0);

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::SyncError;
 use super::presence::Entry;
 use crate::causal::{Digest, ObjectId};
+use crate::codec::compact::{self, Tables};
+use crate::codec::{EnvelopeError, Shape};
 use crate::document::DocumentError;
 use crate::document::error::{refused, unreadable, unwritable};
-use crate::encoding::compact::{self, Tables};
-use crate::encoding::{EnvelopeError, Shape};
 
 /// The name of the WebSocket subprotocol.
 pub const PROTOCOL: &str = "crdt-sync.1";

@@ -68,10 +68,10 @@ use serde::de::DeserializeOwned;
 
 use super::packet::{Chain, Content, Hash, Header, Packet, Refusal, Route, hash_of};
 use crate::causal::{Causal, CausalContext, CausalReplica, Digest, DotStore, ReplicaId};
+use crate::codec::Shape;
+use crate::codec::compact::printable;
 use crate::document::DocumentError::{self, RefusedByPeer};
 use crate::document::log::Log;
-use crate::encoding::Shape;
-use crate::encoding::compact::printable;
 use crate::lattice::Lattice as _;
 
 /// The bounds of the back-off, in calls. The first is the reordering that costs no large resend.

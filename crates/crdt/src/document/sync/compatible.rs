@@ -40,13 +40,13 @@ use alloc::vec::Vec;
 use serde::Serialize;
 
 use crate::causal::{Causal, CausalReplica, Digest, DotStore, ObjectId, ReplicaId};
+use crate::codec::Shape;
+use crate::codec::compact::decode_postcard;
+use crate::codec::envelope::{CHECKSUM, PAYLOAD, checksum, decode_with};
 use crate::document::DocumentError;
 use crate::document::error::refused;
 use crate::document::format::{MAX_DOCUMENT_BYTES, Message, check_size};
 use crate::document::log::Log;
-use crate::encoding::Shape;
-use crate::encoding::compact::decode_postcard;
-use crate::encoding::envelope::{CHECKSUM, PAYLOAD, checksum, decode_with};
 
 /// The knowledge of one handle about the handle that a peer last sent from.
 #[derive(Debug, Default)]

@@ -27,11 +27,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
+use crate::codec::compact::{self, Tables};
+use crate::codec::{EnvelopeError, Enveloped as _, Shape};
 use crate::document::error::{refused, unreadable, unwritable};
 use crate::document::format::{Message, check_size, unframe};
 use crate::document::{DocumentError, frame};
-use crate::encoding::compact::{self, Tables};
-use crate::encoding::{EnvelopeError, Enveloped as _, Shape};
 
 type Result<T> = core::result::Result<T, DocumentError>;
 

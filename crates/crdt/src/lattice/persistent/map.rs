@@ -11,8 +11,7 @@ use im::OrdMap;
 use im::ordmap::DiffItem;
 
 use super::is_much_smaller;
-use crate::lattice::{Difference, Lattice};
-use crate::laws::product_order;
+use crate::lattice::{Difference, Lattice, product_order};
 
 /// A grow-only map of lattices whose clones take constant time and share their entries. A missing
 /// key is equivalent to a bottom (empty) value.
@@ -335,14 +334,12 @@ mod wire {
 }
 
 #[cfg(feature = "postcard")]
-impl<K: crate::encoding::Shape, L: crate::encoding::Shape> crate::encoding::Shape
-    for PersistentMap<K, L>
-{
+impl<K: crate::codec::Shape, L: crate::codec::Shape> crate::codec::Shape for PersistentMap<K, L> {
     const SHAPE: u32 = crate::lattice::MapOf::<K, L>::SHAPE;
 }
 
 #[cfg(feature = "postcard")]
-impl<K: crate::encoding::Shape, L: crate::encoding::Shape> crate::encoding::Enveloped
+impl<K: crate::codec::Shape, L: crate::codec::Shape> crate::codec::Enveloped
     for PersistentMap<K, L>
 {
     const KIND: u16 = crate::lattice::MapOf::<K, L>::KIND;

@@ -9,8 +9,7 @@ use im::OrdSet;
 use im::ordset::DiffItem;
 
 use super::is_much_smaller;
-use crate::lattice::{Difference, Lattice};
-use crate::laws::product_order;
+use crate::lattice::{Difference, Lattice, product_order};
 
 /// A grow-only set whose clones take constant time and share their elements.
 ///
@@ -247,17 +246,17 @@ mod wire {
 
     impl<'de, T: Ord + Clone + Deserialize<'de>> Deserialize<'de> for PersistentSet<T> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            crate::encoding::wire::ascending(deserializer, "a set").map(Self::from_iter)
+            crate::codec::wire::ascending(deserializer, "a set").map(Self::from_iter)
         }
     }
 }
 
 #[cfg(feature = "postcard")]
-impl<T: crate::encoding::Shape> crate::encoding::Shape for PersistentSet<T> {
+impl<T: crate::codec::Shape> crate::codec::Shape for PersistentSet<T> {
     const SHAPE: u32 = crate::lattice::SetUnion::<T>::SHAPE;
 }
 
 #[cfg(feature = "postcard")]
-impl<T: crate::encoding::Shape> crate::encoding::Enveloped for PersistentSet<T> {
+impl<T: crate::codec::Shape> crate::codec::Enveloped for PersistentSet<T> {
     const KIND: u16 = crate::lattice::SetUnion::<T>::KIND;
 }

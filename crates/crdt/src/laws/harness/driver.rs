@@ -5,7 +5,8 @@ use core::fmt::{self, Debug};
 use super::Harness;
 use crate::causal::ReplicaId;
 use crate::laws::run::{Checked, Driver, Run, distinct, id_of};
-use crate::laws::{Choice, Choices, Event, History, Inputs, check_equal, check_merge};
+use crate::laws::{Choice, Event, History, Inputs, check_equal, check_merge};
+use crate::traits::Choices;
 
 /// Up to this many states, a run checks all triples. With more, it checks 64 random triples.
 const EXHAUSTIVE: usize = 4;

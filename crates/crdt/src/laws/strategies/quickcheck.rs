@@ -9,7 +9,8 @@ use crate::causal::{CausalContext, Dot, ReplicaId, VersionVector};
 use crate::clock::Timestamp;
 use crate::laws::shrink::candidates;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS};
-use crate::laws::{Harness, Sample, Script, Step};
+use crate::laws::{Harness, Script, Step};
+use crate::traits::Sample;
 
 /// A number from `first` to `last`.
 fn within(g: &mut Gen, first: u64, last: u64) -> u64 {

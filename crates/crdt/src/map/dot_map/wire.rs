@@ -2,7 +2,7 @@
 
 use super::DotMap;
 use crate::causal::DotStore;
-use crate::encoding::InvalidBytes;
+use crate::codec::InvalidBytes;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;

@@ -1,10 +1,9 @@
 //! What changes a last-writer-wins map.
 
 use super::{Behind, Horizon, LwwMap, LwwWrite, SortedMap, Timestamp};
-use crate::causal::MergeReport;
+use crate::causal::{Change, MergeReport};
 use crate::collections::sorted_map::{Fresh, Met, Policy};
 use crate::lattice::Lattice;
-use crate::store::Change;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 

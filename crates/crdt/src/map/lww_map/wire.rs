@@ -4,7 +4,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use super::{LwwMap, LwwWrite, SortedMap, Timestamp};
-use crate::encoding::InvalidBytes;
+use crate::codec::InvalidBytes;
 
 #[derive(Deserialize)]
 #[serde(bound = "K: Ord + Clone + Deserialize<'de>, V: Clone + Deserialize<'de>")]

@@ -3,8 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{Items, List};
-use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
-use crate::document::Crdt;
+use crate::causal::{CausalContext, Crdt, Dot, DotStore as _, Edit};
 use crate::sequence::PositionError;
 use crate::sequence::position::{ITEM_SIZE, check};
 use crate::sequence::run::{Content, Run};

@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 use super::List;
 use super::index::Positions;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
+use crate::map::undo::{inverse_of_entry, touched_entries};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::undo::containers::{inverse_of_entry, touched_entries};
-use crate::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Undo};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {

@@ -6,11 +6,10 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::List;
-use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
-use crate::document::Segment;
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
 use crate::sequence::RecordList;
 use crate::sequence::run::Run;
-use crate::view::{Action, Patches, View, ViewError, each_item, write};
+use crate::traits::view::{Action, Patches, View, ViewError, each_item, write};
 
 impl<T: View> View for List<T> {
     fn to_json(&self) -> Result<Value, ViewError> {

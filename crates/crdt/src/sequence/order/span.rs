@@ -1,7 +1,8 @@
 //! Adjacent nodes, and their links in the Fugue tree.
 
 use super::blocks::Id;
-use crate::sequence::position::{Size, Unit, measure};
+use crate::sequence::Unit;
+use crate::sequence::position::{Size, measure};
 use crate::sequence::run::{Side, split_chars};
 
 /// The first node has a left child.

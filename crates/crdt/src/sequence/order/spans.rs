@@ -12,7 +12,8 @@ use super::leaves::Leaves;
 use super::span::Span;
 use crate::collections::lazy::Lazy;
 use crate::collections::tight::insert_at;
-use crate::sequence::position::{Size, Unit};
+use crate::sequence::Unit;
+use crate::sequence::position::Size;
 use crate::sequence::run::Side;
 
 /// The largest number of spans in a leaf page between two operations.

@@ -10,10 +10,10 @@ use super::mark::{Expand, Style};
 use super::steps::{CHECKED, Step};
 use super::{EMBED, RichText, RichTextError, quill};
 use crate::causal::Edit;
-use crate::laws::{Choices, Generate, Sample as _};
 use crate::sequence::diff::hunks;
 use crate::sequence::position::{check, check_range};
 use crate::sequence::{PositionError, Unit};
+use crate::traits::{Choices, Generate, Sample as _};
 
 impl Edit<'_, RichText> {
     /// Makes the plain text equal to `text`, by splicing only the characters that differ. The other

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::EMBED;
 use crate::causal::ReplicaId;
-use crate::encoding::{Cbor, InvalidBytes};
+use crate::codec::{Cbor, InvalidBytes};
 use crate::sequence::{Bias, Cursor, Text};
-use crate::view::ViewError;
+use crate::traits::view::ViewError;
 
 /// The inserted text to which a format of a [`RichText`](super::RichText) extends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use super::mark::{Expand, Style};
 use super::steps::Step;
 use super::{EMBED, RichTextError};
 use crate::sequence::{Text, Unit};
-use crate::view::{ViewError, each_entry, each_item};
+use crate::traits::view::{ViewError, each_entry, each_item};
 
 const OPERATION: &str = "expected optional `attributes` and exactly one of `insert` (a string or \
                          an object), `retain` (a length) and `delete` (a length)";

@@ -8,7 +8,7 @@ use super::RichText;
 use super::mark::Mark;
 use crate::causal::{CausalContext, Edit, Knows as _};
 use crate::sequence::{Bias, Cursor, Text};
-use crate::undo::{Inverse, Undo, is_untouched};
+use crate::traits::undo::{Inverse, Undo, is_untouched};
 
 /// An undo removes the marks that the step added, and restores those that it replaced with their
 /// old times, so that later formats still win. Text that another user has typed into the step's

@@ -10,7 +10,7 @@ use super::{EMBED, RichText, RichTextError};
 use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::sequence::diff::Hunk;
 use crate::sequence::{Text, Unit};
-use crate::view::{Action, Patches, View, ViewError, ops};
+use crate::traits::view::{Action, Patches, View, ViewError, ops};
 
 impl View for RichText {
     fn to_json(&self) -> Result<Value, ViewError> {

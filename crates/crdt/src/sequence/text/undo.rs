@@ -6,7 +6,7 @@ use super::Text;
 use crate::causal::{CausalContext, Edit};
 use crate::lattice::Lattice as _;
 use crate::sequence::run::{Run, first};
-use crate::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Undo};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {

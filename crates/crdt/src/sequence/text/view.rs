@@ -10,7 +10,7 @@ use crate::causal::{CausalContext, Edit};
 use crate::lattice::Lattice as _;
 use crate::sequence::Unit;
 use crate::sequence::run::{Run, first};
-use crate::view::{Action, Patches, View, ViewError, from_json};
+use crate::traits::view::{Action, Patches, View, ViewError, from_json};
 
 impl View for Text {
     fn to_json(&self) -> Result<Value, ViewError> {

@@ -5,10 +5,9 @@ use alloc::vec::Vec;
 use super::index::{Placement, Position};
 use super::siblings::{Child, MISSING, rank};
 use super::{Layout, Nodes, Tree, TreeError};
-use crate::causal::{Dot, DotStore as _, Edit};
-use crate::document::Crdt;
-use crate::laws::{Choices, Generate};
+use crate::causal::{Crdt, Dot, DotStore as _, Edit};
 use crate::sequence::position::check;
+use crate::traits::{Choices, Generate};
 
 impl<T: Crdt> Edit<'_, Tree<T>> {
     /// Inserts an empty node before the child of `parent` at `index`, and applies `change` to it.

@@ -20,10 +20,10 @@ pub(super) struct Position {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Placement {
     /// Orders the placements of one node.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub(super) time: u64,
     /// The time at which the node got this parent. It orders the nodes of a cycle.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub(super) since: u64,
     pub(super) target: Position,
     /// The position under the previous parent, or under the grandparent if there was none.

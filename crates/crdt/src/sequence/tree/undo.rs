@@ -8,8 +8,7 @@ use super::index::{Placement, Position};
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
 use crate::sequence::Text;
 use crate::sequence::run::plus;
-use crate::undo::containers::inverse_of;
-use crate::undo::{Inverse, Undo, is_untouched};
+use crate::traits::undo::{Inverse, Undo, inverse_of, is_untouched};
 
 /// A node that a change has moved or removed.
 struct Departure {

@@ -2,15 +2,15 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use serde_json::{Value, json};
 
 use super::Tree;
-use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
-use crate::document::Segment;
-use crate::json::pointer::escape;
-use crate::view::{Action, Patches, View, ViewError, each_entry, write};
+use crate::causal::path::escape;
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
+use crate::traits::view::nodes::{name, node};
+use crate::traits::view::{Action, Patches, View, ViewError, each_entry, write};
 
 impl<T: View> View for Tree<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -79,7 +79,7 @@ impl<T: View> View for Tree<T> {
     }
 }
 
-impl<T: crate::document::Crdt> Tree<T> {
+impl<T: crate::causal::Crdt> Tree<T> {
     /// Returns the nodes that have one of `dots` in either tree.
     pub(super) fn touched_since(&self, old: &Self, dots: &CausalContext) -> BTreeSet<Dot> {
         let mut ids = BTreeSet::new();
@@ -145,56 +145,6 @@ impl<T: View> Tree<T> {
         }
         Ok(())
     }
-}
-
-/// Applies an action on a node to the view of a tree, or returns `None` and changes nothing.
-pub(crate) fn apply(action: &Action, view: &mut Value) -> Option<()> {
-    let (id, from, to) = match *action {
-        Action::InsertNode { id, to, .. } => (name(id), None, Some(to)),
-        Action::MoveNode { id, from, to } => (name(id), Some(from), Some(to)),
-        Action::RemoveNode { id, from } => (name(id), Some(from), None),
-        _ => return None,
-    };
-    let held = view.get("nodes")?.as_object()?.get(&id);
-    (held.is_some_and(Value::is_object) == from.is_some()).then_some(())?;
-    if let Some((parent, index)) = to {
-        let is_sibling = from.is_some_and(|from| from.0 == parent);
-        let others = children(view, parent)?
-            .len()
-            .checked_sub(is_sibling.into())?;
-        (index <= others).then_some(())?;
-    }
-    if let Some((parent, index)) = from {
-        let siblings = children(view, parent)?;
-        (*siblings.get(index)? == id).then(|| siblings.remove(index))?;
-    }
-    let Some((parent, index)) = to else {
-        return view["nodes"].as_object_mut()?.remove(&id).map(drop);
-    };
-    children(view, parent)?.insert(index, id.as_str().into());
-    let held = &mut view["nodes"][id];
-    match action {
-        Action::InsertNode { value, .. } => *held = node(parent, json!([]), value.clone()),
-        _ => held["parent"] = parent.map(name).into(),
-    }
-    Some(())
-}
-
-fn children(view: &mut Value, parent: Option<Dot>) -> Option<&mut Vec<Value>> {
-    let list = match parent.map(name) {
-        Some(id) => view.get_mut("nodes")?.get_mut(id)?.get_mut("children"),
-        None => view.get_mut("roots"),
-    };
-    list?.as_array_mut()
-}
-
-fn name(id: Dot) -> String {
-    id.to_string()
-}
-
-fn node(parent: Option<Dot>, children: Value, value: Value) -> Value {
-    let parent = parent.map(name).into();
-    Value::from_iter([("children", children), ("parent", parent), ("value", value)])
 }
 
 fn write_node<T: View>(

@@ -7,8 +7,7 @@ use super::AddWinsSet;
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::{CausalContext, DotFun, DotStore as _, Edit};
 use crate::lattice::Lattice as _;
-use crate::undo::writes::Overwrite;
-use crate::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Overwrite, Undo};
 
 impl<E: Clone + Eq + Debug + Hash + Send + Sync + 'static> Undo for AddWinsSet<E> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {

@@ -8,9 +8,8 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, DotRange};
+use crate::causal::{CausalContext, Cell, Dot, DotRange};
 use crate::lattice::Lattice;
-use crate::store::Cell;
 use crate::store::cut::{Cut, Interval};
 use crate::store::knowledge::{Knowledge, Known};
 use crate::store::listing::{IntervalListing, Listing};
@@ -24,10 +23,10 @@ use crate::store::map_replica::MapReplica;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Budget {
     /// The limit on the number of events in a delta, or on the number of keys in a key range.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub events: usize,
     /// The limit on the total size of the entries, as measured by the caller's `weigh` function.
-    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub bytes: usize,
 }
 
@@ -66,10 +65,8 @@ pub struct Truncated;
 impl<'de> serde::Deserialize<'de> for Truncated {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match deserializer.is_human_readable() {
-            true => deserializer.deserialize_any(crate::encoding::wire::Null)?,
-            false => {
-                deserializer.deserialize_unit_struct("Truncated", crate::encoding::wire::Null)?
-            }
+            true => deserializer.deserialize_any(crate::codec::wire::Null)?,
+            false => deserializer.deserialize_unit_struct("Truncated", crate::codec::wire::Null)?,
         };
         Ok(Self)
     }

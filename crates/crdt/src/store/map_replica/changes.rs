@@ -7,11 +7,10 @@ use core::hash::Hash;
 use core::ops::RangeInclusive;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, Edit, Events, IdentityReused};
+use crate::causal::{CausalContext, Cell, Change, Dot, Edit, Events, IdentityReused};
 use crate::clock::Timestamp;
-use crate::store::Cell;
 use crate::store::causal_map::{MAX_NAMED, Seen};
-use crate::store::change::{Change, Joined};
+use crate::store::change::Joined;
 use crate::store::listing::{Claim, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
 use crate::store::map_replica::checks::LiveBefore;

@@ -6,9 +6,8 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, DotConflict, DotRange};
+use crate::causal::{CausalContext, Cell, Dot, DotConflict, DotRange};
 use crate::causal::{DotStore, IdentityReused, JoinError, Knows, describe_minted};
-use crate::store::Cell;
 use crate::store::causal_map::dot_under_two_keys;
 use crate::store::change::Joined;
 use crate::store::listing::{Claim, Listing};

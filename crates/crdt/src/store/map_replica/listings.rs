@@ -5,8 +5,7 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Dot, Knows as _};
-use crate::store::Cell;
+use crate::causal::{CausalContext, Cell, Dot, Knows as _};
 use crate::store::knowledge::Known;
 use crate::store::listing::{Claim, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;

@@ -7,17 +7,17 @@ use alloc::vec::Vec;
 use super::{ADJACENT, BLOCKS, CHAINED, HEADERS, IS_REPEAT, KINDS};
 use super::{LEFT_ADJACENT, LEFT_NEAR, LENGTHS, MAX_REPEATED_CHARS, NEAR, Recent, WINDOW};
 use crate::causal::Dot;
-use crate::encoding::InvalidBytes;
-use crate::sequence::Text;
+use crate::codec::InvalidBytes;
 use crate::sequence::order::Order;
 use crate::sequence::order::blocks::{Blocks, Id, block_start};
 use crate::sequence::order::span::{HAS_LEFT, HAS_OUTER, HAS_RIGHT, IS_ROOT, Span};
-use crate::sequence::position::{Unit, measure};
+use crate::sequence::position::measure;
 use crate::sequence::run::{Anchor, BLOCK, Head, Kind, Side, split_chars};
 use crate::sequence::text::form::Form;
 use crate::sequence::text::table::{Entry, Table};
 use crate::sequence::wire::{CROSSES_BLOCK, FEW_CHARACTERS, FEW_EVENTS};
 use crate::sequence::wire::{MAX_COUNTER, TRUNCATED, take};
+use crate::sequence::{Text, Unit};
 
 type Result<T = ()> = core::result::Result<T, InvalidBytes>;
 

@@ -1,0 +1,41 @@
+//! The trait for types that nest in a document.
+
+use core::fmt::Debug;
+use core::hash::Hash;
+
+use super::{CausalContext, Cell, DotFun, DotSet, Paths, Segment};
+use crate::causal::search::has_any;
+
+/// A causal type that can be a document, a field of a struct, a value of a map or an item of a
+/// list. Each of these types can be removed from its container.
+///
+/// Derive it for your own struct with `#[derive(Crdt)]` (feature `derive`).
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a CRDT that can be nested",
+    label = "concurrent changes to this type cannot be merged here",
+    note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
+    note = "for a counter use `Counter`, for editable text `Text`, and for a float `Register<Float>`",
+    note = "for a collection use `List<T>`, `AddWinsSet<T>` or `OrMap<K, V>`",
+    note = "for your own struct, add `#[derive(Crdt)]`; for such an enum use `OneOf<E>`, and instead of `Option` use `Optional<T>`"
+)]
+pub trait Crdt: Cell {
+    /// Records the path of each value that has a live event in `dots`.
+    ///
+    /// The default treats the whole type as one value. A container calls [`Paths::enter`] for its
+    /// parts instead.
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        if has_any(self, dots) {
+            paths.record();
+        }
+    }
+}
+
+impl Crdt for DotSet {}
+impl<V: Clone + Ord + Debug + Hash> Crdt for DotFun<V> {}
+
+impl<A: Crdt, B: Crdt> Crdt for (A, B) {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        paths.enter(Segment::Field("0"), |paths| self.0.locate(dots, paths));
+        paths.enter(Segment::Field("1"), |paths| self.1.locate(dots, paths));
+    }
+}

@@ -1,0 +1,101 @@
+//! Paths to the values inside a document.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Deref;
+
+use crate::causal::Dot;
+
+/// One step of a [`Path`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Segment {
+    /// A field of a struct or pair, or a variant of an enum.
+    Field(&'static str),
+    /// A key of a map, formatted with `Display`.
+    Key(String),
+    /// An item of a list or a node of a tree, by the dot that created it. A move keeps the dot.
+    Item(Dot),
+}
+
+/// The location of a value inside a document. It dereferences to its segments, outermost first.
+///
+/// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`. The ID of an item is
+/// printed as its [`Dot`] prints, with any `~` unescaped. To select values, compare the segments.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Path(pub(crate) Vec<Segment>);
+
+impl Deref for Path {
+    type Target = [Segment];
+
+    fn deref(&self) -> &[Segment] {
+        &self.0
+    }
+}
+
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.iter().try_for_each(|segment| match segment {
+            Segment::Field(name) => write!(f, "/{}", escape(name)),
+            Segment::Key(key) => write!(f, "/{}", escape(key)),
+            Segment::Item(dot) => write!(f, "/{dot}"),
+        })
+    }
+}
+
+/// Collects the paths that [`Crdt::locate`](super::Crdt::locate) finds.
+#[derive(Debug, Default)]
+pub struct Paths {
+    current: Path,
+    found: Vec<Path>,
+    is_in_whole_state: bool,
+}
+
+impl Paths {
+    /// Creates a collector for searching a whole state, which unlike a delta shows what is removed.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn in_whole_state() -> Self {
+        Self {
+            is_in_whole_state: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn is_in_whole_state(&self) -> bool {
+        self.is_in_whole_state
+    }
+
+    /// Records the current path.
+    pub fn record(&mut self) {
+        self.found.push(self.current.clone());
+    }
+
+    /// Calls `locate` with `segment` appended to the current path.
+    pub fn enter(&mut self, segment: Segment, locate: impl FnOnce(&mut Self)) {
+        self.current.0.push(segment);
+        locate(self);
+        self.current.0.pop();
+    }
+
+    /// Enters a field, unless its name is empty.
+    #[cfg(feature = "derive")]
+    pub(crate) fn enter_field(&mut self, name: &'static str, locate: impl FnOnce(&mut Self)) {
+        match name {
+            "" => locate(self),
+            _ => self.enter(Segment::Field(name), locate),
+        }
+    }
+
+    /// Returns the recorded paths in ascending order, without duplicates.
+    pub fn into_vec(mut self) -> Vec<Path> {
+        self.found.sort();
+        self.found.dedup();
+        self.found
+    }
+}
+
+/// Escapes one segment of a JSON Pointer.
+pub(crate) fn escape(key: &str) -> String {
+    key.replace('~', "~0").replace('/', "~1")
+}

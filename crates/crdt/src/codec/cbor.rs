@@ -1,0 +1,167 @@
+//! Values that are stored by name, as self-describing CBOR inside any binary format.
+
+pub(crate) mod tree;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+use core::ops::Deref;
+use serde::de::{self, DeserializeOwned, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+
+use super::envelope::depth::Limit;
+use crate::codec::{EnvelopeError, Shape, shape_of};
+use tree::{Keys, Readable, Tree};
+
+/// Makes any serde type a value or an element.
+///
+/// The type needs neither `Ord`, `Hash` nor [`Shape`]. It may contain floats and hash maps, and use
+/// `#[serde(tag)]`, `untagged` and `flatten`. For a type of your own, `#[derive(Value)]` needs no
+/// wrapper.
+///
+/// ```
+/// use crdt::encoding::Cbor;
+/// use crdt::{Document, Register};
+/// use std::collections::HashMap;
+///
+/// type Prices = Document<Register<Cbor<HashMap<String, f64>>>>;
+///
+/// let mut document = Prices::new()?;
+/// let prices = Cbor::new(&HashMap::from([("tea".to_owned(), 2.5)]))?;
+/// document.change(|register| register.set(prices));
+/// let opened = Prices::open(&document.save()?)?;
+/// assert_eq!(opened.get().map(|prices| prices["tea"]), Some(2.5));
+/// # Ok::<(), crdt::document::DocumentError>(())
+/// ```
+///
+/// The wrapper keeps the encoded bytes, and dereferences to the value that they decode to. It
+/// compares and hashes the bytes. Maps are sorted, so equal hash maps have equal bytes. Equal hash
+/// sets may not, because serde presents a set as a list.
+///
+/// **Changing the type.** Variants and fields are stored by name. A program passes on the fields
+/// that its `T` ignores, and refuses a value that its `T` cannot decode. All `Cbor` types have the
+/// same shape.
+///
+/// **Serialisation.** Binary formats get one byte string. Readable formats get the data as `T`
+/// wrote it. JSON turns integer keys into strings, so such a map returns from JSON as an equal `T`
+/// with other bytes.
+#[derive(Clone)]
+pub struct Cbor<T> {
+    value: T,
+    bytes: Vec<u8>,
+}
+
+impl<T: Serialize + DeserializeOwned> Cbor<T> {
+    /// Encodes `value` and decodes it again, so that this replica reads what all others read.
+    ///
+    /// As in JSON, a `#[serde(skip)]` field takes its default, and `Some(None)` becomes `None`.
+    ///
+    /// # Errors
+    /// [`EnvelopeError::InvalidValue`] if encoding or decoding fails, if decoding drops data, or if
+    /// the value has more than [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) levels.
+    pub fn new(value: &T) -> Result<Self, EnvelopeError> {
+        let checked = tree::encode(value, Keys::All).and_then(|bytes| {
+            let this = Self::decode(&bytes)?;
+            // Only the sizes can be compared, because a decoded hash set has another order.
+            let is_whole = tree::encode(&this.value, Keys::All)?.len() == bytes.len();
+            is_whole.then_some(this).ok_or_else(|| CHANGED.into())
+        });
+        checked.map_err(invalid::<T>)
+    }
+}
+
+impl<T: DeserializeOwned> Cbor<T> {
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let (value, bytes) = (tree::read(&tree::parse(bytes)?)?, bytes.to_vec());
+        Ok(Self { value, bytes })
+    }
+}
+
+impl<T> Deref for Cbor<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Cbor<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value.fmt(f)
+    }
+}
+
+impl<T> PartialEq for Cbor<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl<T> Eq for Cbor<T> {}
+
+impl<T> PartialOrd for Cbor<T> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<T> Ord for Cbor<T> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.bytes.cmp(&other.bytes)
+    }
+}
+
+impl<T> Hash for Cbor<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes.hash(state);
+    }
+}
+
+impl<T> Shape for Cbor<T> {
+    const SHAPE: u32 = shape_of("cbor", &[]);
+}
+
+impl<T> Serialize for Cbor<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if !serializer.is_human_readable() {
+            return serializer.serialize_bytes(&self.bytes);
+        }
+        Readable(&tree::parse(&self.bytes).map_err(ser::Error::custom)?).serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if !deserializer.is_human_readable() {
+            return deserializer.deserialize_byte_buf(Bytes(Self::decode));
+        }
+        let tree = Tree::deserialize(Limit::for_tree().apply(deserializer))?;
+        let bytes = tree::encode(&tree, Keys::All);
+        Bytes(Self::decode).visit_bytes(&bytes.map_err(de::Error::custom)?)
+    }
+}
+
+pub(crate) const CHANGED: &str = "it would be read as another value; look for `Some(None)`, a \
+                                  skipped field, or untagged variants that look alike";
+
+pub(crate) fn invalid<T>(cause: impl fmt::Display) -> EnvelopeError {
+    let reason = alloc::format!("`{}`: {cause}", core::any::type_name::<T>());
+    EnvelopeError::InvalidValue { reason }
+}
+
+/// Passes a byte string to a function.
+pub(crate) struct Bytes<F>(pub(crate) F);
+
+impl<T, F: FnOnce(&[u8]) -> Result<T, String>> Visitor<'_> for Bytes<F> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a byte string of CBOR")
+    }
+
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
+        (self.0)(bytes).map_err(|reason| E::custom(invalid::<T>(reason)))
+    }
+}

@@ -1,0 +1,190 @@
+//! Conversions between values, CBOR trees and bytes.
+//!
+//! A tree holds the *readable* serde form of a value. Under `tag`, `untagged` and `flatten`, serde
+//! decodes from a buffer that always claims to be readable, so no other form works for a type such
+//! as `Uuid`. Nested values are therefore written in place, and one depth limit covers them all.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::de::value::{Error, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
+use serde::{Deserializer, Serialize, Serializer};
+
+pub(crate) use ciborium::Value as Tree;
+
+use crate::codec::MAX_ENVELOPE_DEPTH;
+use crate::codec::envelope::depth::Limit;
+
+/// The tag of self-described CBOR. It is not UTF-8, so no decoder takes the bytes for a string.
+const MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
+
+/// The tag that stands for a field that `skip_serializing_if` omits. It is never stored.
+pub(crate) const SKIPPED: u64 = 31;
+
+/// Returns the tree of `value`, including its [`SKIPPED`] fields.
+pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
+    let limit = Limit::for_tree();
+    Tree::serialized(&limit.apply(value)).map_err(|error| match error {
+        _ if limit.is_exceeded() => too_deep(),
+        ciborium::value::Error::Custom(reason) => reason,
+    })
+}
+
+pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
+    let limit = Limit::default();
+    T::deserialize(limit.apply(Readable(tree))).map_err(|error| match limit.is_exceeded() {
+        true => too_deep(),
+        false => error.to_string(),
+    })
+}
+
+/// The keys by which the entries of a map are sorted.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Keys {
+    All,
+    /// Other keys stay in the order of their type, which added fields do not change.
+    Names,
+}
+
+pub(crate) fn encode(value: &impl Serialize, keys: Keys) -> Result<Vec<u8>, String> {
+    let mut tree = write(value)?;
+    normalise(&mut tree, keys);
+    Ok([MAGIC, &bytes_of(&tree)].concat())
+}
+
+pub(crate) fn parse(bytes: &[u8]) -> Result<Tree, String> {
+    let mut rest = bytes.strip_prefix(MAGIC).unwrap_or_default();
+    match ciborium::de::from_reader_with_recursion_limit(&mut rest, MAX_ENVELOPE_DEPTH) {
+        Ok(tree) if rest.is_empty() => Ok(tree),
+        Err(ciborium::de::Error::RecursionLimitExceeded) => Err(too_deep()),
+        _ => Err("the bytes are not one item of self-described CBOR".into()),
+    }
+}
+
+fn bytes_of(tree: &Tree) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(tree, &mut bytes).expect("a vector accepts every tree");
+    bytes
+}
+
+/// Drops skipped fields and sorts maps, so that equal values have equal bytes.
+fn normalise(tree: &mut Tree, keys: Keys) {
+    if let Tree::Array(items) = tree {
+        items.iter_mut().for_each(|item| normalise(item, keys));
+    } else if let Tree::Map(entries) = tree {
+        entries.retain(|entry| !matches!(entry.1, Tree::Tag(SKIPPED, _)));
+        for (key, value) in &mut *entries {
+            normalise(key, keys);
+            normalise(value, keys);
+        }
+        let is_sorted = |key: &Tree| keys != Keys::Names || key.is_text();
+        entries.sort_by_cached_key(|(key, _)| is_sorted(key).then(|| bytes_of(key)));
+    }
+}
+
+fn too_deep() -> String {
+    format!("it has more than {MAX_ENVELOPE_DEPTH} levels of nesting")
+}
+
+/// Presents a tree to serde as a readable format would.
+pub(super) struct Readable<'a>(pub(super) &'a Tree);
+
+fn pairs(entries: &[(Tree, Tree)]) -> impl Iterator<Item = (Readable<'_>, Readable<'_>)> {
+    entries.iter().map(|it| (Readable(&it.0), Readable(&it.1)))
+}
+
+/// A tree's own implementation narrows floats, which JSON then prints with too few digits.
+impl Serialize for Readable<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Tree::Float(number) => serializer.serialize_f64(*number),
+            Tree::Array(items) => serializer.collect_seq(items.iter().map(Readable)),
+            Tree::Map(entries) => serializer.collect_map(pairs(entries)),
+            tree @ Tree::Tag(..) => match (read(tree), read(tree)) {
+                (Ok(number), _) => serializer.serialize_u128(number),
+                (_, Ok(number)) => serializer.serialize_i128(number),
+                _ => tree.serialize(serializer),
+            },
+            tree => tree.serialize(serializer),
+        }
+    }
+}
+
+impl IntoDeserializer<'_> for Readable<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+/// Defines requests for integers. They accept strings, because JSON writes keys as strings.
+macro_rules! integers {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            match self.0.as_text().map(str::parse::<i128>) {
+                Some(Ok(number)) => Readable(&number.into()).deserialize_any(visitor),
+                _ => self.deserialize_any(visitor),
+            }
+        }
+    )*};
+}
+
+type Visited<'de, V> = Result<<V as Visitor<'de>>::Value, Error>;
+
+impl<'de> Deserializer<'de> for Readable<'_> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
+        match self.0 {
+            Tree::Null => visitor.visit_unit(),
+            Tree::Bool(flag) => visitor.visit_bool(*flag),
+            Tree::Float(number) => visitor.visit_f64(*number),
+            Tree::Text(text) => visitor.visit_str(text),
+            Tree::Bytes(bytes) => visitor.visit_bytes(bytes),
+            Tree::Array(it) => SeqDeserializer::new(it.iter().map(Self)).deserialize_any(visitor),
+            Tree::Map(entries) => MapDeserializer::new(pairs(entries)).deserialize_any(visitor),
+            Tree::Integer(number) => match (u64::try_from(*number), i64::try_from(*number)) {
+                (Ok(number), _) => visitor.visit_u64(number),
+                (_, Ok(number)) => visitor.visit_i64(number),
+                _ => visitor.visit_i128((*number).into()),
+            },
+            tagged => match tagged.deserialized() {
+                Ok(number) => visitor.visit_u128(number),
+                Err(_) => visitor.visit_i128(tagged.deserialized().map_err(Error::custom)?),
+            },
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
+        match self.0 {
+            Tree::Null => visitor.visit_none(),
+            _ => visitor.visit_some(self),
+        }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Visited<'de, V> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Visited<'de, V> {
+        match self.0 {
+            Tree::Text(name) => visitor.visit_enum(name.as_str().into_deserializer()),
+            Tree::Map(one) if one.len() == 1 => {
+                visitor.visit_enum(MapAccessDeserializer::new(MapDeserializer::new(pairs(one))))
+            }
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    integers! {
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool f32 f64 char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map
+        struct identifier ignored_any
+    }
+}

@@ -1,0 +1,260 @@
+//! Writes the compact format.
+
+use alloc::vec::Vec;
+use core::mem;
+use postcard::Error::{SerializeSeqLengthUnknown, WontImplement};
+use serde::ser::{self, Serialize, Serializer};
+
+use super::{DEEP, ESCAPE, Error, FIRST_INDEX, Fault};
+use super::{LARGE, MAX_DEPTH, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
+
+type Name = &'static str;
+type Result<T = (), E = Error> = core::result::Result<T, E>;
+
+/// Appends `value` to `bytes`. After an error, discard `tables` and the appended bytes.
+pub(crate) fn encode<T: Serialize>(
+    value: &T,
+    tables: &mut Tables,
+    bytes: &mut Vec<u8>,
+) -> Result<(), Fault> {
+    let mut encoder = Encoder {
+        bytes,
+        tables,
+        half_full: None,
+        leader: None,
+        depth: 0,
+        limit: crate::codec::MAX_ENVELOPE_DEPTH,
+    };
+    let result = value.serialize(&mut encoder);
+    tables.trim();
+    result.map_err(|error| *error.0)
+}
+
+struct Encoder<'t> {
+    bytes: &'t mut Vec<u8>,
+    tables: &'t mut Tables,
+    /// The position of the byte whose high nibble is free.
+    half_full: Option<usize>,
+    /// The index of the previous unsigned integer, if that was large.
+    leader: Option<usize>,
+    depth: usize,
+    limit: usize,
+}
+
+impl<'t> Encoder<'t> {
+    fn postcard(&mut self, scalar: impl Serialize) -> Result {
+        // The longest scalar is a 128-bit integer.
+        let mut buffer = [0; 19];
+        self.bytes
+            .extend(&*postcard::to_slice(&scalar, &mut buffer)?);
+        Ok(())
+    }
+
+    #[inline]
+    fn code(&mut self, code: u64) -> Result {
+        let nibble = code.min(ESCAPE.into()) as u8;
+        if let Some(at) = self.half_full.take() {
+            self.bytes[at] |= nibble << 4;
+        } else {
+            self.half_full = Some(self.bytes.len());
+            self.bytes.push(nibble);
+        }
+        if let Some(excess) = code.checked_sub(ESCAPE.into()) {
+            self.leb128(excess);
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn leb128(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.bytes.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.bytes.push(number as u8);
+    }
+
+    #[inline]
+    fn unsigned(&mut self, number: u128) -> Result {
+        match (u64::try_from(number), self.leader.take()) {
+            (Ok(small @ ..LARGE), None) => self.code(2 * small),
+            (Ok(small @ ..LARGE), Some(leader)) => {
+                let last = mem::replace(&mut self.tables.followers[leader], small);
+                self.code(2 * (2 * small.abs_diff(last) - u64::from(small < last)))
+            }
+            (Ok(large), _) => self.large(large.to_le_bytes()),
+            (Err(_), _) => self.code(WIDE_NUMBER).and_then(|()| self.postcard(number)),
+        }
+    }
+
+    fn large(&mut self, number: [u8; 8]) -> Result {
+        // Most documents have few writers, and comparing is faster than hashing.
+        let early = self
+            .tables
+            .numbers
+            .entries
+            .iter()
+            .take(4)
+            .position(|it| *it == number);
+        if let Some(index) = early.or_else(|| self.tables.numbers.find(&number)) {
+            self.leader = Some(index);
+            return self.code(2 * index as u64 + FIRST_INDEX);
+        }
+        self.leader = Some(self.tables.followers.len());
+        self.tables.numbers.entries.push(number);
+        self.tables.followers.push(0);
+        self.code(NEW_NUMBER)?;
+        self.postcard(number)
+    }
+
+    fn string(&mut self, string: &[u8]) -> Result {
+        if SHORT.contains(&string.len()) {
+            match self.tables.strings.find(string) {
+                Some(index) => return self.code(2 * index as u64 + 1),
+                None => self.tables.strings.entries.push(string.into()),
+            }
+        }
+        self.code(2 * string.len() as u64)?;
+        self.bytes.extend(string);
+        Ok(())
+    }
+
+    /// Opens a container that does not count as a level.
+    const fn fields(&mut self) -> Contents<'_, 't> {
+        let (outer, encoder) = (self.depth, self);
+        Contents { encoder, outer }
+    }
+
+    /// Opens a container that starts with `code` and counts as a level.
+    #[inline]
+    fn nested(&mut self, code: u64) -> Result<Contents<'_, 't>> {
+        if self.depth == self.limit {
+            return Err(Fault::TooDeep { limit: self.limit }.into());
+        }
+        self.code(code)?;
+        let contents = self.fields();
+        contents.encoder.depth += 1;
+        Ok(contents)
+    }
+}
+
+/// Defines `Serializer` methods, and the type of the container that a method opens.
+macro_rules! methods {
+    ($this:ident; $(
+        $method:ident $(<$value:ident>)? ($($argument:tt: $type:ty),*) $(-> $open:ident)?
+        = $body:expr;
+    )*) => {$(
+        $(type $open = Contents<'a, 't>;)?
+
+        #[inline]
+        fn $method $(<$value: Serialize + ?Sized>)? ($this, $($argument: $type),*)
+        -> Result<$(Self::$open)?> {
+            $body
+        }
+    )*};
+}
+
+impl<'a, 't> Serializer for &'a mut Encoder<'t> {
+    type Ok = ();
+    type Error = Error;
+
+    methods! { self;
+        serialize_bool(value: bool) = self.code(value.into());
+        serialize_char(value: char) = self.postcard(value);
+        serialize_f32(value: f32) = self.postcard(value);
+        serialize_f64(value: f64) = self.postcard(value);
+        serialize_i8(value: i8) = self.postcard(value);
+        serialize_i16(value: i16) = self.postcard(value);
+        serialize_i32(value: i32) = self.postcard(value);
+        serialize_i64(value: i64) = self.postcard(value);
+        serialize_i128(value: i128) = self.postcard(value);
+        serialize_u8(value: u8) = self.postcard(value);
+        serialize_u16(value: u16) = self.unsigned(value.into());
+        serialize_u32(value: u32) = self.unsigned(value.into());
+        serialize_u64(value: u64) = self.unsigned(value.into());
+        serialize_u128(value: u128) = self.unsigned(value);
+        serialize_str(value: &str) = self.string(value.as_bytes());
+        serialize_bytes(value: &[u8]) = self.string(value);
+        serialize_none() = self.code(0);
+        serialize_some<T>(value: &T) = self.nested(1)?.only(value);
+        serialize_unit() = Ok(());
+        serialize_unit_struct(_: Name) = Ok(());
+        serialize_newtype_struct<T>(name: Name, value: &T) = {
+            let outer = self.limit;
+            self.limit = if name == DEEP { MAX_DEPTH } else { outer };
+            value.serialize(&mut *self).inspect(|()| self.limit = outer)
+        };
+        serialize_tuple(_: usize) -> SerializeTuple = Ok(self.fields());
+        serialize_tuple_struct(_: Name, _: usize) -> SerializeTupleStruct = Ok(self.fields());
+        serialize_struct(_: Name, _: usize) -> SerializeStruct = Ok(self.fields());
+        serialize_seq(len: Option<usize>) -> SerializeSeq
+            = self.nested(len.ok_or(SerializeSeqLengthUnknown)? as u64);
+        serialize_map(len: Option<usize>) -> SerializeMap = self.serialize_seq(len);
+        serialize_unit_variant(_: Name, index: u32, _: Name) = self.code(index.into());
+        serialize_newtype_variant<T>(_: Name, index: u32, _: Name, value: &T)
+            = self.nested(index.into())?.only(value);
+        serialize_tuple_variant(_: Name, index: u32, _: Name, _: usize) -> SerializeTupleVariant
+            = self.nested(index.into());
+        serialize_struct_variant(_: Name, index: u32, _: Name, _: usize) -> SerializeStructVariant
+            = self.nested(index.into());
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+/// An open container.
+struct Contents<'a, 't> {
+    encoder: &'a mut Encoder<'t>,
+    /// The depth outside the container.
+    outer: usize,
+}
+
+impl Contents<'_, '_> {
+    fn only<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        value.serialize(&mut *self.encoder)?;
+        ser::SerializeTuple::end(self)
+    }
+}
+
+/// Implements the traits of open containers. The values that a length counts take at least one
+/// nibble, so that a few bytes cannot announce an endless list.
+macro_rules! contents {
+    ($($open:ident: $($method:ident(counted: $is_counted:literal $(, $key:ty)?))+;)*) => {$(
+        impl ser::$open for Contents<'_, '_> {
+            type Ok = ();
+            type Error = Error;
+
+            $(#[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result {
+                let before = (self.encoder.bytes.len(), self.encoder.half_full);
+                value.serialize(&mut *self.encoder)?;
+                match $is_counted && before == (self.encoder.bytes.len(), self.encoder.half_full) {
+                    true => self.encoder.code(0),
+                    false => Ok(()),
+                }
+            }
+
+            // A decoder would take the next value for the skipped field.
+            $(fn skip_field(&mut self, _: $key) -> Result {
+                Err(WontImplement.into())
+            })?)+
+
+            fn end(self) -> Result {
+                self.encoder.depth = self.outer;
+                Ok(())
+            }
+        }
+    )*};
+}
+
+contents! {
+    SerializeSeq: serialize_element(counted: true);
+    SerializeTuple: serialize_element(counted: false);
+    SerializeTupleStruct: serialize_field(counted: false);
+    SerializeTupleVariant: serialize_field(counted: false);
+    SerializeStruct: serialize_field(counted: false, Name);
+    SerializeStructVariant: serialize_field(counted: false, Name);
+    SerializeMap: serialize_key(counted: true) serialize_value(counted: false);
+}

@@ -1,0 +1,193 @@
+//! Parts of wire forms that several types share.
+
+mod marked;
+pub(crate) mod number;
+
+pub(crate) use marked::{MaybeCompact, Null, compact};
+pub(crate) use number::Number;
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::fmt;
+use core::marker::PhantomData;
+use serde::de::value::UnitDeserializer;
+use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+
+use crate::codec::InvalidBytes;
+
+/// Returns `true` if `E` is the error type of the format of compact documents, which writes a
+/// repeated replica ID as an index into a table.
+#[cfg(feature = "postcard")]
+pub(crate) fn has_tables<E>() -> bool {
+    typeid::of::<E>() == typeid::of::<super::compact::Error>()
+}
+
+#[cfg(not(feature = "postcard"))]
+pub(crate) fn has_tables<E>() -> bool {
+    let _ = PhantomData::<E>;
+    false
+}
+
+/// Decodes a list that must be strictly ascending.
+pub(crate) fn ascending<'de, D, T>(deserializer: D, what: &'static str) -> Result<Vec<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Ord + Deserialize<'de>,
+{
+    ascending_by(deserializer, what, |a, b| a < b)
+}
+
+/// Decodes a list up to its end, or to the first item that does not come behind the one before: items that take no bytes
+/// could be announced without end. Nothing is reserved for what the input announces.
+fn ascending_by<'de, D, T>(
+    deserializer: D,
+    what: &'static str,
+    is_before: fn(&T, &T) -> bool,
+) -> Result<Vec<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de>,
+{
+    struct List<T> {
+        what: &'static str,
+        is_before: fn(&T, &T) -> bool,
+    }
+
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for List<T> {
+        type Value = Vec<T>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            write!(f, "a list: {}", self.what)
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
+            let mut list: Vec<T> = Vec::new();
+            while let Some(item) = access.next_element()? {
+                if list
+                    .last()
+                    .is_some_and(|last| !(self.is_before)(last, &item))
+                {
+                    return Err(A::Error::custom(InvalidBytes::Unsorted(self.what)));
+                }
+                list.push(item);
+            }
+            Ok(list)
+        }
+    }
+
+    deserializer.deserialize_seq(List { what, is_before })
+}
+
+/// Decodes a map that a compact format writes by ascending keys. In text, where people and tools move the
+/// entries of an object about, they may come in any order; but no key twice.
+pub(crate) fn ascending_map<'de, D, K, V>(
+    deserializer: D,
+    what: &'static str,
+) -> Result<BTreeMap<K, V>, D::Error>
+where
+    D: Deserializer<'de>,
+    K: Ord + Deserialize<'de>,
+    V: Deserialize<'de>,
+{
+    struct Entries<K, V> {
+        is_text: bool,
+        what: &'static str,
+        of: PhantomData<(K, V)>,
+    }
+
+    impl<'de, K: Ord + Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Entries<K, V> {
+        type Value = BTreeMap<K, V>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            write!(f, "a map: {}", self.what)
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
+            let mut map = BTreeMap::new();
+            while let Some((key, value)) = access.next_entry()? {
+                let last = map.last_key_value().map(|(last, _)| last);
+                let is_behind = self.is_text || last.is_none_or(|last| *last < key);
+                if !is_behind || map.insert(key, value).is_some() {
+                    return Err(A::Error::custom(InvalidBytes::Unsorted(self.what)));
+                }
+            }
+            Ok(map)
+        }
+    }
+
+    let is_text = deserializer.is_human_readable();
+    deserializer.deserialize_map(Entries {
+        is_text,
+        what,
+        of: PhantomData,
+    })
+}
+
+/// Decodes a list of pairs whose keys must be strictly ascending.
+pub(crate) fn ascending_keys<'de, D, K, V>(
+    deserializer: D,
+    what: &'static str,
+) -> Result<Vec<(K, V)>, D::Error>
+where
+    D: Deserializer<'de>,
+    K: Ord + Deserialize<'de>,
+    V: Deserialize<'de>,
+{
+    ascending_by(deserializer, what, |a: &(K, V), b| a.0 < b.0)
+}
+
+/// An option that every format tells from its content: in JSON `None` and `Some(())` are both `null`.
+/// The bytes of compact formats are those of `Option`.
+pub(crate) mod option {
+    use super::{Null, from_null};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Tagged<T> {
+        None,
+        Some(T),
+    }
+
+    pub(crate) fn serialize<S, T>(option: &Option<T>, serializer: S) -> Result<S::Ok, S::Error>
+    where
+        S: Serializer,
+        T: Serialize,
+    {
+        match option {
+            None => Tagged::None,
+            Some(value) => Tagged::Some(value),
+        }
+        .serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
+    where
+        D: Deserializer<'de>,
+        T: Deserialize<'de>,
+    {
+        Ok(match Tagged::deserialize(deserializer)? {
+            Tagged::None => None,
+            Tagged::Some(Content(value)) => Some(value),
+        })
+    }
+
+    /// Decodes a `T`, and a `()` as [`Null`] does: [`LwwSet`](crate::LwwSet) stores `()` values.
+    struct Content<T>(T);
+
+    impl<'de, T: Deserialize<'de>> Deserialize<'de> for Content<T> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let may_be_unit = size_of::<T>() == 0 && deserializer.is_human_readable();
+            match may_be_unit.then(from_null::<T, D::Error>).flatten() {
+                Some(unit) => Null::deserialize(deserializer).map(|Null| Self(unit)),
+                None => T::deserialize(deserializer).map(Self),
+            }
+        }
+    }
+}
+
+/// Returns the `T` that is written as `null`, if there is one.
+pub(crate) fn from_null<'de, T: Deserialize<'de>, E: serde::de::Error>() -> Option<T> {
+    T::deserialize(UnitDeserializer::<E>::new()).ok()
+}

@@ -1,0 +1,120 @@
+//! A nested value that can be absent.
+
+use super::DotMap;
+use crate::causal::{CausalContext, Clear, Crdt, DotFun, Edit, Paths, forward_store};
+use crate::traits::{Choices, Generate};
+
+/// A CRDT that is either absent or present, like an `Option`. A present value can be empty.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | two replicas create the value | their contents merge |
+/// | two updates | the value's type resolves the conflict |
+/// | update and remove | the value is removed, and a value that is created later starts empty |
+/// | create, and a remove that did not observe it | the value is present |
+/// | create, and a remove followed by another create | the value that followed the remove wins |
+///
+/// **Cost.** A removal leaves a marker of a few bytes. An update that was concurrent with the
+/// removal stays in the state, hidden, until the value is next created or removed.
+///
+/// ```
+/// use crdt::{CausalReplica, ObjectId, Optional, ReplicaId, Text};
+///
+/// let mut summary = CausalReplica::<Optional<Text>>::new(ObjectId(1), ReplicaId(1));
+/// assert!(summary.get().is_none());
+/// let _delta = summary.change(|summary| summary.update(|_text| ()));
+/// assert!(summary.get().is_some_and(Text::is_empty));
+/// ```
+///
+/// **When not to use it.** A [`Register`](crate::Register) of a plain value is optional already.
+#[doc(alias = "Option")]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent, bound(deserialize = "T: Crdt + serde::Deserialize<'de>"))
+)]
+pub struct Optional<T> {
+    pub(crate) store: Generations<T>,
+}
+
+/// The value of each generation, after markers that say whether it was created (`true`) or removed.
+/// Each creation starts a generation, so a late update of a removed value cannot reach its successor.
+type Generations<T> = DotMap<u64, (DotFun<bool>, T)>;
+
+impl<T> Optional<T> {
+    /// Returns the value, or `None` if it is absent.
+    pub fn get(&self) -> Option<&T> {
+        self.current().map(|(_, value)| value)
+    }
+
+    /// Returns the latest generation whose creation no removal has observed.
+    pub(crate) fn current(&self) -> Option<(u64, &T)> {
+        let all = self.store.iter();
+        let mut created = all.filter(|(_, (markers, _))| markers.values().any(|it| *it));
+        let (generation, (_, value)) = created.next_back()?;
+        Some((*generation, value))
+    }
+
+    pub(crate) fn last_generation(&self) -> u64 {
+        self.store.keys().next_back().copied().unwrap_or(0)
+    }
+}
+
+impl<T: Crdt> Edit<'_, Optional<T>> {
+    /// Applies `change` to the value and returns the closure's result. If the value is absent, this
+    /// first creates an empty one.
+    pub fn update<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        let generation = match self.current() {
+            Some((generation, _)) => generation,
+            None => self.mark(self.last_generation().saturating_add(1), true),
+        };
+        (self.generations()).update(generation, |it| change(&mut it.second()))
+    }
+
+    /// Removes the value, even if another replica updates it concurrently.
+    pub fn remove(&mut self) {
+        if self.get().is_some() {
+            self.mark(self.last_generation(), false);
+        }
+    }
+
+    /// Replaces everything with one marker, and returns its generation.
+    fn mark(&mut self, generation: u64, is_created: bool) -> u64 {
+        let mut all = self.generations();
+        all.clear();
+        all.update(generation, |it| it.first().add(is_created));
+        generation
+    }
+
+    pub(crate) const fn generations(&mut self) -> Edit<'_, Generations<T>> {
+        let (store, delta, events) = self.parts();
+        Edit::nested(&mut store.store, &mut delta.store, events)
+    }
+}
+
+forward_store!([T: Crdt] Optional<T>, store, |this| this.get().is_some());
+
+impl<T: Crdt> Clear for Optional<T> {}
+
+impl<T: Crdt> Crdt for Optional<T> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        let current = self.current().map(|(generation, _)| generation);
+        for (generation, (markers, value)) in &self.store {
+            markers.locate(dots, paths);
+            if current == Some(*generation) || !paths.is_in_whole_state() {
+                value.locate(dots, paths);
+            }
+        }
+    }
+}
+
+impl<T: Generate> Generate for Optional<T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(6) {
+            0 => edit.remove(),
+            1 => edit.update(|_| ()),
+            _ => edit.update(|value| T::generate(value, choices)),
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Reverts the changes to maps and optional values.
+
+use alloc::collections::BTreeSet;
+use core::fmt::{Debug, Display};
+use core::hash::Hash;
+
+use crate::causal::{CausalContext, Dot, DotStore, Edit, remove_observed};
+use crate::map::{DotMap, Optional, RecordMap};
+use crate::traits::undo::{Inverse, Undo, inverse_of};
+
+impl<K, T: Undo> Undo for DotMap<K, T>
+where
+    K: Clone + Ord + Debug + Display + Hash + Send + Sync + 'static,
+{
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        touched_entries([old, self], dots)
+            .map(|(key, values)| inverse_of_entry(values, dots).in_entry(key))
+            .collect()
+    }
+}
+
+impl<K, T: Undo> Undo for RecordMap<K, T>
+where
+    K: Clone + Ord + Debug + Display + Hash + Send + Sync + 'static,
+{
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let entries = touched_entries([&old.entries, &self.entries], dots);
+        let inverses = entries.map(|(key, values)| inverse_of(values, dots).in_entry(key));
+        Inverse::from_iter(inverses).in_field(|map: &mut Self| &mut map.entries)
+    }
+}
+
+impl<T: Undo> Undo for Optional<T> {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let [before, after] = [old, self].map(Self::generation);
+        let mut entries = touched_entries([&old.store, &self.store], dots);
+        let is_marked = entries.any(|(_, entries)| {
+            let mut markers = entries.into_iter().flatten().map(|(markers, _)| markers);
+            // A hidden update can be all that kept the enclosing entry present.
+            self.is_bottom() || markers.any(|it| !it.live_of(dots).is_empty())
+        });
+        let edits = after.map_or_else(Inverse::default, |generation| {
+            let entries = [old, self].map(|it| it.store.get(&generation));
+            inverse_of(entries, dots).in_entry(generation)
+        });
+        if !is_marked && before != after {
+            // The value was replaced as a whole, outside the scope of the history.
+            return Inverse::default();
+        }
+        if !is_marked || before.is_some() && before == after {
+            return edits.nested(move |edits, edit: &mut Edit<'_, Self>| {
+                if edit.generation() == after {
+                    edits.apply(&mut edit.generations());
+                }
+            });
+        }
+        let restoration = old.restoration(self, dots);
+        let (creators, was_dropped) = (self.creators().count(), self.is_bottom());
+        Inverse::new(move |edit: &mut Edit<'_, Self>| {
+            if edit.generation() != after || edit.is_bottom() && !was_dropped {
+                return;
+            }
+            // Generations start again after a removal of the enclosing entry.
+            let local = edit.parts().2.next_dot().replica;
+            if after.is_some() && edit.creators().all(|dot| dot.replica != local) {
+                return;
+            }
+            if edit.creators().count() > creators {
+                return edits.apply(&mut edit.generations());
+            }
+            edit.remove();
+            restoration.apply(edit);
+        })
+    }
+}
+
+impl<T: Undo> Optional<T> {
+    fn generation(&self) -> Option<u64> {
+        self.current().map(|(generation, _)| generation)
+    }
+
+    /// Iterates over the events that created the value. There are several if they were concurrent.
+    fn creators(&self) -> impl Iterator<Item = Dot> {
+        let entry = self.generation().and_then(|it| self.store.get(&it));
+        let markers = entry.into_iter().flat_map(|(markers, _)| markers.iter());
+        markers.filter_map(|(dot, is_created)| is_created.then_some(dot))
+    }
+
+    /// Returns the edit that restores this value after its removal. The value keeps its generation,
+    /// so the updates that were concurrent with the removal appear in it.
+    fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
+        // The undo of a shared creation can hide the value without clearing it.
+        let rest = self.generation().and_then(|it| new.store.get(&it));
+        let value = inverse_of([self.get(), rest.map(|(_, value)| value)], dots);
+        let (generation, creators) = (self.generation(), self.creators().count());
+        let last = self.last_generation();
+        Inverse::new(move |edit: &mut Edit<'_, Self>| {
+            if let Some(generation) = generation {
+                edit.generations().update(generation, |entry| {
+                    entry.first().clear();
+                    (0..creators).for_each(|_| entry.first().add(true));
+                    value.apply(&mut entry.second());
+                });
+            }
+            if edit.last_generation() < last {
+                edit.generations().update(last, |it| it.first().add(false));
+            }
+        })
+    }
+}
+
+impl<T: DotStore + 'static> Inverse<T> {
+    /// Turns the inverse of a value into an inverse of the map that has it under `key`.
+    pub(crate) fn in_entry<K>(self, key: K) -> Inverse<DotMap<K, T>>
+    where
+        K: Clone + Ord + Debug + Hash + Send + Sync + 'static,
+    {
+        self.nested(|inverse, map: &mut Edit<'_, DotMap<K, T>>| {
+            map.update(key, |value| inverse.apply(value));
+        })
+    }
+}
+
+/// Iterates over the keys that may have an event in `dots`, with their values in both maps.
+pub(crate) fn touched_entries<'a, K: Clone + Ord + Debug + Hash, T: DotStore>(
+    maps: [&'a DotMap<K, T>; 2],
+    dots: &CausalContext,
+) -> impl Iterator<Item = (K, [Option<&'a T>; 2])> {
+    let touched = maps.into_iter().flat_map(|map| map.touched(dots));
+    let keys: BTreeSet<&K> = touched.map(|(key, _)| key).collect();
+    (keys.into_iter()).map(move |key| (key.clone(), maps.map(|map| map.get(key))))
+}
+
+/// Returns the inverse for an entry that is present as long as its value has an event.
+pub(crate) fn inverse_of_entry<T: Undo>(
+    values: [Option<&T>; 2],
+    dots: &CausalContext,
+) -> Inverse<T> {
+    let inverse = inverse_of(values, dots);
+    match values {
+        [_, None] => inverse,
+        [Some(_), Some(_)] => inverse.nested(|inverse, value: &mut Edit<'_, T>| {
+            if !value.is_bottom() {
+                inverse.apply(value);
+            }
+        }),
+        [None, Some(_)] => Inverse::new(|value| {
+            inverse.apply(value);
+            // Tombstones would keep the entry present.
+            if !value.is_visible() {
+                remove_observed(value, &CausalContext::default());
+            }
+        }),
+    }
+}

@@ -1,0 +1,169 @@
+//! The [`Undo`] trait, and helpers for its implementations.
+
+use alloc::boxed::Box;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::fmt::{self, Debug};
+use core::hash::Hash;
+
+use crate::causal::{CausalContext, Crdt, DotFun, DotStore, Edit, Events};
+
+/// A CRDT whose changes a [`History`](crate::undo::History) can revert.
+///
+/// `#[derive(Crdt)]` implements this trait if all fields do. A field with `#[crdt(recursive)]`
+/// also needs `#[crdt(view)]`. Implement the trait by hand only for your
+/// own [`DotStore`], and test it with [`check_document`](crate::laws::check_document).
+#[diagnostic::on_unimplemented(
+    message = "changes to `{Self}` cannot be undone",
+    note = "each key, element and value in it must be `Send`, `Sync` and `'static`"
+)]
+pub trait Undo: Crdt + 'static {
+    /// Returns the edit that reverts the local change from `old` to `self`.
+    ///
+    /// `dots` are the events that the change added or removed. If none of them is live in either
+    /// store, the result must be `Inverse::default()`. If the change removed this value from its
+    /// container, `self` is empty.
+    ///
+    /// The edit runs on a later state, and should leave other users' changes in place. In that
+    /// state, an event of `self` can have a new dot of the local replica, because a later change
+    /// removed the event and was undone.
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self>;
+}
+
+type Revert<T> = Box<dyn FnOnce(&mut Edit<'_, T>) + Send + Sync>;
+
+/// An edit that reverts a change to a `T`. See [`Undo`].
+///
+/// The default does nothing. Collect several inverses to apply them in order.
+#[must_use = "an inverse does nothing unless it is applied"]
+pub struct Inverse<T>(Vec<Revert<T>>);
+
+impl<T: DotStore + 'static> Inverse<T> {
+    /// Creates an inverse that calls `revert`.
+    pub fn new(revert: impl FnOnce(&mut Edit<'_, T>) + Send + Sync + 'static) -> Self {
+        Self(vec![Box::new(revert)])
+    }
+
+    /// Turns the inverse of a field into an inverse of the store that has the field.
+    pub fn in_field<S: DotStore + 'static>(self, field: fn(&mut S) -> &mut T) -> Inverse<S> {
+        self.nested(move |inverse, edit: &mut Edit<'_, S>| {
+            let (store, delta, events) = edit.parts();
+            inverse.apply(&mut Edit::new(field(store), field(delta), events));
+        })
+    }
+
+    /// Makes the edit.
+    pub fn apply(self, edit: &mut Edit<'_, T>) {
+        for revert in self.0 {
+            revert(edit);
+        }
+    }
+
+    /// Returns `true` if there is no change to revert.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns an inverse that passes this one to `revert`, unless this one is empty.
+    pub(crate) fn nested<S: DotStore + 'static>(
+        self,
+        revert: impl FnOnce(Self, &mut Edit<'_, S>) + Send + Sync + 'static,
+    ) -> Inverse<S> {
+        match self.is_empty() {
+            true => Inverse::default(),
+            false => Inverse::new(|edit| revert(self, edit)),
+        }
+    }
+
+    /// Makes the edit, and returns `true` if it added or removed an event.
+    pub(crate) fn takes_effect(self, edit: &mut Edit<'_, T>) -> bool {
+        let before = Edit::modification_count(edit);
+        self.apply(edit);
+        Edit::modification_count(edit) != before
+    }
+}
+
+impl<T> Default for Inverse<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> FromIterator<Self> for Inverse<T> {
+    fn from_iter<I: IntoIterator<Item = Self>>(inverses: I) -> Self {
+        Self(inverses.into_iter().flat_map(|it| it.0).collect())
+    }
+}
+
+impl<T> Debug for Inverse<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inverse").finish_non_exhaustive()
+    }
+}
+
+/// Returns `true` if none of `dots` is live in either store.
+pub(crate) fn is_untouched<S: DotStore>(stores: [&S; 2], dots: &CausalContext) -> bool {
+    stores.iter().all(|store| store.live_of(dots).is_empty())
+}
+
+/// Returns the inverse of a change between an old and a new value, which are `None` if empty.
+pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext) -> Inverse<T> {
+    // The box keeps the stack frames of a deep document small.
+    match values {
+        [Some(old), Some(new)] => new.inverse(old, dots),
+        [Some(old), None] => Box::<T>::default().inverse(old, dots),
+        [None, Some(new)] => new.inverse(&Box::default(), dots),
+        [None, None] => Inverse::default(),
+    }
+}
+
+impl<A: Undo, B: Undo> Undo for (A, B) {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        Inverse::from_iter([
+            (self.0.inverse(&old.0, dots)).in_field(|pair: &mut Self| &mut pair.0),
+            (self.1.inverse(&old.1, dots)).in_field(|pair: &mut Self| &mut pair.1),
+        ])
+    }
+}
+
+/// The writes that a place had before and after a change.
+pub(crate) struct Overwrite<V>(pub(crate) [DotFun<V>; 2]);
+
+impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
+    /// Reverts the change in `now`, unless another replica has replaced its result.
+    ///
+    /// Old writes are reissued in the order of their dots, so a register keeps its winner. A write
+    /// that another replica has reissued counts only if its payload `is_distinctive`.
+    pub(crate) fn revert(
+        &self,
+        now: &mut DotFun<V>,
+        events: &mut Events,
+        is_distinctive: fn(&V) -> bool,
+    ) {
+        let ([old, new], local) = (&self.0, events.next_dot().replica);
+        let mut others = now.clone();
+        let mut added = Vec::new();
+        for (dot, value) in new.iter() {
+            let equal = others
+                .iter()
+                .filter(|it| !new.is_live(it.0) && it.1 == value);
+            let reissued = equal
+                .map(|(dot, _)| dot)
+                .filter(|dot| dot.replica == local || is_distinctive(value))
+                .min_by_key(|dot| dot.replica != local);
+            let live = others.is_live(dot).then_some(dot).or(reissued);
+            others.retain(|dot, _| Some(dot) != live);
+            added.extend((!old.is_live(dot)).then_some(live));
+        }
+        let stands = match added.is_empty() {
+            true => others.is_empty(),
+            false => added.iter().any(Option::is_some),
+        };
+        if stands {
+            now.retain(|dot, _| !(added.contains(&Some(dot)) && events.make_obsolete(dot)));
+            for (_, value) in old.iter().filter(|(dot, _)| !new.is_live(*dot)) {
+                now.insert(events.mint(), value.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The [`View`] trait, and helpers for its implementations.
+
+mod error;
+pub(crate) mod nodes;
+pub(crate) mod ops;
+mod patch;
+
+pub use error::ViewError;
+pub use patch::{Action, Patch, Patches};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::causal::{CausalContext, Crdt, Edit};
+use crate::codec::envelope::depth::{Limit, Limited};
+
+/// A CRDT that converts to and from plain data. See the [module documentation](crate::view).
+///
+/// `#[derive(Crdt)]` implements this trait if all fields do.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be converted to and from plain data",
+    note = "each key, element and value in it needs `#[derive(Value)]`, or serde's traits"
+)]
+pub trait View: Crdt {
+    /// Returns the view.
+    ///
+    /// # Errors
+    /// If JSON cannot represent a value, such as an integer of more than 64 bits.
+    fn to_json(&self) -> Result<Value, ViewError>;
+
+    /// Reads the view into a plain type, such as a struct with the same field names.
+    ///
+    /// # Errors
+    /// If the view does not fit `P`. A register that can be empty needs an `Option`.
+    fn to_plain<P: DeserializeOwned>(&self) -> Result<P, ViewError> {
+        serde_json::from_value(self.to_json()?).map_err(ViewError::new)
+    }
+
+    /// Fills a new document, item or entry from plain data. Missing and `null` fields stay empty.
+    ///
+    /// If several devices fill one value, its texts and lists appear once per device. For a
+    /// document that several devices create, use
+    /// [`Document::fill_template`](crate::Document::fill_template).
+    ///
+    /// # Errors
+    /// If `plain` does not fit this type, or if the value has been written before: writing back a
+    /// stale copy would revert remote edits. The value is then unchanged.
+    fn fill(edit: &mut Edit<'_, Self>, plain: &impl Serialize) -> Result<(), ViewError> {
+        if !edit.is_bottom() {
+            return Err(ViewError::new(
+                "only a new value can be filled; edit its fields instead",
+            ));
+        }
+        let json = to_json(plain)?;
+        let mut trial = edit.parts().2.trial();
+        let [store, delta] = &mut [Self::default(), Self::default()];
+        write(&mut Edit::nested(store, delta, &mut trial), &json)?;
+        write(edit, &json)
+    }
+
+    /// Writes `json`, which is not `null`, to a new value. Implement this for your own CRDT, and
+    /// call [`fill`](Self::fill).
+    ///
+    /// # Errors
+    /// If `json` does not fit this type. A part of it may have been written.
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError>;
+
+    /// Records the patches from the view of `old` to this view. The two stores differ only in
+    /// `dots`. The default assigns the whole view.
+    #[doc(hidden)]
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        match self.live_of(dots).is_empty() && old.live_of(dots).is_empty() {
+            true => Ok(()),
+            false => patches.set_if_changed(old, self),
+        }
+    }
+}
+
+/// Writes `json` to a new value, or nothing if it is `null`.
+pub(crate) fn write<T: View>(edit: &mut Edit<'_, T>, json: &Value) -> Result<(), ViewError> {
+    match json {
+        Value::Null => Ok(()),
+        _ => T::write_json(edit, json),
+    }
+}
+
+/// Returns `true` if `S` is the serialiser of views.
+pub(crate) fn is_view<S>() -> bool {
+    typeid::of::<S>() == typeid::of::<Limited<'_, serde_json::value::Serializer>>()
+}
+
+pub(crate) fn to_json(plain: &impl Serialize) -> Result<Value, ViewError> {
+    serde_json::to_value(Limit::default().apply(plain)).map_err(ViewError::new)
+}
+
+pub(crate) fn from_json<P: DeserializeOwned>(json: &Value) -> Result<P, ViewError> {
+    P::deserialize(json).map_err(ViewError::new)
+}
+
+/// Passes each item of an array to `write`.
+pub(crate) fn each_item(
+    json: &Value,
+    mut write: impl FnMut(&Value) -> Result<(), ViewError>,
+) -> Result<(), ViewError> {
+    let items = json
+        .as_array()
+        .ok_or_else(|| ViewError::new("expected an array"))?;
+    (items.iter().enumerate())
+        .try_for_each(|(index, item)| write(item).map_err(|it| it.inside(index)))
+}
+
+/// Passes each entry of an object to `write`.
+pub(crate) fn each_entry(
+    json: &Value,
+    mut write: impl FnMut(&str, &Value) -> Result<(), ViewError>,
+) -> Result<(), ViewError> {
+    let entries = json
+        .as_object()
+        .ok_or_else(|| ViewError::new("expected an object"))?;
+    (entries.iter()).try_for_each(|(key, value)| write(key, value).map_err(|it| it.inside(key)))
+}

@@ -1,0 +1,31 @@
+//! The error of a conversion between a CRDT and plain data.
+
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use core::fmt::Display;
+
+use crate::causal::path::escape;
+
+/// The error returned when plain data does not fit a CRDT, or a view does not fit plain data.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the value at {pointer:?} does not fit: {reason}")]
+#[non_exhaustive]
+pub struct ViewError {
+    /// A JSON Pointer to the value, or to a value that contains it.
+    pub pointer: String,
+    /// What was found, and what was expected.
+    pub reason: String,
+}
+
+impl ViewError {
+    /// Creates an error about a whole value. Its containers complete the pointer.
+    pub fn new(reason: impl Display) -> Self {
+        let (pointer, reason) = (String::new(), reason.to_string());
+        Self { pointer, reason }
+    }
+
+    pub(crate) fn inside(self, key: impl Display) -> Self {
+        let pointer = format!("/{}{}", escape(&key.to_string()), self.pointer);
+        Self { pointer, ..self }
+    }
+}

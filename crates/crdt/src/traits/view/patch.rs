@@ -1,0 +1,280 @@
+//! Changes to a view.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+use serde_json::{Map, Value};
+
+use super::{View, ViewError, nodes, ops};
+use crate::causal::path::{Path, escape};
+use crate::causal::{Dot, Segment};
+use crate::traits::Unit;
+
+/// One change to the view of a document. An [`Observer`](crate::view::Observer) produces patches.
+///
+/// Apply patches in order: the positions in each refer to the result of those before it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Patch {
+    /// The changed value, with list items by their IDs.
+    pub path: Path,
+    /// The changed value as a JSON Pointer into the view, with list items by their indices.
+    /// A `~` in the ID of a tree node is escaped, so use `path` to select a node.
+    pub pointer: String,
+    /// The change.
+    pub action: Action,
+    unit: Unit,
+}
+
+/// The change that a [`Patch`] makes to its value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Replaces the value, or adds it to its map. The value can be a whole record or list.
+    Set(Value),
+    /// Removes the value from its map.
+    Remove,
+    /// Replaces a part of a text. In a rich text, the new characters have no formats until a
+    /// [`Format`](Self::Format) follows.
+    #[non_exhaustive]
+    Splice {
+        /// The removed characters, in the observer's [`Unit`].
+        range: Range<usize>,
+        /// The inserted text.
+        text: String,
+    },
+    /// Changes the formats of a part of a [`RichText`](crate::RichText). A plain-text buffer can
+    /// ignore this action.
+    ///
+    /// For a Quill editor, observe in [`Unit::Utf16`] and apply the patches of one call together:
+    ///
+    /// ```js
+    /// function toDelta({ range: { start, end }, text, attributes, embed }) {
+    ///   const delta = new Delta().retain(start), content = text ?? embed;
+    ///   if (content == null) return delta.retain(end - start, attributes);
+    ///   return delta.insert(content, attributes).delete(end - start);
+    /// }
+    /// quill.updateContents(actions.map(toDelta).reduce((a, b) => a.compose(b), new Delta()));
+    /// ```
+    #[non_exhaustive]
+    Format {
+        /// The characters, in the observer's [`Unit`].
+        range: Range<usize>,
+        /// The formats that change. The value `null` removes a format.
+        attributes: Map<String, Value>,
+        /// The embed that the range becomes. The range is then one U+FFFC without formats.
+        embed: Option<Value>,
+    },
+    /// Inserts an item into a list.
+    #[non_exhaustive]
+    InsertItem {
+        /// The index of the new item.
+        index: usize,
+        /// The ID of the item.
+        id: Dot,
+        /// The view of the item.
+        value: Value,
+    },
+    /// Removes an item from a list.
+    #[non_exhaustive]
+    RemoveItem {
+        /// The index of the item.
+        index: usize,
+        /// The ID of the item.
+        id: Dot,
+    },
+    /// Moves an item within a list.
+    #[non_exhaustive]
+    MoveItem {
+        /// The index of the item before the move.
+        from: usize,
+        /// The index of the item after the move.
+        to: usize,
+        /// The ID of the item.
+        id: Dot,
+    },
+    /// Inserts a node without children into a tree.
+    #[non_exhaustive]
+    InsertNode {
+        /// The ID of the node.
+        id: Dot,
+        /// The parent of the node, and the node's index among its siblings.
+        to: (Option<Dot>, usize),
+        /// The view of the node's value.
+        value: Value,
+    },
+    /// Removes a node from a tree. Earlier patches have removed or moved its children.
+    #[non_exhaustive]
+    RemoveNode {
+        /// The ID of the node.
+        id: Dot,
+        /// The parent of the node, and the node's index among its siblings.
+        from: (Option<Dot>, usize),
+    },
+    /// Moves a node of a tree, with its subtree.
+    #[non_exhaustive]
+    MoveNode {
+        /// The ID of the node.
+        id: Dot,
+        /// The parent and the index of the node before the move.
+        from: (Option<Dot>, usize),
+        /// The parent and the index of the node after the move.
+        to: (Option<Dot>, usize),
+    },
+}
+
+impl Patch {
+    /// Applies the patch to the view of the whole document.
+    ///
+    /// # Errors
+    /// If `view` has no such value or position, because it has missed a patch. It is then unchanged.
+    pub fn apply(&self, view: &mut Value) -> Result<(), ViewError> {
+        self.try_apply(view).ok_or_else(|| ViewError {
+            pointer: self.pointer.clone(),
+            reason: "the view lacks the place that the patch changes; apply all patches, in order"
+                .into(),
+        })
+    }
+
+    fn try_apply(&self, view: &mut Value) -> Option<()> {
+        match (&self.action, view.pointer_mut(&self.pointer)) {
+            (Action::Set(value), Some(target)) => target.clone_from(value),
+            (Action::Set(_) | Action::Remove, _) => {
+                let (parent, key) = self.pointer.rsplit_once('/')?;
+                let entries = view.pointer_mut(parent)?.as_object_mut()?;
+                let key = key.replace("~1", "/").replace("~0", "~");
+                match &self.action {
+                    Action::Set(value) => drop(entries.insert(key, value.clone())),
+                    _ => drop(entries.remove(&key)?),
+                }
+            }
+            (Action::Splice { range, text }, Some(Value::String(held))) => {
+                let [start, end] = [range.start, range.end].map(|it| self.unit.to_byte(held, it));
+                held.get(start?..end?)?;
+                held.replace_range(start?..end?, text);
+            }
+            (Action::Splice { range, text }, Some(delta)) => {
+                ops::edit(delta, range, self.unit, |ops, at| {
+                    ops.splice(at, [ops::insert(text.as_str().into())]);
+                })?;
+            }
+            (
+                Action::Format {
+                    range,
+                    attributes,
+                    embed,
+                },
+                Some(delta),
+            ) => {
+                ops::edit(delta, range, self.unit, |ops, at| {
+                    for op in &mut ops[at] {
+                        ops::format(op, attributes);
+                        if let Some(embed) = embed {
+                            op["insert"] = embed.clone();
+                        }
+                    }
+                })?;
+            }
+            (Action::InsertItem { index, value, .. }, Some(Value::Array(items)))
+                if *index <= items.len() =>
+            {
+                items.insert(*index, value.clone());
+            }
+            (Action::RemoveItem { index, .. }, Some(Value::Array(items)))
+                if *index < items.len() =>
+            {
+                items.remove(*index);
+            }
+            (Action::MoveItem { from, to, .. }, Some(Value::Array(items)))
+                if *from.max(to) < items.len() =>
+            {
+                let item = items.remove(*from);
+                items.insert(*to, item);
+            }
+            (action, target) => nodes::apply(action, target?)?,
+        }
+        Some(())
+    }
+}
+
+/// Collects the patches of [`View::diff`].
+#[derive(Debug)]
+pub struct Patches {
+    pub(crate) unit: Unit,
+    path: Path,
+    pointer: String,
+    pub(crate) found: Vec<Patch>,
+}
+
+impl Patches {
+    pub(crate) fn new(unit: Unit) -> Self {
+        Self {
+            unit,
+            path: Path::default(),
+            pointer: String::new(),
+            found: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, action: Action) {
+        self.found.push(Patch {
+            path: self.path.clone(),
+            pointer: self.pointer.clone(),
+            action,
+            unit: self.unit,
+        });
+    }
+
+    pub(crate) fn set(&mut self, new: &impl View) -> Result<(), ViewError> {
+        self.push(Action::Set(new.to_json()?));
+        Ok(())
+    }
+
+    pub(crate) fn set_if_changed<T: View>(&mut self, old: &T, new: &T) -> Result<(), ViewError> {
+        let value = new.to_json()?;
+        if old.to_json().as_ref() != Ok(&value) {
+            self.push(Action::Set(value));
+        }
+        Ok(())
+    }
+
+    /// Calls `diff` with `segment` appended to the path, and `name` to the pointer.
+    pub(crate) fn enter(
+        &mut self,
+        segment: Segment,
+        name: &str,
+        diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
+        self.enter_all(segment, &[name], diff)
+    }
+
+    /// Calls `diff` with `segment` appended to the path, and all of `names` to the pointer.
+    pub(crate) fn enter_all(
+        &mut self,
+        segment: Segment,
+        names: &[&str],
+        diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
+        let len = self.pointer.len();
+        self.path.0.push(segment);
+        for name in names {
+            self.pointer.extend(["/", &escape(name)]);
+        }
+        let result = diff(self);
+        self.path.0.pop();
+        self.pointer.truncate(len);
+        result.map_err(|error| names.iter().rfold(error, ViewError::inside))
+    }
+
+    /// Enters a field. The only field of a variant has the name `""`, and adds no segment.
+    pub(crate) fn enter_field(
+        &mut self,
+        name: &'static str,
+        diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
+        match name {
+            "" => diff(self),
+            _ => self.enter(Segment::Field(name), name, diff),
+        }
+    }
+}
