@@ -11,6 +11,61 @@
 //! | garbage-collect tombstones | [`Report`], [`Frontier`], [`Stability`], [`Stable`] |
 //! | delete a whole value | [`Clear`] |
 //! | write your own causal type | [`DotStore`], [`Cell`], [`Crdt`], [`DotSet`], [`DotFun`], [`Events`] |
+//!
+//! # Changing a value
+//!
+//! Types without a causal context, such as [`GCounter`] and [`LwwRegister`], are changed directly.
+//! Each mutating method updates the value in place and returns the delta.
+//!
+//! *Causal types* track which writes each replica has seen. Their state is a [`Causal`] of a type
+//! such as [`AddWinsSet`]. You change it through a [`CausalReplica`], which gives each write a
+//! unique ID and returns the delta:
+//!
+//! ```
+//! use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
+//!
+//! type Tags = OrMap<String, AddWinsSet<String>>;
+//! let mut here = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(1));
+//! let mut there = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(2));
+//! let delta = here.change(|photos| photos.update("beach".into(), |tags| tags.add("sun".into())));
+//! there.join(&delta)?;
+//! assert_eq!(here.state(), there.state());
+//! # Ok::<(), crdt::IdentityReused>(())
+//! ```
+//!
+//! Three kinds of mutating methods return no delta:
+//!
+//! - Updates of clocks, causal contexts, membership views and stability reports return a dot, or
+//!   whether the state changed. Their argument already serves as the delta.
+//! - Purges of timestamped tombstones have no small delta. They return the number of tombstones
+//!   removed.
+//! - `extend` returns nothing. To get a delta, collect the items into a new value and join that
+//!   value.
+//!
+//! # Terms
+//!
+//! - An *event* is a single update, such as adding one element to a set.
+//! - A *dot* ([`Dot`]) is the unique ID of an event: a replica ID and a counter.
+//! - A *causal context* ([`CausalContext`]) is the set of dots that a replica has seen.
+//! - A *dot store* ([`DotStore`]) holds the data of a causal type, tagged with dots.
+//! - An event is *live* while it is in the dot store. It is *obsolete* once it has been overwritten
+//!   or removed: its dot is then in the causal context but not in the store.
+//! - A change *observes* the events that its writer had seen when it made the change.
+//! - *Bottom* is the empty state, the least element of a lattice. Joining it changes nothing.
+//!
+//! # Invariants
+//!
+//! - Dots are unique. A [`ReplicaId`] belongs to one incarnation of one replica. A replica that
+//!   loses any of its state must continue under a new ID.
+//! - Every join is total, commutative, associative and idempotent. The partial order of states
+//!   agrees with the join.
+//! - Every live dot is in the causal context (invariant I1).
+//! - A dot that is in the causal context but not live stays obsolete forever (invariant I2).
+//! - Equal states encode to equal bytes. Decoding rejects states that no replica can have produced.
+//!
+//! [`AddWinsSet`]: crate::AddWinsSet
+//! [`GCounter`]: crate::GCounter
+//! [`LwwRegister`]: crate::LwwRegister
 
 mod cell;
 mod clear;

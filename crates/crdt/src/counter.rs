@@ -7,6 +7,11 @@
 //! | [`Counter`] | yes | yes; frees memory; a concurrent increment restores its writer's total | the writers since the last reset |
 //! | [`ResettableCounter`] | yes | yes; frees memory | the runs of equal increments since the last reset |
 //! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, times those that have reset it |
+//!
+//! Use [`Counter`] in a struct, list or map, and [`PnCounter`] for a number that stands alone,
+//! without a causal context. [`ResettableCounter`] also nests; its reset cancels exactly the
+//! increments that it observed. [`RunningTotalCounter`] stays small in a busy store, but it cannot
+//! be removed, so it does not nest.
 
 mod grow_only;
 mod nestable;

@@ -1,4 +1,7 @@
 //! The [`Lattice`] and [`Difference`] traits, and small lattices from which to compose larger ones.
+//!
+//! Compose your own lattice with `#[derive(Lattice)]`, [`Pair`], [`LexicographicPair`], [`MapOf`],
+//! [`Max`], [`Min`] and [`SetUnion`]. Each composition is again a lattice.
 
 mod extremes;
 mod lexicographic;

@@ -1,9 +1,59 @@
 //! Delta-state CRDTs (conflict-free replicated data types): structs, lists, text, JSON, registers,
 //! counters, flags, sets and maps, with the clocks and causal contexts that they need.
 //!
-//! **To keep application state on several devices, start with the [`document`] module.** You
-//! describe the state as a struct, and one handle edits, saves and syncs it. The rest of this page
-//! covers the types, and the lower-level API for programs that move deltas themselves.
+//! Describe your state as a struct, and keep it in a `Document`, which edits, saves and syncs it.
+//! This example needs the features `derive` and `getrandom`:
+//!
+//! ```
+//! use crdt::{Counter, Crdt, Document, Text};
+//!
+//! #[derive(Crdt)]
+//! struct Trip {
+//!     notes: Text,
+//!     votes: Counter,
+//! }
+//!
+//! let mut laptop = Document::<Trip>::new()?;
+//! let mut phone = Document::<Trip>::open(&laptop.save()?)?;
+//!
+//! // Both devices edit while they are offline.
+//! laptop.change(|trip| trip.votes().add(1));
+//! phone.change(|trip| {
+//!     trip.votes().add(1);
+//!     trip.notes().push_str("Bring a hat");
+//! });
+//!
+//! laptop.merge(&phone.save()?)?;
+//! assert_eq!(laptop.votes.value(), 2);
+//! assert_eq!(laptop.notes.to_string(), "Bring a hat");
+//! # Ok::<(), crdt::document::DocumentError>(())
+//! ```
+//!
+//! The [`document`] module shows how to sync with small messages instead of whole files.
+//!
+//! # Which type
+//!
+//! Each of these types can be a whole document, a field, a list item or a map value.
+//!
+//! | You need | Use | Concurrent edits | Alternatives |
+//! |---|---|---|---|
+//! | a record | a struct with `#[derive(Crdt)]` | each field merges separately | [`document`] |
+//! | a plain value | [`Register`] | one write wins | [`register`] |
+//! | a value whose conflicts the user resolves | [`MvCell`] | all writes are kept | [`register`] |
+//! | a count | [`Counter`] | all add up | [`counter`] |
+//! | a boolean | [`EnableWinsFlag`] | an enable wins over a disable | [`flag`] |
+//! | editable text | [`Text`] | all apply, and do not interleave | [`sequence`] |
+//! | ordered items | [`List`] | all apply; moves never duplicate an item | [`sequence`] |
+//! | a set | [`AddWinsSet`] | an add wins over a remove | [`set`] |
+//! | items by key | [`OrMap`] | a remove keeps the edits that it has not seen | [`map`] |
+//! | data without a schema | `Json` | edits of different keys all apply | |
+//!
+//! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
+//! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
+//! tie. `f64` and `serde_json::Value` do not implement `Ord`; use [`Float`] and `Json` instead.
+//! Your own enum or struct needs `#[derive(Value)]`, and `encoding::Cbor` wraps any serde type.
+//!
+//! # How it works
 //!
 //! Each replica changes its own copy of a value and sends the other replicas a *delta*, a small
 //! state that describes the change. The receiver merges the delta with a *join*. Every type is a
@@ -14,114 +64,9 @@
 //! pass in physical time and replica IDs as arguments, and you deliver the messages. Only the
 //! optional `getrandom` feature asks the operating system for random IDs.
 //!
-//! The [modules](#modules) group all names by subject; [`store`] holds the types that only a
-//! replicated key-value store needs.
-//!
-//! # Which type
-//!
-//! Every type that is listed as "[`Causal`] of" nests in structs, lists and maps, unless its row
-//! says otherwise. The other types stand alone, or compose as plain lattices.
-//!
-//! | You need | Use | Notes |
-//! |---|---|---|
-//! | a record with named fields | [`Causal`] of a struct with `#[derive(Crdt)]` | each field merges separately; fields can be added and renamed |
-//! | editable text | [`Causal`] of [`Text`] | concurrent runs do not interleave; has stable cursors |
-//! | ordered items | [`Causal`] of [`List`] | insert, update, remove and move |
-//! | records that stay removed | [`Causal`] of [`RecordList`], [`RecordMap`] or [`Optional`] | a removal wins over a concurrent update |
-//! | an enum whose fields merge | [`Causal`] of `OneOf` | one of the concurrently chosen variants wins |
-//! | a document without a schema | [`Causal`] of `Json` | converts from and to `serde_json::Value` |
-//! | a field where the last write wins | [`Causal`] of [`Register`] | needs no clock; can be removed with its record |
-//! | a counter in a record | [`Causal`] of [`Counter`] | one total per writer; can be removed with its record |
-//! | a value of its own where the last write wins | [`LwwRegister`] | fixed tie-breaking order; keeps no history |
-//! | a value that loses no concurrent write | [`Causal`] of [`MvCell`] | keeps concurrent values until a write that has observed them replaces them |
-//! | a multi-value register without a shared causal context | [`MvRegister`] | each version has its own vector clock |
-//! | the versions of one key in a Dynamo-style store | [`Causal`] of [`Siblings`] | a client writes with the context of its read; blind writes become siblings |
-//! | a counter that only increases | [`GCounter`] | one number per replica |
-//! | a counter that increases and decreases | [`PnCounter`] | two numbers per replica |
-//! | a counter with exact resets | [`Causal`] of [`ResettableCounter`] | a reset cancels exactly the increments that it observed; can grow with each increment |
-//! | a resettable counter that stays small in a busy store | [`Causal`] of [`RunningTotalCounter`] | one total per writer; a reset frees no memory; cannot be removed, so it does not nest |
-//! | a boolean flag | [`Causal`] of [`EnableWinsFlag`] or [`DisableWinsFlag`] | they differ in whether a concurrent enable or disable wins |
-//! | a set that only grows | [`GSet`] | no metadata |
-//! | a set where an add wins over a concurrent remove | [`Causal`] of [`AddWinsSet`] | OR-Set; no tombstones; constant-time lookups |
-//! | a set where a remove wins over a concurrent add | [`Causal`] of [`RemoveWinsSet`] | suits permissions: a concurrent grant cannot undo a revocation |
-//! | a set where removal is permanent | [`TwoPhaseSet`] | simple, but a removed element cannot be added again |
-//! | a set where the latest add or remove wins | [`LwwSet`] | compares timestamps |
-//! | a map where the last write to each key wins | [`LwwMap`] | joins two maps in one ordered pass |
-//! | a map of CRDTs, nested to any depth | [`Causal`] of [`OrMap`] | removing a key removes exactly the updates that the remover observed |
-//! | a large map for a replicated key-value store | [`MapReplica`] | computes the writes that a peer lacks; garbage-collects tombstones safely |
-//! | to compose your own lattice | `#[derive(Lattice)]`, [`Pair`], [`LexicographicPair`], [`MapOf`], [`Max`], [`Min`], [`SetUnion`] | each composition is again a lattice |
-//! | to track the events that a peer has seen | [`CausalContext`] | compact; allows gaps; returns differences as ranges |
-//! | to compare histories that have no gaps | [`VersionVector`] | one pass; no allocation for a few replicas |
-//! | timestamps that respect causality | [`LamportClock`], [`HybridClock`], [`SharedHybridClock`] | system clocks alone do not respect causality |
-//! | to send deltas over an unreliable network | [`DeltaBuffer`] | uses sequence numbers and acknowledgements; never joins past a gap |
-//! | to garbage-collect tombstones | [`Stability`], [`Promises`] | a purge requires proof that it is safe |
-//! | to test your own CRDT | [`laws`] | checks the lattice laws on states that operations can reach |
-//!
-//! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
-//! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
-//! tie. `f64` and `serde_json::Value` do not implement `Ord`; use [`Float`] and `Json` instead.
-//! Your own enum or struct needs `#[derive(Value)]`, and `encoding::Cbor` wraps any serde type.
-//!
-//! # The lower-level API
-//!
-//! ## Changing a value
-//!
-//! Types without a causal context, such as [`GCounter`] and [`LwwRegister`], are changed directly.
-//! Each mutating method updates the value in place and returns the delta.
-//!
-//! *Causal types* track which writes each replica has seen. They appear in the table above as
-//! "[`Causal`] of" a type. You change them through a [`CausalReplica`], which gives each write a
-//! unique ID and returns the delta:
-//!
-//! ```
-//! use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
-//!
-//! type Tags = OrMap<String, AddWinsSet<String>>;
-//! let mut here = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(1));
-//! let mut there = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(2));
-//! let delta = here.change(|photos| photos.update("beach".into(), |tags| tags.add("sun".into())));
-//! there.join(&delta)?;
-//! assert_eq!(here.state(), there.state());
-//! # Ok::<(), crdt::IdentityReused>(())
-//! ```
-//!
-//! Three kinds of mutating methods return no delta:
-//!
-//! - Updates of clocks, causal contexts, membership views and stability reports return a dot, or
-//!   whether the state changed. Their argument already serves as the delta.
-//! - Purges of timestamped tombstones have no small delta. They return the number of tombstones
-//!   removed.
-//! - `extend` returns nothing. To get a delta, collect the items into a new value and join that
-//!   value.
-//!
-//! ## Delivering deltas
-//!
-//! Deltas may be reordered or duplicated, but none may be lost. A delta contains only its own
-//! change, so a replica that skips one delta and joins later ones can expose a state that no
-//! replica ever had. A [`DeltaBuffer`] prevents this: it numbers the deltas and rejects those that
-//! follow a gap. A full state, or a [difference](Difference) between two states, is always safe to
-//! join.
-//!
-//! ## Terms
-//!
-//! - An *event* is a single update, such as adding one element to a set.
-//! - A *dot* ([`Dot`]) is the unique ID of an event: a replica ID and a counter.
-//! - A *causal context* ([`CausalContext`]) is the set of dots that a replica has seen.
-//! - A *dot store* ([`DotStore`]) holds the data of a causal type, tagged with dots.
-//! - An event is *live* while it is in the dot store. It is *obsolete* once it has been overwritten
-//!   or removed: its dot is then in the causal context but not in the store.
-//! - A change *observes* the events that its writer had seen when it made the change.
-//! - *Bottom* is the empty state, the least element of a lattice. Joining it changes nothing.
-//!
-//! # Invariants
-//!
-//! - Dots are unique. A [`ReplicaId`] belongs to one incarnation of one replica. A replica that
-//!   loses any of its state must continue under a new ID.
-//! - Every join is total, commutative, associative and idempotent. The partial order of states
-//!   agrees with the join.
-//! - Every live dot is in the causal context (invariant I1).
-//! - A dot that is in the causal context but not live stays obsolete forever (invariant I2).
-//! - Equal states encode to equal bytes. Decoding rejects states that no replica can have produced.
+//! To move deltas yourself, read [`causal`], which also defines the terms and invariants, and then
+//! [`delta`]. To write your own CRDT, see [`lattice`], and test it with [`laws`]. [`clock`] has
+//! logical clocks, and [`store`] has the types that only a replicated key-value store needs.
 //!
 //! # Features
 //!
@@ -129,11 +74,11 @@
 //!
 //! | Feature | Provides |
 //! |---|---|
-//! | `derive` | `#[derive(Crdt)]`, `#[derive(Value)]` and `#[derive(Lattice)]` |
+//! | `derive` | `#[derive(Crdt)]`, `#[derive(Value)]`, `#[derive(Lattice)]`, `#[derive(laws::Sample)]` and `OneOf` |
 //! | `serde` | serialisation of all data types, with validation on decoding |
-//! | `postcard` | a versioned binary envelope format, and `Document` |
+//! | `postcard` | `serde`, a versioned binary envelope format, and `Document` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
-//! | `json` | `postcard`, the `Json` type, and plain views and patches in `view` |
+//! | `json` | `postcard`, the types `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
 //! | `cluster` | `postcard`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
 //! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
 //! | `uuid` | `serde`, and `Uuid` as a value, key or element |
@@ -143,7 +88,7 @@
 //! The crate is `no_std`. It needs `alloc` and atomic compare-and-swap on pointers. It builds for
 //! targets without `std` with the features `derive`, `serde`, `postcard`, `json` and `uuid`;
 //! `.ci/run` checks this. The other features need `std` or an operating system.
-//! [`SharedHybridClock`] is available only on targets with 64-bit atomics.
+//! [`clock::SharedHybridClock`] is available only on targets with 64-bit atomics.
 //!
 //! The [`encoding`] module lists the supported serde formats and the types that cannot be
 //! serialised.
@@ -203,17 +148,16 @@ struct Readme;
 pub use self::{
     causal::{Causal, CausalReplica, Crdt, Edit, ObjectId, ReplicaId},
     clock::Timestamp,
-    counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter},
-    delta::DeltaBuffer,
+    counter::{Counter, PnCounter},
     document::Optional,
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
     lattice::Lattice,
-    map::{LwwMap, OrMap, RecordMap},
+    map::{OrMap, RecordMap},
     memory_use::MemoryUse,
-    register::{LwwRegister, MvCell, MvRegister, Register},
+    register::{MvCell, Register},
     sequence::{List, RecordList, Text, Tree},
-    set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet},
+    set::{AddWinsSet, GSet, RemoveWinsSet},
 };
 
 #[cfg(feature = "postcard")]
@@ -230,17 +174,17 @@ pub use crdt_derive::{Crdt, Lattice, Value};
 
 // The other names are documented only in their modules.
 #[cfg(target_has_atomic = "64")]
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use self::clock::SharedHybridClock;
 #[cfg(feature = "serde")]
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use self::encoding::legacy;
 #[cfg(feature = "postcard")]
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use self::encoding::{
     EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
 };
-#[doc(no_inline)]
+#[doc(hidden)]
 pub use self::{
     causal::{
         BehindFrontier, CausalContext, Cell, Digest, Dot, DotConflict, DotFun, DotRange, DotSet,
@@ -248,12 +192,13 @@ pub use self::{
         ReadContext, ReadContextError, Report, Stability, Stable, VersionVector, live_digest,
     },
     clock::{ClockError, HYBRID_EPOCH_UNIX_MS, HybridClock, LamportClock, SlotTooLarge},
-    counter::CounterOverflow,
-    delta::{Accepted, AcknowledgeError, Gap, Packet, ReceiveError, Received},
+    counter::{CounterOverflow, GCounter, ResettableCounter, RunningTotalCounter},
+    delta::{Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received},
     encoding::InvalidBytes,
     lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair, SetUnion},
-    map::{Behind, DotMap},
-    register::{PutError, Siblings, TooManySiblings, Version},
+    map::{Behind, DotMap, LwwMap},
+    register::{LwwRegister, MvRegister, PutError, Siblings, TooManySiblings, Version},
+    set::{LwwSet, TwoPhaseSet},
     store::{
         Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
         Interval, IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell,

@@ -1,6 +1,20 @@
 //! Maps of nested CRDTs ([`OrMap`]) and of last-writer-wins values ([`LwwMap`]).
 //!
 //! For the large map of a replicated key-value store, see [`store`](crate::store).
+//!
+//! | You need | Use | Notes |
+//! |---|---|---|
+//! | a map of CRDTs, nested to any depth | [`Causal`] of [`OrMap`] | removing a key removes exactly the updates that the remover observed |
+//! | records that stay removed | [`Causal`] of [`RecordList`], [`RecordMap`] or [`Optional`] | a removal wins over a concurrent update |
+//! | a map where the last write to each key wins | [`LwwMap`] | joins two maps in one ordered pass |
+//! | a large map for a replicated key-value store | [`MapReplica`] | computes the writes that a peer lacks; garbage-collects tombstones safely |
+//!
+//! A type listed as "[`Causal`] of" also nests in structs, lists and maps.
+//!
+//! [`Causal`]: crate::Causal
+//! [`MapReplica`]: crate::MapReplica
+//! [`Optional`]: crate::Optional
+//! [`RecordList`]: crate::RecordList
 
 pub(crate) mod dot_map;
 mod key_index;

@@ -1,4 +1,16 @@
 //! Last-writer-wins and multi-value registers.
+//!
+//! | You need | Use | Notes |
+//! |---|---|---|
+//! | a field where the last write wins | [`Causal`] of [`Register`] | needs no clock; can be removed with its record |
+//! | a value that loses no concurrent write | [`Causal`] of [`MvCell`] | keeps concurrent values until a write that has observed them replaces them |
+//! | a value of its own where the last write wins | [`LwwRegister`] | fixed tie-breaking order; keeps no history |
+//! | a multi-value register without a shared causal context | [`MvRegister`] | each version has its own vector clock |
+//! | the versions of one key in a Dynamo-style store | [`Causal`] of [`Siblings`] | a client writes with the context of its read; blind writes become siblings |
+//!
+//! A type listed as "[`Causal`] of" also nests in structs, lists and maps.
+//!
+//! [`Causal`]: crate::Causal
 
 mod lww;
 pub(crate) mod lww_order;

@@ -1,4 +1,16 @@
 //! Sets, which differ in how they resolve a concurrent add and remove.
+//!
+//! | You need | Use | Notes |
+//! |---|---|---|
+//! | a set where an add wins over a concurrent remove | [`Causal`] of [`AddWinsSet`] | OR-Set; no tombstones; constant-time lookups |
+//! | a set where a remove wins over a concurrent add | [`Causal`] of [`RemoveWinsSet`] | suits permissions: a concurrent grant cannot undo a revocation |
+//! | a set that only grows | [`GSet`] | no metadata |
+//! | a set where removal is permanent | [`TwoPhaseSet`] | simple, but a removed element cannot be added again |
+//! | a set where the latest add or remove wins | [`LwwSet`] | compares timestamps |
+//!
+//! A type listed as "[`Causal`] of" also nests in structs, lists and maps.
+//!
+//! [`Causal`]: crate::Causal
 
 pub(crate) mod add_wins;
 mod lookup;
