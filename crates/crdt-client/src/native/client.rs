@@ -1,6 +1,7 @@
 //! The handle of a device's connection and directory.
 
 use crdt::document::DocumentError;
+use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::Device;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,7 +13,6 @@ use super::directory::{Directory, blocking};
 use super::keeper::Keeper;
 use super::socket::parse_url;
 use super::{Error, SharedDocument, Token, lock};
-use crate::DocumentType;
 
 /// A device: local copies of documents, and one connection to any node of a cluster.
 ///

@@ -9,6 +9,7 @@
 //! | `lock` | nothing; one client has it locked |
 
 use crdt::document::Chunk;
+use crdt::document::cluster::Status;
 use sha2::{Digest as _, Sha256};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
@@ -16,7 +17,6 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 
 use super::Error;
-use crate::Status;
 
 const CHUNKS: &str = "crdt";
 const UNSENT: &str = "unsent";

@@ -1,6 +1,7 @@
 //! The handle of a document that a client syncs.
 
 use crdt::document::cluster::internal::{Bytes, Synced};
+use crdt::document::cluster::{DocumentType, Status, SyncError};
 use crdt::{Document, Edit};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +11,6 @@ use tokio::sync::{Notify, watch};
 use super::keeper::User;
 use super::slot::Slot;
 use super::{Client, Error};
-use crate::{DocumentType, Status, SyncError};
 
 /// A document that its [`Client`] saves and syncs in the background.
 ///

@@ -1,11 +1,10 @@
 //! The errors of the client.
 
 use crdt::document::DocumentError;
+use crdt::document::cluster::SyncError;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-
-use crate::SyncError;
 
 /// The reason why a call of a [`Client`](super::Client) or of one of its documents failed.
 #[derive(Debug, Clone, thiserror::Error)]

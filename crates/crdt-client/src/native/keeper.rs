@@ -1,6 +1,7 @@
 //! Keeps each document until its edits are safe: loads it, saves it, and uploads closed ones.
 
 use crdt::Document;
+use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{SavedCopy, Synced, object_id};
 use crdt::document::{DocumentError, Format, SavePoint};
 use futures_util::future::OptionFuture;
@@ -17,7 +18,6 @@ use super::connection::Connection;
 use super::directory::{Directory, Files, blocking};
 use super::slot::{AnySlot, Slot};
 use super::{Error, lock};
-use crate::DocumentType;
 
 /// The most closed documents that are uploaded at once.
 const MAX_UPLOADS: usize = 4;

@@ -1,5 +1,6 @@
 //! A document for JavaScript, with its history, its patches and its chunks.
 
+use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Synced, object_id};
 use crdt::document::{Format, SavePoint};
 use crdt::sequence::{Bias, Unit};
@@ -17,7 +18,6 @@ use wasm_bindgen::prelude::wasm_bindgen;
 use super::device::Link;
 use super::texts::{Edited, inside};
 use super::{Failure, patch};
-use crate::DocumentType;
 
 type ReadText<T> = for<'a> fn(&'a T, &str) -> Option<Cow<'a, Text>>;
 type SpliceText<T> = fn(&mut Edit<'_, T>, &str, Range<usize>, &str) -> Edited;

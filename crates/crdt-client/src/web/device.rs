@@ -1,5 +1,6 @@
 //! The sync protocol for JavaScript, which carries out the device's actions.
 
+use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{self, Action, Handle, SavedCopy, Syncable, Synced};
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -7,7 +8,6 @@ use std::rc::Rc;
 use wasm_bindgen::prelude::{JsValue, wasm_bindgen};
 
 use super::{Failure, INTERFACE};
-use crate::SyncError;
 
 /// See [`internal::Device`].
 #[wasm_bindgen(js_name = CrdtDevice)]
