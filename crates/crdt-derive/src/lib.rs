@@ -218,7 +218,8 @@ pub fn derive_lattice(input: TokenStream) -> TokenStream {
     derived.unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// Lets the law kit generate values of a struct or an enum, such as the operations of a test.
+/// Lets the checks in `crdt::laws` generate values of a struct or an enum, such as the operations
+/// of a test.
 ///
 /// Each field must implement `Sample`. All variants are equally likely. The attribute
 /// `#[crdt(crate = path)]` works as for [`Crdt`](macro@Crdt).

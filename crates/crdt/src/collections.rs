@@ -7,8 +7,8 @@ pub(crate) mod sorted_map;
 pub(crate) mod text;
 pub(crate) mod tight;
 
-/// How many items of a sorted list come before what is looked for: a search in steps that double, so that whoever
-/// looks up ascending items, each from where the last was, takes as long as the shorter of two lists, not the longer.
+/// Counts the leading items of a sorted list that satisfy `is_before`, by exponential search. Takes
+/// time logarithmic in the result, which suits a series of ascending lookups.
 pub(crate) fn count_before<T>(list: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     let mut end = 1;
     while list.get(end - 1).is_some_and(&is_before) {

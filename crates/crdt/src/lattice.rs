@@ -140,7 +140,7 @@ pub trait Difference: Lattice {
     }
 }
 
-/// The order of two states of which it is known whether each includes the other.
+/// Returns the order of two states, given whether each is included in the other.
 pub(crate) const fn order_of_inclusion(a_below_b: bool, b_below_a: bool) -> Option<Ordering> {
     match (a_below_b, b_below_a) {
         (true, true) => Some(Ordering::Equal),
@@ -150,7 +150,7 @@ pub(crate) const fn order_of_inclusion(a_below_b: bool, b_below_a: bool) -> Opti
     }
 }
 
-/// The order of two states of which the orders of two parts are known.
+/// Returns the order of two pairs, given the orders of their first and second parts.
 pub(crate) fn product_order(first: Ordering, second: Ordering) -> Option<Ordering> {
     match (first, second) {
         (Ordering::Equal, order) | (order, Ordering::Equal) => Some(order),

@@ -45,7 +45,7 @@ pub(crate) const fn tree_bytes<T>(count: usize) -> usize {
     bytes.saturating_add(bytes / 3)
 }
 
-/// What a vector that may be inline holds on the heap.
+/// Returns the heap bytes of `vector`, which are 0 while it is inline.
 pub(crate) fn spilled_bytes<A: Array>(vector: &SmallVec<A>) -> usize {
     match vector.spilled() {
         true => vector.capacity() * size_of::<A::Item>(),

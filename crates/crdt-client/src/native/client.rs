@@ -92,7 +92,8 @@ impl Client {
     /// copy that is damaged, has the wrong type, or has edits that the cluster refuses.
     ///
     /// # Errors
-    /// Fails if the document has a handle, if a file cannot be removed, or if the client is closed.
+    /// Fails if the document is still open, if a file cannot be removed, or if the client is
+    /// closed.
     pub async fn forget(&self, name: impl Into<String>) -> Result<(), Error> {
         // The task finishes even if this future is dropped.
         let task = Arc::clone(&self.keeper).forget(name.into());

@@ -86,7 +86,8 @@ impl<T: DocumentType> SharedDocument<T> {
         Ok(self.input(|it| it.set_presence(value))?)
     }
 
-    /// Returns the presence of the others, each under a random ID. It is empty while offline.
+    /// Returns the values that other devices have passed to [`set_presence`](Self::set_presence),
+    /// each under a random ID. The result is empty while this device is offline.
     ///
     /// Any device with access can send any value under any ID, so treat it as untrusted input.
     pub fn presence(&self) -> BTreeMap<u64, Vec<u8>> {
@@ -132,8 +133,8 @@ impl<T: DocumentType> SharedDocument<T> {
         }
     }
 
-    /// Waits until the contents, the status or the presence may differ from the time of this
-    /// handle's previous call. For the changes themselves, use a `crdt::view::Observer`.
+    /// Waits until the contents, the status or the presence may have changed since the previous
+    /// call on this handle. For the changes themselves, use a `crdt::view::Observer`.
     ///
     /// # Errors
     /// [`Error::Closed`].

@@ -6,12 +6,12 @@ use std::convert::Infallible;
 use std::fmt;
 use std::future::ready;
 
-/// The source of the token that the server's authorisation hook gets. A string converts into a
-/// fixed token.
+/// The credential that the client sends to the server's authorisation hook. Convert a string for a
+/// fixed token, or use [`from_fn`](Self::from_fn) for one that expires.
 pub struct Token(Box<dyn FnMut() -> BoxFuture<'static, Result<String, String>> + Send>);
 
 impl Token {
-    /// Takes a function that returns a valid token.
+    /// Creates a token source from a function that returns a valid token.
     ///
     /// The client calls it before it opens documents, and when a token has expired, so let it cache
     /// its result. If it fails or takes 10 seconds, the client backs off and tries again.

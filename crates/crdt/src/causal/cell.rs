@@ -1,4 +1,4 @@
-//! What one key of a [`CausalMap`](crate::CausalMap) can hold.
+//! The trait for the value of one key in a [`CausalMap`](crate::CausalMap).
 
 use crate::causal::DotStore;
 use crate::clock::Timestamp;
@@ -64,7 +64,7 @@ mod tests {
         replica.state().store().clone()
     }
 
-    /// What holds of a cell that is no tombstone, and of bottom.
+    /// Checks the `Cell` methods of the empty cell, and of `cell`, which is not a tombstone.
     fn check<C: Cell>(cell: &C, is_visible: bool) {
         let bottom = C::default();
         assert_eq!(

@@ -140,7 +140,7 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     }
 }
 
-/// The part of `events` that is live in a store, found by looking at all that is.
+/// Returns the part of `events` that is live in `store`, by scanning the store.
 pub(crate) fn look_for(events: &CausalContext, store: &impl DotStore) -> CausalContext {
     if events.is_empty() {
         return CausalContext::default();
@@ -163,7 +163,7 @@ pub fn live_digest(store: &impl DotStore) -> u128 {
     store.live_digest().unwrap_or_else(|| count_digest(store))
 }
 
-/// The same of a store that keeps no digest.
+/// Computes [`live_digest`] from all live dots of `store`.
 pub(crate) fn count_digest(store: &impl DotStore) -> u128 {
     let digests = store.dot_ranges().map(digest_of_range);
     digests.fold(0, u128::wrapping_add)

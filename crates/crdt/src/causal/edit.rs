@@ -8,10 +8,10 @@ use smallvec::SmallVec;
 use crate::causal::{CausalContext, CounterOverflow, Dot, DotRange, DotStore, Knows, ReplicaId};
 use crate::lattice::Lattice;
 
-/// Number of events minted by an identity before its handle was made, as a state tells it.
+/// Returns the number of dots that a replica ID generated before its handle was created.
 ///
 /// # Errors
-/// [`CounterOverflow`], if that is more than half of all there are. So a handle never runs out of them.
+/// [`CounterOverflow`] if over half of all counters are used. A handle therefore never runs out.
 pub(crate) const fn minted_before(
     replica: ReplicaId,
     last_counter: u64,
@@ -42,7 +42,7 @@ pub struct Events {
     first: u64,
     /// Counter of the last dot minted so far, by this mutation or before.
     last: u64,
-    /// What the caller had read; `None` for all that is here.
+    /// The events that the caller had read, or `None` if it observes all local events.
     seen: Option<CausalContext>,
     touched: SmallVec<[Touched; 4]>,
     pub(super) needs_delta: bool,
@@ -243,7 +243,7 @@ impl Events {
         }
     }
 
-    /// Adds what was touched to the context of the delta, and what was minted to that of the whole.
+    /// Adds the new and the obsolete dots to the context `delta`, and the new dots to `whole`.
     #[inline]
     pub(crate) fn note_in(&self, delta: &mut CausalContext, whole: &mut CausalContext) {
         if self.needs_delta {

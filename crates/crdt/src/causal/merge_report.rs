@@ -91,8 +91,8 @@ pub struct MergeReport<K> {
     /// Keys that changed and now have several concurrent values, whether or not they were present
     /// before the join.
     ///
-    /// [`sibling_count`](super::Cell::sibling_count) gives the number of values. A nested map or set
-    /// counts as one value.
+    /// [`sibling_count`](super::Cell::sibling_count) gives the number of values. A nested map or
+    /// set counts as one value.
     pub conflicting: Vec<K>,
     /// Whether the join changed the state, including its metadata.
     ///

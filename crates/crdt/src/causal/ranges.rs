@@ -178,7 +178,7 @@ impl Ranges {
         true
     }
 
-    /// What is here and not in `other`.
+    /// Returns the counters that are in this set but not in `other`.
     pub(crate) fn difference(&self, other: &Self) -> Self {
         let mut out = SmallVec::new();
         let mut i = 0;
@@ -215,7 +215,7 @@ impl Ranges {
         self.shared_with(other).next().is_some()
     }
 
-    /// What is in both.
+    /// Returns the counters that are in both sets.
     pub(crate) fn intersection(&self, other: &Self) -> Self {
         Self(self.shared_with(other).collect())
     }

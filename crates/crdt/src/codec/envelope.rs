@@ -1,4 +1,4 @@
-//! Bytes that say what they are: for files, and for peers of another version.
+//! Envelopes: bytes that carry their format version and type.
 
 pub(crate) mod depth;
 pub(crate) mod shape;
@@ -13,13 +13,13 @@ use serde::de::DeserializeOwned;
 
 use super::compact::{self, Tables};
 
-/// What every envelope starts with.
+/// The first bytes of every envelope.
 const MAGIC: [u8; 4] = *b"CRDT";
 
 /// The version that [`encode`] writes. [`decode`] reads this one and all before it.
 const VERSION: u8 = 3;
 
-/// The version without a shape: what is inside a value was a matter between writer and reader.
+/// The version without a shape, which does not identify the types inside a value.
 const WITHOUT_SHAPE: u8 = 1;
 
 /// The version with a shape but without a checksum.

@@ -38,8 +38,8 @@ where
     ascending_by(deserializer, what, |a, b| a < b)
 }
 
-/// Decodes a list up to its end, or to the first item that does not come behind the one before: items that take no bytes
-/// could be announced without end. Nothing is reserved for what the input announces.
+/// Decodes a list, and fails at the first item that is out of order. That also ends a huge list of
+/// zero-sized items. The announced length is not trusted, so no memory is reserved for it.
 fn ascending_by<'de, D, T>(
     deserializer: D,
     what: &'static str,

@@ -1,6 +1,7 @@
 //! Declares the named iterators of the sets and maps.
 
-/// An iterator over what readers see of what is stored: `seen` gives an item, or `None` for what they do not see.
+/// Declares an iterator over visible entries. `$seen` maps a stored entry to an item, or to `None`
+/// if the entry is hidden.
 macro_rules! iterator {
     (
         $(#[$doc:meta])*

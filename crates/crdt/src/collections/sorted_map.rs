@@ -112,7 +112,7 @@ impl<K, V, const MAX: usize> SortedMap<K, V, MAX> {
         self.pairs().map(|(key, value)| (key, value))
     }
 
-    /// The same, as a type that has a name.
+    /// Iterates over the entries in key order, with a named iterator type.
     pub(crate) fn pairs(&self) -> Pairs<'_, K, V> {
         self.chunks.iter().flatten()
     }

@@ -26,11 +26,12 @@ pub struct Chunk {
     /// If `true`, the chunk has the whole document. It replaces the chunks that this handle has
     /// read or written; do that atomically. If `false`, add the chunk to them.
     pub is_whole: bool,
-    /// The argument for the next call, once the chunk is durable.
+    /// The save point to pass to the next [`Document::changes_since`], once this chunk is durable.
     pub saved: SavePoint,
 }
 
-/// How much of one [`Document`] handle a store holds. The default stands for an empty store.
+/// A record of which changes of one [`Document`] handle have been saved. Pass it to
+/// [`Document::changes_since`] to get the unsaved ones. The default means that nothing is saved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SavePoint {
     handle: Option<ReplicaId>,
@@ -43,12 +44,13 @@ pub struct SavePoint {
 }
 
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
-    /// Returns a chunk with the changes that a store lacks, or `None` if it lacks nothing.
+    /// Returns a chunk with the changes since the save point `saved`, or `None` if there are none.
+    /// Add the chunk to your *store*: the file or database that holds the document.
     ///
     /// A keystroke takes under 100 bytes, however large the document is. `stored_len` is the size
     /// of the store now. The chunk has the whole document if that size is not as `saved` expects,
     /// because the store was cleared or an append was torn. It is also whole if the appended chunks
-    /// outweigh the rest, or if more than 1,024 changes or 1 MiB are unsaved.
+    /// are larger than the rest of the store, or if more than 1,024 changes or 1 MiB are unsaved.
     ///
     /// ```
     /// use crdt::document::{Format, SavePoint};

@@ -244,8 +244,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// changes of a newer version of `T`, its own changes still reach the peer. A program built
     /// on version 0.1.1 of this crate, however, delivers nothing while it refuses a field.
     ///
-    /// Once two compact handles are connected, their messages do not name the document. Any other
-    /// handle ignores such a message and introduces itself, and the sender reports a mismatch.
+    /// Once two compact handles are connected, their messages do not name the document. If such a
+    /// message reaches another handle, that handle ignores it and starts a new handshake. A
+    /// mismatch of documents is then reported at the sender.
     pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
         if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
             return self.receive_packet(peer, message);

@@ -15,8 +15,8 @@ use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
 /// | enable and disable | disabled, because the enable did not observe the disable |
 /// | disable and disable | disabled |
 ///
-/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps an enable or a disable if the
-/// other replica also stores it or has not seen it.
+/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps an enable or a
+/// disable if the other replica also stores it or has not seen it.
 ///
 /// **Invariants.** No dot is both an enable and a disable.
 ///

@@ -14,8 +14,8 @@ use crate::causal::{Clear, Crdt, DotSet, Edit, forward_store};
 /// | disable and disable | disabled |
 ///
 /// **Order and join.** The flag stores one dot per enable and is enabled while any dot remains. As
-/// for every [`DotStore`](crate::DotStore), the join keeps a dot if the other replica also stores it or has not seen
-/// it.
+/// for every [`DotStore`](crate::DotStore), the join keeps a dot if the other replica also stores
+/// it or has not seen it.
 ///
 /// **Invariants.** The dots are sorted and unique, as in a [`DotSet`].
 ///

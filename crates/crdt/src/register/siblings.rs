@@ -23,9 +23,9 @@ use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_st
 /// | two blind puts (without a prior read), even at one server | both values are kept |
 /// | a put that would exceed the sibling limit | the put is rejected and changes nothing |
 ///
-/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps a value if the other replica also
-/// stores it or has not seen it. A join ignores the sibling limit, so values that another server
-/// has accepted are never lost.
+/// **Order and join.** As for every [`DotStore`](crate::DotStore), the join keeps a value if the
+/// other replica also stores it or has not seen it. A join ignores the sibling limit, so values
+/// that another server has accepted are never lost.
 ///
 /// **Invariants.** The values are sorted by dot and the dots are unique, as in a [`DotFun`].
 ///

@@ -24,8 +24,9 @@ use crate::map::dot_map::DotMapIter;
 /// | add, and remove of an absent element | absent, because every remove is recorded |
 /// | add and clear | absent if the clear observed the element as present; otherwise present |
 ///
-/// **Order and join.** Each element is compared and joined separately. As for every [`DotStore`](crate::DotStore),
-/// the join keeps an add or a remove if the other replica also stores it or has not seen it.
+/// **Order and join.** Each element is compared and joined separately. As for every
+/// [`DotStore`](crate::DotStore), the join keeps an add or a remove if the other replica also
+/// stores it or has not seen it.
 ///
 /// **Invariants.** The invariants of [`DotMap`] apply. No dot is both an add and a remove.
 ///

@@ -44,7 +44,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         &self.named
     }
 
-    /// What is known of `key` beyond the base.
+    /// Returns the causal context that `key` has in addition to the base.
     pub(crate) fn of_key(&self, key: &K) -> Option<&CausalContext> {
         if self.steps.is_empty() {
             return None;

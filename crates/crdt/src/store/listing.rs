@@ -196,7 +196,7 @@ impl<K: Ord, C: Cell> IntervalListing<K, C> {
         Ok(listing)
     }
 
-    /// The same of a map that is valid: nothing has to be checked.
+    /// Creates a listing from the entries of a valid map, without checking them again.
     pub(crate) fn of_valid_map(
         interval: Interval<K>,
         cells: Vec<(K, C)>,

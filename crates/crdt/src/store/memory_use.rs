@@ -9,8 +9,7 @@ use crate::causal::{CausalContext, Cell, ReplicaId};
 use crate::clock::Timestamp;
 use crate::memory_use::{MemoryUse, tree_bytes};
 
-/// What a map keeps for each key beside the key and its cell: the place in the table of hashes, and that in
-/// the order of keys.
+/// The bytes that each key takes in the hash table and in the ordered index.
 const PLACES: usize = 30;
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {

@@ -95,8 +95,8 @@ impl Choices {
 /// `derive`, `#[derive(Sample)]` implements this trait for a struct or an enum.
 ///
 /// The built-in numbers and strings have three small values each. Under
-/// [`Choice::sample`](crate::laws::Choice::sample) and a [`Harness`](crate::laws::Harness) they also take edge
-/// values and wide values. Floats are never NaN, because a state must equal itself.
+/// [`Choice::sample`](crate::laws::Choice::sample) and a [`Harness`](crate::laws::Harness) they
+/// also take edge values and wide values. Floats are never NaN, because a state must equal itself.
 #[diagnostic::on_unimplemented(
     message = "the law kit has no sample values of `{Self}`",
     note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`"

@@ -36,8 +36,8 @@ use crate::sequence::Unit;
 /// the editor has already made to its own copy, call [`skip`](Self::skip) instead.
 ///
 /// **Cost.** An observer keeps a second copy of the state. In a long text, list or map, a patch
-/// takes O(log n) time. A changed set is assigned whole. An observer that is more than 1,024
-/// changes or 1 MiB behind compares the two states once.
+/// takes O(log n) time. The patch for a changed set contains the whole set. An observer that is
+/// more than 1,024 changes or 1 MiB behind compares the two states once.
 #[derive(Debug)]
 pub struct Observer<T> {
     unit: Unit,
@@ -53,7 +53,7 @@ impl<T: View + Serialize> Observer<T> {
 
     /// Returns the patches that turn the view of the previous call into the current view.
     ///
-    /// If `document` is another handle than in the previous call, one patch sets the whole view.
+    /// If `document` is not the handle of the previous call, one patch sets the whole view.
     ///
     /// # Errors
     /// The error of [`View::to_json`] for a changed value. The next call covers these changes again.

@@ -1,4 +1,4 @@
-//! What the payload of an envelope is made of, as one number.
+//! Fingerprints of the types in an envelope.
 
 use alloc::borrow::{Cow, ToOwned};
 use alloc::boxed::Box;

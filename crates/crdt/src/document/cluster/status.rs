@@ -2,7 +2,7 @@
 
 use super::SyncError;
 
-/// How far a document on a device is in sync with the cluster.
+/// The state of the sync between a device's copy of a document and the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {

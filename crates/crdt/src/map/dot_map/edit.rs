@@ -68,8 +68,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         items: impl IntoIterator<Item = (K, T)>,
         mut change: impl FnMut(&mut Edit<'_, S>, T),
     ) {
-        // In order, each key is mostly behind all that the delta has, which needs no search and moves
-        // nothing.
+        // In order, each key is mostly behind all that the delta has, which needs no search and
+        // moves nothing.
         let mut items: Vec<(K, T)> = items.into_iter().collect();
         items.sort_by(|a, b| a.0.cmp(&b.0));
         for (key, item) in items {

@@ -17,8 +17,8 @@ pub(super) fn is_brief(events: &CausalContext) -> bool {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
-    /// Joins `other` as [`DotStore::join`] does, and tells of each key that changes, in order, whether it
-    /// was present, and the value that it has now, if it has one.
+    /// Joins `other` as [`DotStore::join`] does. For each changed key in order, calls `tell` with
+    /// the key, whether it was present, and its new value.
     pub(crate) fn join_telling(
         &mut self,
         mine: &impl Knows,
@@ -70,8 +70,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         self.note_digest(before, after);
     }
 
-    /// Joins every key of both sides, and tells of each that changes as
-    /// [`join_telling`](Self::join_telling) does.
+    /// Joins all keys of both maps, and calls `tell` as [`join_telling`](Self::join_telling) does.
     fn join_all(
         &mut self,
         mine: &impl Knows,

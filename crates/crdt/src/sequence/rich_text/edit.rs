@@ -111,7 +111,8 @@ impl Edit<'_, RichText> {
         self.format_with(range, key, value, Expand::for_key(key))
     }
 
-    /// Sets a format that expands by `expand`. The value `null` removes such a format.
+    /// Sets the format `key` of the characters in `range`. `expand` decides whether text that is
+    /// typed there later gets the format too. The value `null` removes such a format.
     ///
     /// # Errors
     /// [`RichTextError`] if the range is not within the text, or the value is too deep.
