@@ -20,7 +20,7 @@ pub(crate) mod steps;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Config, MAX_NODES, MAX_PARTITIONS, NodeId, PartitionId};
+use crate::api::{Config, MAX_NODES, MAX_PARTITIONS, NodeId, PartitionId};
 
 pub use assignment::Stage;
 pub(crate) use assignment::{Assignment, Phase, ReplicaSet, Seat};

@@ -94,6 +94,8 @@ pub mod api;
 pub mod check;
 pub mod driver;
 pub mod layout;
+#[cfg(test)]
+mod layout_tests;
 pub mod policies;
 pub mod protocol;
 #[cfg(feature = "sim")]

@@ -144,8 +144,8 @@ pub trait Storage: Send + fmt::Debug {
     fn scan(&self, table: Table, visit: &mut Visitor<'_>) -> Result<(), StorageError>;
 }
 
-impl From<crate::ConfigError> for StorageError {
-    fn from(error: crate::ConfigError) -> Self {
+impl From<crate::api::ConfigError> for StorageError {
+    fn from(error: crate::api::ConfigError) -> Self {
         Self::new("configuration", error)
     }
 }

@@ -8,7 +8,7 @@ use std::fmt;
 use std::io::{self, BufRead, Write};
 
 use super::shown;
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// Identifies a client session: a client that issues operations one at a time, with or without a
 /// session token.

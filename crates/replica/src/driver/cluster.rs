@@ -30,11 +30,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::driver::threading::{JoinHandle, Moment};
-use crate::{
-    Config, Explanation, Lww, NodeId, Outcome, Partition, PartitionId, Placement, Policy, Request,
-    RequestError, State, Status, Token,
+use crate::api::{
+    Config, Lww, NodeId, Outcome, PartitionId, Placement, Policy, Request, RequestError, Token,
 };
+use crate::driver::threading::{JoinHandle, Moment};
+use crate::protocol::{Explanation, Partition, State, Status};
 use engine::Engine;
 use latency::Latency;
 
@@ -355,7 +355,9 @@ impl<P: Policy> Cluster<P> {
         let engine = &self.inner.engine;
         let maps = engine.look_at_owners(node, |p| p.replica().snapshot());
         let maps = maps.into_iter().flatten();
-        maps.fold(0, |sum, map| sum.wrapping_add(crate::checksum(&map)))
+        maps.fold(0, |sum, map| {
+            sum.wrapping_add(crate::protocol::checksum(&map))
+        })
     }
 
     fn wait_until(

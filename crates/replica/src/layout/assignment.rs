@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 use super::{MAX_VERSION, Quorums};
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::api::identity::position;
 
 /// How far the change of one partition has come.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// The differences between the current layout and the next one.
 ///

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{Change, Layout};
-use crate::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId};
 
 pub use errors::{ApplyError, PlanError};
 pub use warnings::Warning;

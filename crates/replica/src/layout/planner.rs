@@ -13,7 +13,7 @@ use super::{
     Assignment, Change, Layout, MAX_LAYOUT_REPLICAS, MAX_VERSION, Member, Move, Phase, Plan,
     PlanError, Quorums, ReplicaSet, Seat, Warning,
 };
-use crate::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId};
 use table::{Row, Table};
 
 /// The longest zone or address. A DNS name with a port has at most 259 bytes.

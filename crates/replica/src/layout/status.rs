@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-use crate::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId};
 
 /// The progress of the running change, as far as one node has heard of it.
 ///

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use super::{Assignment, Layout, LayoutStatus, Phase, ReplicaSet, Seat, Stage, Wait, WaitReason};
-use crate::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId};
 
 /// The share of a partition's change that its copy makes up, in percent.
 const COPY_PERCENT: u64 = 90;

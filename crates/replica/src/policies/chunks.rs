@@ -6,7 +6,7 @@ use crdt::causal::remove_observed;
 use crdt::document::cluster::internal::{self as cluster, Operation, Reply};
 use crdt::{Dot, DotFun, DotSet, DotStore as _, Edit, ReplicaId, Timestamp};
 
-use crate::{Command, Execution, Level, Mode, MultiValue, Outcome, Policy, Request, Verdict};
+use crate::api::{Command, Execution, Level, Mode, MultiValue, Outcome, Policy, Request, Verdict};
 
 /// The number of chunks at which the first coordinator compacts. It bounds the work per write.
 const MAX_CHUNKS: usize = 32;

@@ -12,7 +12,7 @@ mod write;
 use bytes::Bytes;
 use crdt::{Dot, Edit, Timestamp};
 
-use crate::{Execution, Policy, Verdict};
+use crate::api::{Execution, Policy, Verdict};
 use cell::Change;
 use run::Run;
 
@@ -148,7 +148,7 @@ impl Policy for Register {
 
     /// Returns `None` unless the entry is plain, because no write with a timestamp has a deadline.
     fn write_of(cell: &RegisterCell) -> Option<RegisterWrite> {
-        crate::Lww::write_of(&cell.to_plain()?).map(RegisterWrite::from)
+        crate::api::Lww::write_of(&cell.to_plain()?).map(RegisterWrite::from)
     }
 
     fn is_removal(write: &RegisterWrite) -> bool {

@@ -10,7 +10,7 @@ use super::simulation::{SimConfig, Simulation};
 use super::swarm::{configure, draw};
 use super::system::System;
 use super::workload::{Gossips, Kind, Operation, Task, Workload as _};
-use crate::{Config, Lww, NodeId};
+use crate::api::{Config, Lww, NodeId};
 
 /// The settings that a series of random simulation runs share. Each run derives its remaining
 /// settings from its seed.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::check::{self, Call, SessionId};
 
 /// One client operation in a simulator [`History`].

@@ -23,7 +23,7 @@ use super::run::{Steps, run};
 use super::schedule::{Edit, Schedule, Step};
 use super::swarm::{Faults, draw, request};
 use super::system::System;
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::layout::{Layout, Quorums};
 
 /// The most machines that run at once, and the highest node ID. Each machine costs time.

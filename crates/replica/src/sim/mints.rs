@@ -5,7 +5,8 @@ use crdt::{Dot, Listing, ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 
 use super::oracle::Simulated;
-use crate::{Node, NodeOutput, PartitionId, State};
+use crate::api::PartitionId;
+use crate::protocol::{Node, NodeOutput, State};
 
 /// An event that was minted for a named write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

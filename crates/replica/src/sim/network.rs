@@ -4,7 +4,7 @@ use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use std::collections::BTreeSet;
 
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// How many times the greatest latency a straggler takes at most.
 const STRAGGLES: u64 = 20;

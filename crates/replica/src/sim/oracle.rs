@@ -12,9 +12,10 @@ use std::fmt::Debug;
 
 pub use register::RegisterOracle;
 
+use crate::api::{CausalValue, CausalWrite, Lww, MultiValue, Policy};
 use crate::policies::expiring::{Clear, ExpiringValue};
 use crate::policies::table::Table;
-use crate::{CausalValue, CausalWrite, Lww, MultiValue, Partition, Policy};
+use crate::protocol::Partition;
 
 /// A [`Policy`] that the simulator can run, because it has an [`Oracle`] to check the replicas
 /// against.

@@ -21,7 +21,8 @@ use super::schedule::{Schedule, Step};
 use super::simulation::{Disk, SimConfig, Simulation};
 use super::system::System;
 use super::workload::{Kind, Operation, Task, Workload};
-use crate::{NodeId, Partition, PartitionId, State};
+use crate::api::{NodeId, PartitionId};
+use crate::protocol::{Partition, State};
 
 /// The keys that clients use.
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];

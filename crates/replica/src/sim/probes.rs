@@ -3,7 +3,7 @@
 use super::feature::Feature;
 use super::report::{Course, DiskFaults, LayoutChanges, NamedWrites, Report};
 use super::system::System;
-use crate::Counters;
+use crate::protocol::Counters;
 
 /// Coverage counts for the rare code paths and faults in a set of simulation runs.
 ///

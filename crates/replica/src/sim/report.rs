@@ -7,7 +7,7 @@ use super::feature::Feature;
 use super::probes::DOCUMENT_PATHS;
 use super::simulation::{Lag, Round};
 use super::system::System;
-use crate::Counters;
+use crate::protocol::Counters;
 
 /// The results and statistics of one simulation run.
 #[derive(Debug, Clone, Default)]

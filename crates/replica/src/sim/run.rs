@@ -14,7 +14,7 @@ use super::workload::{
     Atomic, Clients, EXTENSION, ExpiringRegisters, ExpiringSets, Gossips, LEASE, LEASE_MS,
     LargeSets, Linearizable, Majority, Sessions, Siblings, Tables, Timestamped, Workload,
 };
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// The source of a run's steps.
 pub(super) enum Steps {

@@ -12,8 +12,8 @@ use super::network::Network;
 use super::report::Report;
 use super::run::{Steps, run};
 use super::system::System;
+use crate::api::{Config, NodeId};
 use crate::storage::CommitFault;
-use crate::{Config, NodeId};
 
 /// One step of a [`Schedule`]: a client operation, a fault, a repair, or an advance of virtual
 /// time.

@@ -3,7 +3,7 @@
 use super::network::Network;
 use super::report::Report;
 use super::schedule::{Schedule, Step};
-use crate::{Config, NodeId};
+use crate::api::{Config, NodeId};
 
 /// Minimises a failing schedule: returns a smaller schedule whose report still satisfies `fails`.
 ///
@@ -169,7 +169,7 @@ impl<F: FnMut(&Report) -> bool> Shrinker<F> {
             |config, usual| config.operation_memory = usual.operation_memory,
             |config, usual| config.max_exceptions = usual.max_exceptions,
         ];
-        let takes_time = self.best.node.clock == crate::ClockKind::Caller;
+        let takes_time = self.best.node.clock == crate::api::ClockKind::Caller;
         let mut has_helped = self.try_change(|schedule| schedule.mixes = false);
         // The caller's timestamps are part of what the system is.
         for change in changes.into_iter().skip(usize::from(takes_time)) {

@@ -25,10 +25,9 @@ use super::history::{History, Operation};
 use super::mints::Mints;
 use super::network::Network;
 use super::oracle::Simulated;
-use crate::{
-    Config, Counters, Lww, MemoryStorage, MessageOf, Node, NodeId, Now, Outcome, Partition,
-    PartitionId, RequestError, RequestId, Start,
-};
+use crate::api::{Config, Lww, NodeId, Outcome, PartitionId, RequestError, RequestId};
+use crate::protocol::{Counters, MessageOf, Node, Now, Partition, Start};
+use crate::storage::MemoryStorage;
 
 /// Where virtual time starts, as nodes see it: some moment in 2024.
 const START_UNIX_MS: u64 = 1_720_000_000_000;

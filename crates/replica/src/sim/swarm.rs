@@ -12,8 +12,8 @@ use super::player::{self, Player};
 use super::schedule::{Schedule, Step};
 use super::simulation::{SimConfig, Simulation};
 use super::system::System;
+use crate::api::{ClockKind, Config, Gossip, Lww, NodeId};
 use crate::storage::CommitFault;
-use crate::{ClockKind, Config, Gossip, Lww, NodeId};
 
 /// The faults that a run enables.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use super::oracle::Simulated;
 use super::report::Course;
 use super::schedule::Schedule;
 use super::simulation::{Simulation, Ticket};
-use crate::{Command, Level, NodeId, Outcome, RequestError};
+use crate::api::{Command, Level, NodeId, Outcome, RequestError};
 
 mod atomic;
 mod clients;
@@ -169,7 +169,7 @@ struct Open<T> {
 }
 
 /// The result of a request.
-type Answer<P> = Result<Outcome<<P as crate::Policy>::Cell>, RequestError>;
+type Answer<P> = Result<Outcome<<P as crate::api::Policy>::Cell>, RequestError>;
 
 impl<T> Default for Open<T> {
     fn default() -> Self {

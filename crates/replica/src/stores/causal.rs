@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use crate::api::request::bytes_of;
-use crate::{
-    ClockKind, Cluster, ClusterError, Command, Guarantees, Level, NodeHandle, NodeId, Outcome,
-    PartitionId, RequestError, Session, Token, TokenTooLarge,
+use crate::api::{
+    ClockKind, Command, Guarantees, Level, NodeId, Outcome, PartitionId, RequestError, Session,
+    Token, TokenTooLarge,
 };
+use crate::driver::{Cluster, ClusterError, NodeHandle};
 use crdt::CausalContext;
 use std::time::Duration;
 

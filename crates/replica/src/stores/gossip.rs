@@ -4,10 +4,11 @@ use bytes::Bytes;
 use std::str::Utf8Error;
 
 use crate::api::request::bytes_of;
-use crate::{
-    Cluster, ClusterError, Command, ConfigError, Gossip, Level, Lww, MultiValue, NodeHandle,
-    NodeId, Policy, Request, RequestError, SiblingWrite,
+use crate::api::{
+    Command, ConfigError, Gossip, Level, Lww, MultiValue, NodeId, Policy, Request, RequestError,
+    SiblingWrite,
 };
+use crate::driver::{Cluster, ClusterError, NodeHandle};
 
 /// An in-process, eventually consistent store whose nodes replicate by gossip.
 ///
@@ -167,7 +168,7 @@ impl GossipNode {
     /// Fails if the node has failed, or the value is too large.
     pub fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), RequestError> {
         let (value, timestamp) = (Some(value.into()), None);
-        self.write(key, crate::LwwWrite { value, timestamp })
+        self.write(key, crate::api::LwwWrite { value, timestamp })
     }
 
     /// Deletes `key` on this node, without waiting for other nodes.
@@ -176,7 +177,7 @@ impl GossipNode {
     /// Fails if the node has failed.
     pub fn delete(&self, key: &str) -> Result<(), RequestError> {
         let (value, timestamp) = (None, None);
-        self.write(key, crate::LwwWrite { value, timestamp })
+        self.write(key, crate::api::LwwWrite { value, timestamp })
     }
 
     /// Returns the latest value of `key` that has reached this node.

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use crate::api::request::bytes_of;
-use crate::{
-    Cluster, ClusterError, Command, Level, NodeHandle, NodeId, Outcome, RecoverError, Request,
-    RequestError, WaitTimeout,
-};
+use crate::api::{Command, Level, NodeId, Outcome, Request, RequestError};
+use crate::driver::{Cluster, ClusterError, NodeHandle, RecoverError, WaitTimeout};
 
 /// A highly available, in-process store of strings with majority reads and writes.
 ///

@@ -31,7 +31,7 @@ use std::marker::PhantomData;
 use std::ops::Bound;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::codec::{Codec, Postcard};
+use crate::driver::codec::{Codec, Postcard};
 pub use limits::{Limits, UnknownNode, UpdateError};
 pub use network::{ConnectedNode, InvalidNodeCount, connected};
 use queue::Queue;

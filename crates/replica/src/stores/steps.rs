@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use crdt::causal::Clear;
 
+use crate::api::{CausalWrite, Command, Level, Outcome, Policy, Request, RequestError};
+use crate::driver::NodeHandle;
 use crate::policies::expiring::{self, ExpiringValue};
 use crate::policies::register::{self, Register, RegisterWrite, StepResult};
 use crate::policies::table::{self, Table};
-use crate::{CausalWrite, Command, Level, NodeHandle, Outcome, Policy, Request, RequestError};
 
 /// A policy whose operations are lists of steps, with one typed reply for each step.
 ///

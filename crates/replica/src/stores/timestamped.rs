@@ -4,10 +4,8 @@ use bytes::Bytes;
 use crdt::Timestamp;
 
 use crate::api::request::bytes_of;
-use crate::{
-    ClockKind, Cluster, ClusterError, Command, ConfigError, Level, NodeHandle, NodeId, Outcome,
-    Request, RequestError,
-};
+use crate::api::{ClockKind, Command, ConfigError, Level, NodeId, Outcome, Request, RequestError};
+use crate::driver::{Cluster, ClusterError, NodeHandle};
 
 /// The read and write quorum sizes of a [`TimestampedStore`], where each key has `K` replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::builder::ClusterError;
 use super::cell::{Delivery, lock};
 use super::engine::{Engine, Work};
+use crate::api::{NodeId, PartitionId, Policy};
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
-use crate::{NodeId, PartitionId, Policy};
 
 /// Messages that may wait for the thread. More are lost, as on a network, and sent again.
 const MAX_QUEUE: usize = 1 << 16;

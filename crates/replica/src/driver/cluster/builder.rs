@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Cluster;
 use super::latency::{Latency, MAX_LATENCY};
-use crate::{Config, ConfigError, Lww, NodeId, Policy};
+use crate::api::{Config, ConfigError, Lww, NodeId, Policy};
 
 /// Configures and starts a [`Cluster`]. Created by [`Cluster::builder`].
 #[derive(Debug, Clone)]

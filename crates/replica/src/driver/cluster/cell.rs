@@ -4,10 +4,11 @@ use std::sync::{PoisonError, TryLockError};
 
 use super::subscription::Subscribers;
 use super::waiting::Waiting;
+use crate::api::{Config, NodeId, PartitionId, Policy};
 use crate::driver::threading::{
     Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop, tries,
 };
-use crate::{Config, Envelope, NodeId, Partition, PartitionId, Policy, State};
+use crate::protocol::{Envelope, Partition, State};
 
 /// The attempts to take a busy lock before a message goes into the inbox. They take about as long
 /// as joining a write.
@@ -226,7 +227,7 @@ impl<P: Policy> NodeCell<P> {
     /// Returns the error for a request in flight when the node fails. The waiting thread corrects
     /// it for a read.
     pub(super) const fn failed(&self) -> super::waiting::Answer<P::Cell> {
-        Err(crate::RequestError::NodeFailedUnderWrite(self.node))
+        Err(crate::api::RequestError::NodeFailedUnderWrite(self.node))
     }
 }
 

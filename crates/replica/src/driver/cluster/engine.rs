@@ -12,13 +12,12 @@ use super::links::Links;
 use super::machine::Machine;
 use super::topology::Topology;
 use super::waiting::Answer;
+use crate::api::{
+    Config, MAX_NODES, NodeId, PartitionId, Placement, Policy, RequestError, RequestId,
+};
 use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, unix_ms};
 use crate::layout::Layout;
-use crate::protocol::is_for_stand_in;
-use crate::{
-    Config, MAX_NODES, Message, NodeId, Now, Output, Partition, PartitionId, Placement, Policy,
-    RequestError, RequestId,
-};
+use crate::protocol::{Message, Now, Output, Partition, is_for_stand_in};
 
 /// Messages that a thread still delivers for others once its own request is answered.
 const MAX_HELP: usize = 256;

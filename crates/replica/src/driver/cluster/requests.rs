@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::cell::NodeCell;
 use super::engine::{Engine, Work};
 use super::waiting::{Answer, Place};
+use crate::api::{Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::driver::threading::Moment;
-use crate::{Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 
 impl<P: Policy> Engine<P> {
     /// Runs a request at `node`, or at a replica of the key if `node` is none, and waits for the

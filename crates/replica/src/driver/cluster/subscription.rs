@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use super::cell::lock;
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::driver::threading::{Condvar, Moment, Mutex};
 
 /// A stream of the keys that change on one node of a cluster.

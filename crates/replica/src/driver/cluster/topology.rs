@@ -10,8 +10,8 @@ use super::engine::Engine;
 use super::layouts::Chunk;
 use super::machine::Machine;
 use super::subscription::Queue;
-use crate::protocol::Known;
-use crate::{Config, NodeId, Now, Partition, Policy, State};
+use crate::api::{Config, NodeId, Policy};
+use crate::protocol::{Known, Now, Partition, State};
 
 /// The state that changes with the layout and with the nodes that are up.
 #[derive(Debug, Default)]

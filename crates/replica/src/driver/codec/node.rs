@@ -4,10 +4,9 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use super::{Codec, CodecError, Postcard};
-use crate::{
-    MessageOf, Node, NodeId, NodeOutput, Now, Outcome, PartitionId, Policy, RequestError,
-    RequestId, WriteBatch,
-};
+use crate::api::{NodeId, Outcome, PartitionId, Policy, RequestError, RequestId};
+use crate::protocol::{MessageOf, Node, NodeOutput, Now};
+use crate::storage::WriteBatch;
 
 /// A wrapper around a [`Node`] that encodes and decodes its messages with the codec `C`.
 ///

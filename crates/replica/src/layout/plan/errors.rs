@@ -1,8 +1,8 @@
 //! Why a change is refused.
 
+use crate::api::{MAX_NODES, NodeId, PartitionId};
 use crate::layout::MAX_VERSION;
 use crate::layout::planner::MAX_TEXT_BYTES;
-use crate::{MAX_NODES, NodeId, PartitionId};
 
 /// The reason why a change is impossible or unsafe. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

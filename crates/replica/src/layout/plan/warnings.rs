@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::api::{Config, GivenUp, NodeId};
 use crate::layout::{Layout, Quorums};
-use crate::{Config, GivenUp, NodeId};
 
 /// A risk of a [`Plan`](super::Plan) that is no reason to refuse it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

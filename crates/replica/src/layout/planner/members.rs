@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::MAX_TEXT_BYTES;
+use crate::api::{MAX_NODES, NodeId};
 use crate::layout::{Change, Layout, Member, PlanError};
-use crate::{MAX_NODES, NodeId};
 
 impl Layout {
     /// Adds the new members, marks the leaving ones, and sets addresses, zones and weights.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use twox_hash::XxHash3_64;
 
 use super::shares::{Candidate, Supply, goals, zone_limit};
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::layout::Member;
 
 /// The current replicas of a partition, and the number of replicas that it should have.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
 use super::{Expiring, InvalidReply, KeyStep, Ttl};
+use crate::api::{CausalValue, CausalWrite, Command, Execution, Mode, Outcome, Policy, Verdict};
 use crate::policies::replies;
-use crate::{CausalValue, CausalWrite, Command, Execution, Mode, Outcome, Policy, Verdict};
 
 /// A policy like [`CausalValue`](crate::CausalValue) whose values can expire.
 ///

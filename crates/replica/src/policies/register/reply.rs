@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::RegisterCell;
-use crate::Outcome;
+use crate::api::Outcome;
 
 /// The result of one [`Step`](super::Step). The table there lists the fields that each step sets.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -5,7 +5,7 @@ use crdt::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, Expiry, Step};
-use crate::{Command, LwwWrite, Mode};
+use crate::api::{Command, LwwWrite, Mode};
 
 /// An operation on one key under the [`Register`](super::Register) policy.
 ///

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{FieldMap, IncrementError, InvalidReply, KeyRange, Page, Scan, Table};
+use crate::api::{Command, Mode, Outcome};
 use crate::policies::expiring::{Expiring, KeyStep, Ttl};
 use crate::policies::replies;
-use crate::{Command, Mode, Outcome};
 
 /// A list of steps that the coordinator applies to one partition key, in order and as one atomic
 /// write. Each step sees the effects of the steps before it.

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use crdt::{Dot, Edit, HybridClock, Timestamp};
 
 use super::{FieldMap, Operation, Reply, Step, StepError};
+use crate::api::{Execution, Policy, Verdict};
 use crate::policies::expiring::Expiring;
 use crate::policies::replies;
-use crate::{Execution, Policy, Verdict};
 
 /// A policy that stores an ordered map from sort keys to values under each partition key.
 ///

@@ -5,8 +5,8 @@ use crdt::{Cell as _, Dot, DotStore as _, Knows as _};
 use std::collections::BTreeMap;
 
 use super::{Minted, Oracle, Simulated, is_doubtful};
-use crate::Partition;
 use crate::policies::register::{Register, RegisterCell};
+use crate::protocol::Partition;
 
 /// The [`Oracle`] for [`Register`]. It keeps all entries of each key.
 #[derive(Debug, Default)]

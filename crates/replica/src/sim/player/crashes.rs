@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{Down, Player, SMALL};
+use crate::api::NodeId;
+use crate::protocol::{Partition, State};
 use crate::sim::oracle::Simulated;
 use crate::sim::system::System;
 use crate::storage::CommitFault;
-use crate::{NodeId, Partition, State};
 
 impl<P: Simulated> Player<P> {
     /// Returns whether a node has all its data: each partition serves, or is rejoining after a

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crdt::Cell as _;
 
 use super::Player;
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::sim::oracle::Simulated;
 
 impl<P: Simulated> Player<P> {

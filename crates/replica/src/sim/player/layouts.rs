@@ -12,10 +12,11 @@ mod ending;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Player;
+use crate::api::{Config, NodeId, PartitionId, RequestId};
 use crate::layout::{ApplyError, Layout, Plan, Quorums};
+use crate::protocol::State;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
-use crate::{Config, NodeId, PartitionId, RequestId, State};
 
 /// The plans of a run, and the replicas that lack data.
 #[derive(Debug, Default)]

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::{Player, keys};
+use crate::api::{Level, NodeId, RequestError};
+use crate::protocol::Node;
 use crate::sim::oracle::Simulated;
 use crate::sim::workload::{Kind, Operation, Task};
-use crate::{Level, Node, NodeId, RequestError};
 
 /// The sync intervals within which a healthy cluster must converge after new writes. Most need one
 /// or two, but a node that syncs with one peer per interval can need more.

@@ -3,7 +3,7 @@
 use crdt::{Dot, Knows as _};
 
 use super::Player;
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::layout::Layout;
 use crate::sim::oracle::Simulated;
 use std::sync::Arc;

@@ -4,9 +4,10 @@ use crdt::{CausalContext, Dot, Knows as _, ReplicaId};
 
 use super::Player;
 use crate::api::identity::position_of;
+use crate::api::{NodeId, PartitionId};
+use crate::protocol::{Partition, Start, State};
 use crate::sim::oracle::Simulated;
 use crate::sim::simulation::{Disk, open};
-use crate::{NodeId, Partition, PartitionId, Start, State};
 
 impl<P: Simulated> Player<P> {
     /// Restarts a node from an older image of its disk. If a write quorum has one of its later
@@ -57,7 +58,7 @@ impl<P: Simulated> Player<P> {
         self.disk_faults.rollbacks += 1;
         self.disk_faults.rollbacks_under_way += 1;
         let state = self.simulation.node(node).into_iter();
-        let partitions = state.flat_map(crate::Node::partitions);
+        let partitions = state.flat_map(crate::protocol::Node::partitions);
         let older = partitions.filter_map(|(p, own)| Some((node, p, own.incarnation()?)));
         self.rolled_back.extend(older);
     }
@@ -65,15 +66,25 @@ impl<P: Simulated> Player<P> {
     /// Returns whether, in each of the node's partitions, a write quorum has a write under the
     /// node's replica ID that the image lacks.
     fn is_shown_to_be_older(&self, node: NodeId, image: &Disk) -> bool {
-        let config = crate::Config {
+        let config = crate::api::Config {
             node,
             ..self.simulation.config().clone()
         };
-        let stored = |partition| Some(image.get(&partition)? as &dyn crate::Storage);
+        let stored = |partition| Some(image.get(&partition)? as &dyn crate::storage::Storage);
         let restored = match self.schedule.manages_layout() {
             true if !self.is_layout_at_rest() => return false,
-            true => open((config, Start::Restore), image, 0, crate::Now::default()),
-            false => crate::Node::<P>::restore(config, stored, 0, crate::Now::default()),
+            true => open(
+                (config, Start::Restore),
+                image,
+                0,
+                crate::protocol::Now::default(),
+            ),
+            false => crate::protocol::Node::<P>::restore(
+                config,
+                stored,
+                0,
+                crate::protocol::Now::default(),
+            ),
         };
         let (Ok(older), Some(state)) = (restored, self.simulation.node(node)) else {
             return false;

@@ -1,8 +1,9 @@
 //! Machines that are presumed dead and replaced, and then return.
 
 use super::Player;
+use crate::api::NodeId;
+use crate::protocol::{Node, Partition};
 use crate::sim::oracle::Simulated;
-use crate::{Node, NodeId, Partition};
 
 impl<P: Simulated> Player<P> {
     /// Lets another machine serve as `node` for `ms`, and waits until the original notices. The

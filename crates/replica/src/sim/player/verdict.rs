@@ -2,11 +2,11 @@
 
 use super::liveness::MAX_ATTEMPTS;
 use super::{Player, keys};
+use crate::api::{NodeId, RequestError};
 use crate::sim::network::Network;
 use crate::sim::oracle::Simulated;
 use crate::sim::report::{NamedWrites, Report};
 use crate::sim::simulation::Round;
-use crate::{NodeId, RequestError};
 
 impl<P: Simulated> Player<P> {
     /// Retries the open named writes through varying nodes. This takes several attempts, because a

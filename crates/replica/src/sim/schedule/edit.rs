@@ -1,6 +1,6 @@
 //! The parts of a layout change, as data that can be printed and minimised.
 
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::layout::Change;
 
 /// One part of the [`Change`] that a [`Step::Plan`](super::Step::Plan) describes.

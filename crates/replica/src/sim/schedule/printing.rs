@@ -4,8 +4,8 @@ use bytes::Bytes;
 use std::fmt;
 
 use super::{Schedule, Step};
+use crate::api::{ClockKind, Config, Gossip, NodeId};
 use crate::sim::network::Network;
-use crate::{ClockKind, Config, Gossip, NodeId};
 
 /// The configuration where it differs from the default, as statements: every field, as a seed may draw any.
 fn config_lines(config: &Config) -> Vec<String> {

@@ -8,8 +8,9 @@
 //! 1,000,000 on.
 
 use super::{Queued, Simulated, Simulation};
+use crate::api::NodeId;
 use crate::protocol::message::{batch_kind, extend_batch};
-use crate::{MessageOf, NodeId, NodeMessage};
+use crate::protocol::{MessageOf, NodeMessage};
 
 /// The lowest seed at which upgraded nodes batch writes and hedge reads outside the shipped mode.
 /// Both change the timing of messages, on which the recorded seeds on either side depend.
@@ -33,7 +34,7 @@ impl<P: Simulated> Simulation<P> {
         };
         let sender = self.node(link.0).and_then(|node| node.partition(partition));
         let kind = batch_kind::<P>(&envelope.message);
-        if kind.is_none() || !sender.is_some_and(crate::Partition::is_upgraded) {
+        if kind.is_none() || !sender.is_some_and(crate::protocol::Partition::is_upgraded) {
             return false;
         }
         let header = |message: &MessageOf<P>| match message {

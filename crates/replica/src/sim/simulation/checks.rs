@@ -5,9 +5,10 @@ use crdt::{CausalContext, Closed, Knowledge, Lattice as _, Listing};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Round, Simulation, held_by};
+use crate::api::{NodeId, PartitionId};
+use crate::protocol::{Node, NodeOutput, Partition, State};
 use crate::sim::network::Network;
 use crate::sim::oracle::{Oracle as _, Simulated, check_pair};
-use crate::{Node, NodeId, NodeOutput, Partition, PartitionId, State};
 
 /// All of a partition that is compared with the oracle and with other owners. No snapshot of its map: that would keep it from
 /// ever being changed in place.

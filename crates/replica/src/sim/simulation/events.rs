@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use twox_hash::XxHash3_128;
 
 use super::{Queued, Simulation, counters_of};
+use crate::api::NodeId;
+use crate::protocol::{Message, MessageOf, Node, NodeOutput, Now};
 use crate::sim::oracle::Simulated;
-use crate::{Message, MessageOf, Node, NodeId, NodeOutput, Now};
 
 impl<P: Simulated> Simulation<P> {
     /// Runs the simulation for `ms` virtual milliseconds.

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use crdt::{Dot, Knows as _, Timestamp};
 use std::collections::BTreeMap;
 
+use crate::api::{Level, NodeId, Outcome, Request};
 use crate::sim::oracle::Simulated;
-use crate::{Level, NodeId, Outcome, Request};
 
 /// The staleness of one read at level `One`, with or without a session.
 ///

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use super::machine::SimNode;
 use super::{Disk, Simulation};
+use crate::api::{Config, NodeId, PartitionId, RequestError, RequestId};
 use crate::layout::{ApplyError, Layout, Plan, Stage};
+use crate::protocol::{Node, Now, Start, State};
 use crate::sim::oracle::Simulated;
 use crate::sim::report::LayoutChanges;
-use crate::{
-    Config, Node, NodeId, Now, PartitionId, RequestError, RequestId, Start, State, Storage,
-    StorageError,
-};
+use crate::storage::{Storage, StorageError};
 
 /// What the simulator knows of the layouts, which is more than any node knows.
 #[derive(Debug)]

@@ -8,13 +8,11 @@ use std::sync::Arc;
 use super::checks::Checked;
 use super::stalls::Pause;
 use super::{Disk, Simulation, counters_of, open};
+use crate::api::{NodeId, PartitionId, RequestError, RequestId};
 use crate::layout::Layout;
+use crate::protocol::{Counters, Node, NodeReady, Start};
 use crate::sim::oracle::Simulated;
-use crate::storage::CommitFault;
-use crate::{
-    Counters, MemoryStorage, Node, NodeId, NodeReady, PartitionId, RequestError, RequestId, Start,
-    Storage as _, StorageError, Table, WriteBatch,
-};
+use crate::storage::{CommitFault, MemoryStorage, Storage as _, StorageError, Table, WriteBatch};
 
 #[derive(Debug)]
 pub(super) struct SimNode<P: Simulated> {
@@ -198,7 +196,7 @@ impl<P: Simulated> Simulation<P> {
             return Ok(());
         };
         let disk = &sim_node.storage;
-        let storage = |partition| Some(disk.get(&partition)? as &dyn crate::Storage);
+        let storage = |partition| Some(disk.get(&partition)? as &dyn crate::storage::Storage);
         let started = match start {
             _ if self.layouts.is_some() => open((config, start), disk, random, now)?,
             _ if !config.durable => Node::recover(config, random, now)?,

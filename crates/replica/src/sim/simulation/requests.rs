@@ -1,9 +1,9 @@
 //! Client requests, their replies, and their records in the history.
 
 use super::{Lag, Simulation, Ticket, Watched};
+use crate::api::{Command, Level, NodeId, Outcome, Request, RequestError, RequestId};
 use crate::sim::history::{Action, Operation};
 use crate::sim::oracle::Simulated;
-use crate::{Command, Level, NodeId, Outcome, Request, RequestError, RequestId};
 
 impl<P: Simulated> Simulation<P> {
     /// Submits a client request to `node` without recording it in the history.

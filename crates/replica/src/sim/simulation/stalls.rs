@@ -3,8 +3,9 @@
 use rand::RngExt as _;
 
 use super::Simulation;
+use crate::api::{NodeId, Request, RequestError, RequestId};
+use crate::protocol::{MessageOf, Node};
 use crate::sim::oracle::Simulated;
-use crate::{MessageOf, Node, NodeId, Request, RequestError, RequestId};
 
 /// How many messages and requests wait for a node that is paused, as in the buffers of its system: more
 /// messages are lost, and more requests refused.

@@ -5,12 +5,12 @@ use rand::RngExt as _;
 
 use super::Operation;
 use super::clients::{CommandOf, Draw, Model, Record};
+use crate::api::{Command, Level, Outcome, RequestError};
 use crate::check::linearizability::{Violation, check_within};
 use crate::check::{self, Call, History, SessionId};
 use crate::policies::register::{
     Condition, Expiry, Register, RegisterCell, RegisterWrite, Step, StepResult,
 };
-use crate::{Command, Level, Outcome, RequestError};
 
 /// The number of search states after which a key counts as undecided.
 const MAX_CONFIGURATIONS: usize = 30_000;

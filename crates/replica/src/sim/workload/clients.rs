@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Debug};
 
 use super::{Answer, Kind, Open, Operation, Task, Workload};
+use crate::api::{
+    ClockKind, Command, Guarantees, Level, NodeId, Outcome, Policy, Request, RequestError, Session,
+};
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
-use crate::{
-    ClockKind, Command, Guarantees, Level, NodeId, Outcome, Policy, Request, RequestError, Session,
-};
 
 /// The number of sessions that are open at a time.
 const SESSIONS: usize = 3;
@@ -190,7 +190,7 @@ impl<M: Model> Clients<M> {
                 record.may_take_effect &= error.may_take_effect();
                 if let (RequestError::SessionLost { .. }, Some(lost)) = (&error, record.session) {
                     let mut session = self.sessions[lost].clone();
-                    *session.token_mut() = crate::Token::default();
+                    *session.token_mut() = crate::api::Token::default();
                     record.session = Some(self.sessions.len());
                     self.sessions.push(session);
                 }

@@ -7,8 +7,8 @@ use super::Operation;
 use super::atomic::first_result;
 use super::clients::{CommandOf, Draw, Model, Record};
 use super::elements::{Effect, Found, NEVER, Rules};
+use crate::api::{Command, Mode, Outcome};
 use crate::policies::register::{Expiry, Register, RegisterCell, RegisterWrite, Step};
-use crate::{Command, Mode, Outcome};
 
 /// A step with this value writes a value that lives for [`LEASE_MS`].
 pub(in crate::sim) const LEASE: &[u8] = b"lease";

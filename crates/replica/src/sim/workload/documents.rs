@@ -28,9 +28,9 @@ use self::host::{Host, Mail};
 use self::ledger::Ledger;
 use self::user::User;
 use super::{Kind, Open, Operation, Task, Workload};
+use crate::api::{Command, Level, Mode, NodeId};
 use crate::policies::chunks::Chunks;
 use crate::sim::{Course, Schedule, Simulation};
-use crate::{Command, Level, Mode, NodeId};
 
 type Cluster = Simulation<Chunks>;
 
@@ -173,7 +173,7 @@ impl Documents {
             ..cluster::Operation::default()
         };
         let command = Command::execute(key, operation, Mode::AfterRead);
-        let request = crate::Request::new(command, Level::Quorum);
+        let request = crate::api::Request::new(command, Level::Quorum);
         self.direct.push(cluster.ask(node, request), deletes);
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::clients::Record;
 use super::tables::Pages;
-use crate::Level;
+use crate::api::Level;
 
 /// The deadline of a value that does not expire.
 pub(super) const NEVER: u64 = u64::MAX;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::{Open, Task, Workload};
+use crate::api::{Level, Lww, Request};
 use crate::sim::simulation::Simulation;
-use crate::{Level, Lww, Request};
 
 /// Reads and writes at level `One`. The nodes must converge to values that were written.
 #[derive(Debug, Default)]

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::recorder::{Recorder, call_of};
 use super::{Kind, Names, Operation, Task, Workload};
+use crate::api::{Level, Lww, Request};
 use crate::check::linearizability::{Violation, check_within};
 use crate::sim::simulation::Simulation;
-use crate::{Level, Lww, Request};
 
 /// The number of search states after which a key counts as undecided. Many concurrent writes with
 /// unknown outcomes make the search too slow.

@@ -5,10 +5,10 @@ use rand::RngExt as _;
 
 use super::requests::{Requests, has_taken_effect};
 use super::{Kind, Names, Task, Workload};
+use crate::api::{Level, Lww, Request};
 use crate::sim::history::Operation;
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
-use crate::{Level, Lww, Request};
 
 /// Reads and writes at level `Quorum`, and in some runs at other levels. The simulation keeps and
 /// checks their history. It omits reads at level `One`, which the invariants cover.

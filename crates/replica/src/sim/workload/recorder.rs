@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::requests::Requests;
 use super::{Answer, Task};
+use crate::api::{Level, Lww, Outcome, Request, RequestError};
 use crate::check::{Call, History, Operation, OperationId, SessionId, Version};
 use crate::sim::oracle::Simulated;
 use crate::sim::simulation::Simulation;
-use crate::{Level, Lww, Outcome, Request, RequestError};
 
 /// The requests of a run and their history. A moment is a position in the order of all events.
 #[derive(Debug)]

@@ -9,10 +9,12 @@ use crdt::{Dot, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, Kind, Open, Task};
+use crate::api::{
+    ClockKind, NodeId, OperationId, Outcome, PartitionId, Request, RequestError, node_of,
+};
 use crate::sim::oracle::Simulated;
 use crate::sim::report::NamedWrites;
 use crate::sim::simulation::{Simulation, Ticket};
-use crate::{ClockKind, NodeId, OperationId, Outcome, PartitionId, Request, RequestError, node_of};
 
 /// The most attempts of one write that are in flight at once.
 const MAX_OPEN: usize = 3;

@@ -5,12 +5,12 @@ use rand::RngExt as _;
 
 use super::recorder::{Recorder, call_of};
 use super::{Kind, Names, Task, Workload};
+use crate::api::{Guarantees, Level, Lww, Session};
 use crate::check::sessions::Guarantee;
 use crate::check::{self, SessionId, Version};
 use crate::sim::player;
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
-use crate::{Guarantees, Level, Lww, Session};
 
 /// Sessions that move between nodes, and pass their tokens to each other.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use super::Operation;
 use super::clients::{CellOf, CommandOf, Draw, Model, Record};
 use super::deadlines::{EXTENSION, LEASE, draw_deadline};
 use super::elements::{Effect, Found, NEVER, Rules};
+use crate::api::{CausalValue, CausalWrite, Command, Mode, Outcome};
 use crate::policies::expiring::{Clear, Condition, ExpiringValue, Expiry, KeyStep, Step};
-use crate::{CausalValue, CausalWrite, Command, Mode, Outcome};
 
 /// A set and a counter. The element `n` of the counter is an increment by `2^n`.
 type Store = (AddWinsSet<u64>, DotFun<Count>);

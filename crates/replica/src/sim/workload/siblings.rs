@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use super::recorder::{Invoked, Recorder};
 use super::{Kind, Names, Operation, Task, Workload};
+use crate::api::{Command, Floor, Level, MultiValue, Outcome, Request, RequestError, SiblingWrite};
 use crate::check::{self, Call, FinalState, Sibling};
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
-use crate::{Command, Floor, Level, MultiValue, Outcome, Request, RequestError, SiblingWrite};
 
 /// Writes that replace the values that their clients have read. Every replica must end up having
 /// seen each write that a quorum acknowledged. In runs that mix levels, values are unique, a write

@@ -11,9 +11,9 @@ use super::Operation;
 use super::clients::{CellOf, CommandOf, Draw, Model, Record};
 use super::deadlines::number_of;
 use super::elements::{Effect, Found, Rules};
+use crate::api::{Command, Outcome};
 use crate::policies::expiring::KeyStep;
 use crate::policies::table::{self, KeyRange, Reply, Scan, Step, Table};
-use crate::{Command, Outcome};
 
 const OWN_PREFIXES: [&str; 2] = ["b", "y"];
 const SHARED_KEYS: [&str; 2] = ["a", "z"];

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use super::requests::Requests;
 use super::{Kind, Names, Operation, Task, Workload};
+use crate::api::{Level, Lww, NodeId, Outcome, Request};
 use crate::sim::schedule::Schedule;
 use crate::sim::simulation::Simulation;
-use crate::{Level, Lww, NodeId, Outcome, Request};
 
 /// Writes with the caller's timestamps. No read and no final value may be older than a write that
 /// was acknowledged before it.

@@ -1,6 +1,6 @@
 //! What a node of the sibling store takes at most, and what it says of more.
 
-use crate::codec::CodecError;
+use crate::driver::codec::CodecError;
 
 /// Size and queue limits of a sibling store [`Node`](super::Node).
 ///

@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 
 use super::Player;
 use crate::api::identity::position_of;
+use crate::api::{NodeId, PartitionId, RequestError};
 use crate::layout::{ApplyError, COPY_BYTES_PER_SECOND, Layout};
+use crate::protocol::{Partition, State};
 use crate::sim::Feature;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
-use crate::{NodeId, Partition, PartitionId, RequestError, State, Storage as _, Table};
+use crate::storage::{Storage as _, Table};
 
 /// How long a restarted node waits for confirmation once the operator has given up on a peer.
 const PATIENCE_MS: u64 = 1_000;

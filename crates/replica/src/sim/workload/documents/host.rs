@@ -14,7 +14,7 @@ use std::rc::Rc;
 use super::ledger::{Edits, Ledger};
 use super::socket::Socket;
 use super::{Cluster, DEVICE_SPEED, NAME, TICK_MS};
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::policies::chunks::Chunks;
 use crate::sim::Ticket;
 

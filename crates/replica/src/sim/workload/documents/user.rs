@@ -16,7 +16,7 @@ use super::host::Host;
 use super::ledger::{Edits, Ledger, edits_in};
 use super::socket::Socket;
 use super::{Cluster, DEVICE_SPEED, NAME, TICK_MS};
-use crate::NodeId;
+use crate::api::NodeId;
 
 pub(super) struct User {
     device: Device<Shared>,
