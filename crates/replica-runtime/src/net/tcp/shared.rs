@@ -73,7 +73,8 @@ impl Shared {
     /// Reports a change in a peer's reachability.
     pub(super) fn tell_reachable(&self, node: NodeId, reachable: bool) {
         if reachable {
-            tracing::info!(node = node.0, "connected");
+            // The target appears in JSON logs and in log filters, so it must not change.
+            tracing::info!(target: "replica_runtime::net::tcp", node = node.0, "connected");
         }
         self.handler.reachable(node, reachable);
     }
