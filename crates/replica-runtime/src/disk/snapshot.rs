@@ -157,11 +157,9 @@ impl Engine {
             .create(directory)
             .map_err(|e| failed(&e))?;
         let store = directory.join(STORE);
-        // A failure of the target, such as a full disk, does not mean that the source is corrupt.
         let entries = self.read(|from| copy(from, &store, self.options.owner, |e| failed(&e)))?;
         let manifest = || -> io::Result<SnapshotManifest> {
             let (bytes, checksum) = copy_bytes(&mut File::open(&store)?, &mut io::sink())?;
-
             let manifest = SnapshotManifest {
                 format: SNAPSHOT_FORMAT,
                 owner: self.options.owner,
@@ -188,7 +186,8 @@ impl Engine {
 
 /// Checks and copies all entries to a new store that is marked as a copy. Returns their number.
 ///
-/// `failed` converts the errors of the new store.
+/// Every error of the new store, such as a full disk, must go through `failed`. A bare `?` would
+/// treat it as a read error, which can mark the source as corrupt.
 fn copy(
     from: &View,
     to: &Path,
