@@ -165,7 +165,7 @@ impl<V: Value> Node<V> {
             .ok_or_else(|| stall().map_or(Error::Stopped, Error::from))?
     }
 
-    /// Ends the recovery of this node with the data of the replicas that it can reach, although
+    /// Lets a recovering node finish with the data of the replicas that it can reach, although
     /// they are too few to guarantee that it has every write. Acknowledged writes that only the
     /// missing replicas held are lost.
     ///

@@ -23,7 +23,7 @@ pub(super) const MAX_CAPACITY: u64 = 8 << 30;
 pub enum Standing {
     /// The store is new. The node recovers, or an operator bootstraps it.
     Empty,
-    /// The store holds every write that the node has acknowledged or sent to a peer. The node keeps
+    /// The store holds everything that the node has acknowledged or sent to a peer. The node keeps
     /// its incarnation.
     Intact,
     /// The store may lack writes that the node has acknowledged or sent to a peer. The node must

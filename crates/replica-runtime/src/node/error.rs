@@ -17,8 +17,8 @@ use crate::net::tls::TlsError;
 #[non_exhaustive]
 pub enum Error {
     /// The replication protocol rejected the request or could not complete it, or the request
-    /// timed out. After a timeout inside this node, [`RequestError::Deadline`] has `answered: 0`
-    /// and `needed: 1`, whatever the quorum is.
+    /// timed out. If it was still waiting for this node, or for the node that it was forwarded to,
+    /// [`RequestError::Deadline`] has `answered: 0` and `needed: 1`, whatever the quorum is.
     #[error(fmt = describe_request)]
     Request(RequestError),
     /// The node has not joined a cluster. A new cluster forms once all of its nodes are connected.
