@@ -1,9 +1,9 @@
 //! Nodes on a perfect network that counts the bytes of their messages.
 
 use replica::layout::Change;
-use replica::{ClockKind, Config, Node, NodeId, Outcome, Policy, Request, Start, State};
-
-use crate::support::nodes::Nodes;
+use replica::{ClockKind, Config, MessageOf, Node, NodeId, NodeOutput, Now, Outcome, Policy};
+use replica::{Request, RequestId, Start, State};
+use std::collections::BTreeMap;
 
 /// A node that is never in the layout, and so forwards every request.
 pub(crate) const FORWARDER: NodeId = NodeId(1_000);
@@ -12,8 +12,11 @@ const PARTITIONS: u32 = 2;
 const SYNC_INTERVAL_MS: u64 = 500;
 
 pub(crate) struct Cluster<P: Policy> {
-    nodes: Nodes<P>,
+    nodes: BTreeMap<NodeId, Node<P>>,
     is_upgraded: bool,
+    elapsed_ms: u64,
+    starts: u64,
+    replies: Vec<Outcome<P::Cell>>,
     /// The size of all messages so far, in postcard.
     pub(crate) bytes: usize,
 }
@@ -21,18 +24,12 @@ pub(crate) struct Cluster<P: Policy> {
 impl<P: Policy> Cluster<P> {
     /// Starts three replicas and the forwarding node.
     pub(crate) fn new(is_upgraded: bool) -> Self {
-        let mut nodes = Nodes::new(Config {
-            partitions: PARTITIONS,
-            sync_interval_ms: SYNC_INTERVAL_MS,
-            clock: ClockKind::Hybrid {
-                drift_bound_ms: 1_000,
-            },
-            ..Config::new(NodeId(1), 3)
-        });
-        nodes.now.unix_ms = 1_800_000_000_000;
         let mut cluster = Self {
-            nodes,
+            nodes: BTreeMap::new(),
             is_upgraded,
+            elapsed_ms: 0,
+            starts: 0,
+            replies: Vec::new(),
             bytes: 0,
         };
         for id in 1..=3 {
@@ -46,7 +43,7 @@ impl<P: Policy> Cluster<P> {
     }
 
     pub(crate) fn replicas(&self) -> Vec<NodeId> {
-        let ids = self.nodes.running.keys().copied();
+        let ids = self.nodes.keys().copied();
         ids.filter(|id| *id != FORWARDER).collect()
     }
 
@@ -63,8 +60,12 @@ impl<P: Policy> Cluster<P> {
         let (old, new) = (replicas[0], NodeId(replicas[2].0 + 1));
         self.start(new, Start::Recover);
         self.deliver();
-        self.nodes
-            .propose(replicas[1], &Change::new().replace(old, new));
+        let (now, node) = (self.now(), self.nodes.get_mut(&replicas[1]).unwrap());
+        let plan = node
+            .layout()
+            .unwrap()
+            .plan(&Change::new().replace(old, new));
+        node.handle_plan(RequestId(0), plan.unwrap(), now);
         self.wait_until(|node| node.layout().unwrap().removed().any(|id| id == old));
         self.stop(old);
         self.wait_until_settled();
@@ -73,28 +74,32 @@ impl<P: Policy> Cluster<P> {
 
     /// Runs `request` at the node `id`. No time passes, so no message may get lost.
     pub(crate) fn request(&mut self, id: NodeId, request: Request<P::Write>) -> Outcome<P::Cell> {
-        let request = self.nodes.submit(id, request);
+        let (now, node) = (self.now(), self.nodes.get_mut(&id).unwrap());
+        node.handle_request(RequestId(1), request, now);
         self.deliver();
-        let answer = self.nodes.answers.remove(&request);
-        answer.expect("the request needs no timer").unwrap()
+        self.replies.pop().expect("the request needs no timer")
     }
 
     /// Lets some anti-entropy intervals pass.
     pub(crate) fn idle(&mut self, intervals: u64) {
-        let end_ms = self.nodes.now.elapsed_ms + intervals * SYNC_INTERVAL_MS;
-        while self.nodes.now.elapsed_ms < end_ms {
+        let end_ms = self.elapsed_ms + intervals * SYNC_INTERVAL_MS;
+        while self.elapsed_ms < end_ms {
             self.deliver();
-            let now_ms = self.nodes.now.elapsed_ms;
-            let due = self.nodes.running.values().filter_map(Node::deadline).min();
-            let next_ms = due.unwrap_or(end_ms).clamp(now_ms + 1, end_ms);
-            self.nodes.advance(next_ms - now_ms);
+            let due = self.nodes.values().filter_map(Node::deadline).min();
+            self.elapsed_ms = due.unwrap_or(end_ms).clamp(self.elapsed_ms + 1, end_ms);
+            let now = self.now();
+            for node in self.nodes.values_mut() {
+                if node.deadline().is_some_and(|due| due <= now.elapsed_ms) {
+                    node.handle_timeout(now);
+                }
+            }
         }
         self.deliver();
     }
 
     /// Returns the fewest sealed incarnations that any replica of any partition has.
     pub(crate) fn sealed(&self) -> usize {
-        let partitions = self.nodes.running.values().flat_map(Node::partitions);
+        let partitions = self.nodes.values().flat_map(Node::partitions);
         let sealed =
             partitions.map(|(_, partition)| partition.replica().closed().writers().count());
         sealed.min().unwrap()
@@ -112,47 +117,77 @@ impl<P: Policy> Cluster<P> {
     fn wait_until(&mut self, is_done: impl Fn(&Node<P>) -> bool) {
         for _ in 0..200 {
             self.deliver();
-            if self.nodes.running.values().all(&is_done) {
+            if self.nodes.values().all(&is_done) {
                 return;
             }
             self.idle(1);
         }
-        let late = self.nodes.running.iter().filter(|(_, node)| !is_done(node));
-        let late = late.map(|(id, node)| (id, node.layout_status(self.nodes.now)));
+        let late = self.nodes.iter().filter(|(_, node)| !is_done(node));
+        let late = late.map(|(id, node)| (id, node.layout_status(self.now())));
         panic!("no progress: {:?}", late.collect::<Vec<_>>());
     }
 
     fn start(&mut self, id: NodeId, start: Start) {
-        let peers = self.nodes.ids();
-        self.nodes.start(id, start, |node| {
-            if self.is_upgraded {
-                node.handle_upgraded();
-            }
-        });
-        for peer in peers {
-            self.hint(peer, id, true);
-            self.hint(id, peer, true);
+        let config = Config {
+            partitions: PARTITIONS,
+            sync_interval_ms: SYNC_INTERVAL_MS,
+            clock: ClockKind::Hybrid {
+                drift_bound_ms: 1_000,
+            },
+            ..Config::new(id, 3)
+        };
+        self.starts += 1;
+        let (now, random) = (self.now(), self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut node = Node::open(config, start, |_| None, random, now).unwrap();
+        if self.is_upgraded {
+            node.handle_upgraded();
         }
+        for (other, peer) in &mut self.nodes {
+            peer.handle_reachable(id, true, now);
+            node.handle_reachable(*other, true, now);
+        }
+        self.nodes.insert(id, node);
     }
 
     fn stop(&mut self, id: NodeId) {
-        self.nodes.running.remove(&id);
-        for peer in self.nodes.ids() {
-            self.hint(peer, id, false);
+        let now = self.now();
+        self.nodes.remove(&id);
+        for peer in self.nodes.values_mut() {
+            peer.handle_reachable(id, false, now);
         }
     }
 
-    fn hint(&mut self, id: NodeId, peer: NodeId, is_up: bool) {
-        self.nodes
-            .input(id, |node, now| node.handle_reachable(peer, is_up, now));
+    fn deliver(&mut self) {
+        let now = self.now();
+        for _ in 0..1_000 {
+            let mut sent = Vec::new();
+            for (from, node) in &mut self.nodes {
+                for output in node.take_ready().outputs {
+                    match output {
+                        NodeOutput::Send { to, message } => sent.push((*from, to, message)),
+                        NodeOutput::Reply { result, .. } => self.replies.push(result.unwrap()),
+                    }
+                }
+            }
+            if sent.is_empty() {
+                return;
+            }
+            for (from, to, message) in sent {
+                let bytes = postcard::to_stdvec(&message).unwrap();
+                self.bytes += bytes.len();
+                let message: MessageOf<P> = postcard::from_bytes(&bytes).unwrap();
+                if let Some(node) = self.nodes.get_mut(&to) {
+                    node.handle_message(from, message, now);
+                }
+            }
+        }
+        panic!("the nodes do not fall silent");
     }
 
-    fn deliver(&mut self) {
-        self.nodes.flow(|(_, _, message)| {
-            let bytes = postcard::to_stdvec(message).unwrap();
-            self.bytes += bytes.len();
-            *message = postcard::from_bytes(&bytes).unwrap();
-            true
-        });
+    const fn now(&self) -> Now {
+        Now {
+            elapsed_ms: self.elapsed_ms,
+            unix_ms: 1_800_000_000_000 + self.elapsed_ms,
+        }
     }
 }

@@ -96,9 +96,9 @@ impl<P: Policy> Nodes<P> {
 
     /// Delivers each message in flight that `passes`, and drops the others. The replies stay in
     /// flight.
-    pub(crate) fn deliver(&mut self, mut passes: impl FnMut(&mut Sent<P>) -> bool) {
-        for mut sent in std::mem::take(&mut self.wire) {
-            if passes(&mut sent) && self.running.contains_key(&sent.1) {
+    pub(crate) fn deliver(&mut self, passes: impl Fn(&Sent<P>) -> bool) {
+        for sent in std::mem::take(&mut self.wire) {
+            if passes(&sent) && self.running.contains_key(&sent.1) {
                 let (from, to, message) = sent;
                 self.input(to, |node, now| node.handle_message(from, message, now));
             }
@@ -106,12 +106,12 @@ impl<P: Policy> Nodes<P> {
     }
 
     /// Repeats [`deliver`](Self::deliver) until no message is in flight.
-    pub(crate) fn flow(&mut self, mut passes: impl FnMut(&mut Sent<P>) -> bool) {
+    pub(crate) fn flow(&mut self, passes: impl Fn(&Sent<P>) -> bool) {
         for _ in 0..200 {
             if self.wire.is_empty() {
                 return;
             }
-            self.deliver(&mut passes);
+            self.deliver(&passes);
         }
         panic!("the messages never end: {:?}", self.wire.first());
     }
