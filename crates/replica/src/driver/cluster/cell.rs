@@ -157,7 +157,11 @@ impl<P: Policy> NodeCell<P> {
                 drop(reader);
                 Some(self.enter())
             }
-            Err(TryLockError::Poisoned(_)) => Some(self.enter()),
+            // The error holds a read lock, for which `enter` would wait forever.
+            Err(TryLockError::Poisoned(poisoned)) => {
+                drop(poisoned);
+                Some(self.enter())
+            }
         }
     }
 
