@@ -210,8 +210,8 @@ pub enum Step {
     /// The simulator skips this step unless the nodes manage a [layout](crate::layout). The same
     /// holds for `Destroy`, `Plan`, `Apply` and `FailAdoption`.
     Boot(NodeId),
-    /// The machine of a current or former cluster member stops permanently. Skipped if too few
-    /// replicas would remain to remove the node from the layout.
+    /// The machine of a current or former cluster member stops permanently. Skipped if the cluster
+    /// could not remove the node afterwards, for example because too few replicas would remain.
     Destroy(NodeId),
     /// An operator plans a change. Skipped if the node is down or the planner refuses the change.
     Plan {

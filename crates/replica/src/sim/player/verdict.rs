@@ -23,7 +23,8 @@ impl<P: Simulated> Player<P> {
     }
 
     /// Returns the violations of named writes. Each must have succeeded by now, unless a node has
-    /// lost data, or a clock or the garbage-collection watermark rejects its timestamp.
+    /// lost data, a layout change hides its outcome, or a clock or the garbage-collection watermark
+    /// rejects its timestamp.
     fn judge_names(&mut self, tally: &mut NamedWrites) -> Vec<String> {
         let has_lost_data = self.simulation.has_lost_data();
         let has_switched = self.simulation.layout_changes().switches > 0;
