@@ -4,7 +4,6 @@
 #[path = "../common/bench.rs"]
 mod bench;
 pub(crate) mod in_process;
-pub(crate) mod nodes;
 mod registers;
 
 pub(crate) use bench::{Bench, Flight, Mode};

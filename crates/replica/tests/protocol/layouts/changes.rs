@@ -40,7 +40,7 @@ fn cluster_goes_from_one_to_three_to_five_to_four_nodes_without_a_failed_request
             assert!(
                 writes.len() < 5_000,
                 "{:?}",
-                world.node('B').layout_status(world.nodes.now)
+                world.node('B').layout_status(world.now)
             );
             for name in EVERYONE.chars() {
                 writes.push(write_key(&mut world, name, writes.len()));
@@ -137,10 +137,7 @@ fn copy_takes_as_long_as_its_rate_allows_and_can_be_cancelled() {
     // Ten chunks of more than 2,000 bytes each.
     world.propose('A', &to_abd().copy_bytes_per_second(2_000));
     world.pass(5_000, EVERYONE, ALL);
-    let status = world
-        .node('B')
-        .layout_status(world.nodes.now)
-        .expect("a layout");
+    let status = world.node('B').layout_status(world.now).expect("a layout");
     assert_eq!(status.copying, 1);
     assert!((50..90).contains(&status.percent), "{status}");
     assert!(world.rows('D', DATA) > 0);

@@ -135,8 +135,8 @@ fn leaver_gets_a_turn_while_the_new_replicas_keep_the_key_busy() {
         let mut busy: Vec<_> = names.chars().map(start).collect();
         let mut refused_at = None;
         for ms in 0..20_000 {
-            world.nodes.now.elapsed_ms += 1;
-            world.nodes.now.unix_ms += 1;
+            world.now.elapsed_ms += 1;
+            world.now.unix_ms += 1;
             "ABCD"
                 .chars()
                 .for_each(|name| world.input(name, Node::handle_timeout));

@@ -2,18 +2,18 @@
 
 use replica::{Level, Request, Start};
 
-use crate::layouts::world::{ALL, DATA, World, id, put};
+use crate::layouts::world::{ALL, DATA, World, put};
 
 #[test]
 fn copy_that_has_served_alone_and_restarted_recovers_only_if_it_was_rolled_back() {
     for restart in [Start::Restore, Start::Copied] {
         for is_rolled_back in [false, true] {
             let mut world = World::new(3);
-            let backup = world.nodes.disks[&(id('A'), DATA)].clone();
+            let backup = world.disks[&('A', DATA)].clone();
             let write = Request::new(put("value"), Level::Quorum);
             world.complete("AB", write).expect("they serve");
             if is_rolled_back {
-                world.nodes.disks.insert((id('A'), DATA), backup);
+                world.disks.insert(('A', DATA), backup);
             }
             for start in [Start::Copied, restart] {
                 world.start('A', start);

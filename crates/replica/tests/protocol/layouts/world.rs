@@ -3,11 +3,12 @@
 use replica::layout::{ApplyError, Change, Layout, Stage};
 use replica::policies::register::{Register, RegisterCell, RegisterWrite};
 use replica::{
-    Bytes, Command, Config, Level, Message, MessageOf, Node, NodeId, NodeMessage, Now, Outcome,
-    PartitionId, Request, RequestError, RequestId, Start, State, Storage, Table,
+    Bytes, Command, Config, Level, MemoryStorage, Message, MessageOf, Node, NodeId, NodeMessage,
+    NodeOutput, Now, Outcome, PartitionId, Request, RequestError, RequestId, Start, State, Storage,
+    Table,
 };
-
-use crate::support::nodes::{Nodes, Sent};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub(crate) const EVERYONE: &str = "ABCDEF";
 pub(crate) const KEY: &str = "data";
@@ -29,12 +30,22 @@ const STEP_MS: u64 = 25;
 /// A set of kinds of messages.
 pub(crate) type Kinds = u8;
 pub(crate) type Answer = Result<Outcome<RegisterCell>, RequestError>;
+type Sent = (char, char, MessageOf<Register>);
 
 /// Which messages a network delivers: those whose sender, receiver and kind match any rule.
 pub(crate) type Rules<'r> = [(&'r str, &'r str, Kinds)];
 
 pub(crate) struct World {
-    pub(crate) nodes: Nodes<Register>,
+    config: Config,
+    nodes: BTreeMap<char, Node<Register>>,
+    pub(crate) disks: BTreeMap<(char, PartitionId), MemoryStorage>,
+    wire: Vec<Sent>,
+    answers: BTreeMap<RequestId, Answer>,
+    applied: BTreeMap<RequestId, Result<u32, ApplyError>>,
+    /// Every layout that any node has adopted.
+    layouts: BTreeMap<u32, Arc<Layout>>,
+    pub(crate) now: Now,
+    last_id: u64,
 }
 
 pub(crate) fn id(name: char) -> NodeId {
@@ -83,13 +94,6 @@ fn kind_of(message: &MessageOf<Register>) -> Kinds {
     }
 }
 
-fn allows(rules: &Rules<'_>, (from, to, message): &Sent<Register>) -> bool {
-    let kind = kind_of(message);
-    rules.iter().any(|(senders, receivers, kinds)| {
-        senders.contains(name(*from)) && receivers.contains(name(*to)) && kinds & kind != 0
-    })
-}
-
 impl World {
     /// Starts a cluster with one partition on `members` nodes. The other nodes have no seat.
     pub(crate) fn new(members: u32) -> Self {
@@ -100,14 +104,23 @@ impl World {
 
     /// Starts the members of layout 0. Requests stay open for a minute.
     pub(crate) fn before_upgrade(config: Config) -> Self {
-        let nodes = Nodes::new(Config {
-            durable: true,
-            request_timeout_ms: 60_000,
-            sync_interval_ms: 100,
-            resend_ms: 100,
-            ..config
-        });
-        let mut world = Self { nodes };
+        let mut world = Self {
+            config: Config {
+                durable: true,
+                request_timeout_ms: 60_000,
+                sync_interval_ms: 100,
+                resend_ms: 100,
+                ..config
+            },
+            nodes: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            wire: Vec::new(),
+            answers: BTreeMap::new(),
+            applied: BTreeMap::new(),
+            layouts: BTreeMap::new(),
+            now: Now::default(),
+            last_id: 0,
+        };
         for name in EVERYONE.chars().take(config.nodes as usize) {
             world.start(name, Start::Bootstrap);
         }
@@ -116,18 +129,15 @@ impl World {
 
     /// Upgrades the members, and starts the other nodes.
     pub(crate) fn upgrade(&mut self) {
-        self.nodes
-            .running
-            .values_mut()
-            .for_each(Node::handle_upgraded);
-        for name in EVERYONE.chars().skip(self.nodes.config.nodes as usize) {
+        self.nodes.values_mut().for_each(Node::handle_upgraded);
+        for name in EVERYONE.chars().skip(self.config.nodes as usize) {
             self.start(name, Start::Restore);
         }
         self.pass(300, EVERYONE, ALL);
     }
 
     pub(crate) fn node(&self, name: char) -> &Node<Register> {
-        &self.nodes.running[&id(name)]
+        &self.nodes[&name]
     }
 
     pub(crate) fn layout(&self, name: char) -> &Layout {
@@ -148,9 +158,8 @@ impl World {
     pub(crate) fn rows(&self, name: char, partition: PartitionId) -> usize {
         let mut rows = 0;
         for (disk, table) in self
-            .nodes
             .disks
-            .get(&(id(name), partition))
+            .get(&(name, partition))
             .into_iter()
             .flat_map(|d| Table::ALL.map(|t| (d, t)))
         {
@@ -164,36 +173,47 @@ impl World {
     }
 
     pub(crate) fn answer(&self, request: RequestId) -> Option<&Answer> {
-        self.nodes.answers.get(&request)
+        self.answers.get(&request)
     }
 
     pub(crate) fn applied(&self, plan: RequestId) -> Option<&Result<u32, ApplyError>> {
-        self.nodes.applied.get(&plan)
+        self.applied.get(&plan)
     }
 
     pub(crate) fn start(&mut self, name: char, start: Start) {
-        self.nodes.start(id(name), start, |node| {
-            node.batch_writes(true);
-            node.hedge_reads(true);
-        });
+        let config = Config {
+            node: id(name),
+            ..self.config.clone()
+        };
+        let random = self.next_id().0.wrapping_mul(0x2545_f491_4f6c_dd1d);
+        let disk = |p| self.disks.get(&(name, p)).map(|d| d as &dyn Storage);
+        let node = Node::open(config, start, disk, random, self.now);
+        let mut node = node.expect("the node starts");
+        node.batch_writes(true);
+        node.hedge_reads(true);
+        self.nodes.insert(name, node);
+        self.collect(name);
     }
 
     pub(crate) fn kill(&mut self, name: char) {
-        self.nodes.running.remove(&id(name));
+        self.nodes.remove(&name);
     }
 
     /// Restarts a node with an empty disk.
     pub(crate) fn wipe(&mut self, name: char) {
-        self.nodes.disks.retain(|(node, _), _| *node != id(name));
+        self.disks.retain(|(node, _), _| *node != name);
         self.start(name, Start::Restore);
     }
 
     pub(crate) fn input(&mut self, name: char, input: impl FnOnce(&mut Node<Register>, Now)) {
-        self.nodes.input(id(name), input);
+        input(self.nodes.get_mut(&name).expect("the node runs"), self.now);
+        self.collect(name);
     }
 
     pub(crate) fn submit(&mut self, name: char, request: Request<RegisterWrite>) -> RequestId {
-        self.nodes.submit(id(name), request)
+        let id = self.next_id();
+        self.input(name, |node, now| node.handle_request(id, request, now));
+        id
     }
 
     pub(crate) fn put(&mut self, name: char, value: &str, level: Level) -> RequestId {
@@ -219,12 +239,15 @@ impl World {
             let write = Command::write("other".into(), RegisterWrite::put("x"));
             self.submit(name, Request::new(write, Level::One));
         }
-        self.nodes.wire.clear();
+        self.wire.clear();
     }
 
     /// Starts to apply `change` through one node.
     pub(crate) fn propose(&mut self, name: char, change: &Change) -> RequestId {
-        self.nodes.propose(id(name), change)
+        let (id, plan) = (self.next_id(), self.layout(name).plan(change));
+        let plan = plan.expect("the change is possible");
+        self.input(name, |node, now| node.handle_plan(id, plan, now));
+        id
     }
 
     /// Applies `change` through the first node of `group`, and lets the group's newcomers copy the
@@ -251,9 +274,11 @@ impl World {
         self.run_until(&rules, |w| {
             informed.chars().all(|name| has_switched(w, name))
         });
-        let running = self.nodes.ids().into_iter().map(name);
-        for name in running.filter(|name| !informed.contains(*name)) {
-            assert!(!has_switched(self, name), "{name} has learnt of the switch");
+        for name in self.nodes.keys().filter(|name| !informed.contains(**name)) {
+            assert!(
+                !has_switched(self, *name),
+                "{name} has learnt of the switch"
+            );
         }
     }
 
@@ -262,7 +287,7 @@ impl World {
         for _ in 0..2 {
             self.deliver(&[(group, group, kinds)]);
         }
-        self.nodes.wire.clear();
+        self.wire.clear();
     }
 
     /// Lets the requests within `group` run, with enough time for retransmissions.
@@ -281,10 +306,10 @@ impl World {
 
     pub(crate) fn run(&mut self, ms: u64, rules: &Rules<'_>) {
         for _ in 0..ms.div_ceil(STEP_MS) {
-            self.nodes.flow(|sent| allows(rules, sent));
+            self.flow(rules);
             self.advance();
         }
-        self.nodes.flow(|sent| allows(rules, sent));
+        self.flow(rules);
     }
 
     pub(crate) fn run_until(&mut self, rules: &Rules<'_>, is_done: impl Fn(&Self) -> bool) {
@@ -294,10 +319,10 @@ impl World {
             }
             self.run(STEP_MS, rules);
         }
-        let status = |node: &Node<Register>| node.layout_status(self.nodes.now);
+        let status = |node: &Node<Register>| node.layout_status(self.now);
         panic!(
             "no progress: {:#?}",
-            self.nodes.running.values().map(status).collect::<Vec<_>>()
+            self.nodes.values().map(status).collect::<Vec<_>>()
         );
     }
 
@@ -316,11 +341,7 @@ impl World {
 
     /// Asserts that every running owner holds `expected`.
     pub(crate) fn assert_holds(&self, expected: Option<&str>) {
-        let partitions = self
-            .nodes
-            .running
-            .values()
-            .filter_map(|node| node.partition(DATA));
+        let partitions = self.nodes.values().filter_map(|node| node.partition(DATA));
         let held = |p: &replica::Partition<Register>| {
             let cell = p.cell_local(KEY.as_bytes()).expect("the owner serves");
             cell.and_then(|cell| cell.value().cloned())
@@ -333,9 +354,8 @@ impl World {
     }
 
     pub(crate) fn is_at_rest(&self, group: &str) -> bool {
-        let last = self.nodes.layouts.values().next_back().expect("layout 0");
-        let nodes = self.nodes.running.iter();
-        let mut nodes = nodes.filter(|(node, _)| group.contains(name(**node)));
+        let last = self.layouts.values().next_back().expect("layout 0");
+        let mut nodes = self.nodes.iter().filter(|(name, _)| group.contains(**name));
         !last.is_changing()
             && nodes.all(|(_, node)| {
                 node.layout() == Some(last)
@@ -346,16 +366,76 @@ impl World {
     /// Delivers each message in flight that `rules` allow, and drops the others. The replies stay in
     /// flight.
     pub(crate) fn deliver(&mut self, rules: &Rules<'_>) {
-        self.nodes.deliver(|sent| allows(rules, sent));
+        for (from, to, message) in std::mem::take(&mut self.wire) {
+            let kind = kind_of(&message);
+            let allows = |(senders, receivers, kinds): &(&str, &str, Kinds)| {
+                senders.contains(from) && receivers.contains(to) && kinds & kind != 0
+            };
+            if rules.iter().any(allows) && self.nodes.contains_key(&to) {
+                self.input(to, |node, now| node.handle_message(id(from), message, now));
+            }
+        }
     }
 
     /// Advances the time by one step, and runs the timers.
     pub(crate) fn advance(&mut self) {
-        self.nodes.advance(STEP_MS);
+        self.now.elapsed_ms += STEP_MS;
+        self.now.unix_ms += STEP_MS;
+        for name in self.nodes.keys().copied().collect::<Vec<_>>() {
+            if self
+                .node(name)
+                .deadline()
+                .is_some_and(|due| due <= self.now.elapsed_ms)
+            {
+                self.input(name, Node::handle_timeout);
+            }
+        }
     }
 
     pub(crate) fn in_flight(&self) -> impl Iterator<Item = &MessageOf<Register>> {
-        self.nodes.wire.iter().map(|(_, _, message)| message)
+        self.wire.iter().map(|(_, _, message)| message)
+    }
+
+    fn flow(&mut self, rules: &Rules<'_>) {
+        for _ in 0..200 {
+            if self.wire.is_empty() {
+                return;
+            }
+            self.deliver(rules);
+        }
+        panic!("the messages never end: {:?}", self.wire.first());
+    }
+
+    fn collect(&mut self, from: char) {
+        let node = self.nodes.get_mut(&from).expect("the node runs");
+        let ready = node.take_ready();
+        for (partition, batch) in ready.persist {
+            let disk = self.disks.entry((from, partition)).or_default();
+            disk.commit(&batch).expect("memory is writable");
+        }
+        self.applied.extend(node.take_applied());
+        for output in ready.outputs {
+            match output {
+                NodeOutput::Send { to, message } => self.wire.push((from, name(to), message)),
+                NodeOutput::Reply { request, result } => {
+                    assert!(
+                        self.answers.insert(request, result).is_none(),
+                        "two replies"
+                    );
+                }
+            }
+        }
+        let layout = node.layout().expect("the node was opened");
+        let first = self
+            .layouts
+            .entry(layout.version())
+            .or_insert_with(|| Arc::clone(layout));
+        assert_eq!(first, layout, "two layouts have one version");
+    }
+
+    const fn next_id(&mut self) -> RequestId {
+        self.last_id += 1;
+        RequestId(self.last_id)
     }
 }
 
