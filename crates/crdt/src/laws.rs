@@ -56,7 +56,8 @@
 //! libfuzzer_sys::fuzz_target!(|s: crdt::laws::Script| app::harness().check_script(&s).unwrap());
 //! ```
 //!
-//! `docs/library/laws.md` in the repository covers specifications, encodings and your own generators.
+//! `docs/library/laws.md` in the repository covers specifications, encodings and your own
+//! generators.
 
 #[cfg(feature = "json")]
 mod document;

@@ -1,4 +1,5 @@
-//! C8: the pages in `docs/internals/design` describe every message, and give the cost of every decision.
+//! C8: the pages in `docs/internals/design` describe every message, and give the cost of every
+//! decision.
 
 use std::collections::BTreeSet;
 use std::fs;

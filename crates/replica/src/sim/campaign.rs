@@ -42,7 +42,8 @@ pub struct Campaign {
     /// raises garbage-collection watermarks. See [`Schedule::mixes`]. If `None`, the seed decides.
     pub mixes: Option<bool>,
     /// Whether the run injects three rare faults: a disk silently loses an entry
-    /// ([`Step::Damage`]), a replaced machine returns ([`Step::StandIn`]), or a node restarts from
+    /// ([`Step::Damage`](super::Step::Damage)), a replaced machine returns
+    /// ([`Step::StandIn`](super::Step::StandIn)), or a node restarts from
     /// a disk that was considered lost. If `None`, the seed decides.
     pub mishaps: Option<bool>,
 }

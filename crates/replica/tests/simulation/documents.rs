@@ -262,7 +262,8 @@ fn keystroke_into_500_kb_sends_at_most_twice_the_bytes_of_one_into_1_kb() {
     assert!(large <= 2 * small, "{large} bytes against {small}");
 }
 
-/// `docs/internals/design/layouts.md` states this limit of a cluster that has grown from one replica per key.
+/// `docs/internals/design/layouts.md` states this limit of a cluster that has grown from one
+/// replica per key.
 #[test]
 fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends() {
     for patience_ms in [1_000, u64::MAX] {

@@ -12,7 +12,8 @@ use crate::resp::reply::Reply;
 /// retries it. Every other code means that the command changed nothing.
 const UNCERTAIN: &str = "UNCERTAIN";
 
-/// Returns the error reply to a request that changed nothing. `docs/server/commands.md` lists the codes.
+/// Returns the error reply to a request that changed nothing. `docs/server/commands.md` lists the
+/// codes.
 pub(super) fn request_error(error: &RequestError) -> Reply {
     let code = match error {
         RequestError::NoMajority { .. } | RequestError::Unreachable { .. } => "NOREPLICAS",

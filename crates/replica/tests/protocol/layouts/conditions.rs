@@ -1,6 +1,7 @@
 //! Directed schedules for the compare-and-set on which the layout key relies.
 //!
-//! Each comment names the shortcut that the schedule refutes. See `docs/internals/design/layouts.md`.
+//! Each comment names the shortcut that the schedule refutes. See
+//! `docs/internals/design/layouts.md`.
 
 use replica::policies::register::{Expiry, Register, RegisterWrite};
 use replica::{

@@ -1,6 +1,7 @@
 //! Directed schedules for agreeing on a layout, sealing an epoch and entering the next.
 //!
-//! Each comment names the shortcut that the schedule refutes. See `docs/internals/design/layouts.md`.
+//! Each comment names the shortcut that the schedule refutes. See
+//! `docs/internals/design/layouts.md`.
 
 use replica::layout::{ApplyError, Change, Stage};
 use replica::{Level, OperationId, Outcome, Request, RequestError};

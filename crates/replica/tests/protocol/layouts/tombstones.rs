@@ -1,6 +1,7 @@
 //! Directed schedules in which a layout change could bring back deleted data or break a session.
 //!
-//! Each comment names the shortcut that the schedule refutes. See `docs/internals/design/layouts.md`.
+//! Each comment names the shortcut that the schedule refutes. See
+//! `docs/internals/design/layouts.md`.
 
 use replica::layout::Change;
 use replica::policies::register::RegisterWrite;
