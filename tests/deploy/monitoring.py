@@ -47,7 +47,8 @@ for rule in rules:
     for metric in re.findall(r"replicad_\w+", rule["expr"]):
         until_data(metric)
     page, section = rule["annotations"]["runbook"].split("#")
-    headings = re.findall(r"^#+ (.*)", (ROOT / "docs/server" / page).read_text().lower(), re.MULTILINE)
+    text = (ROOT / "docs/server" / page).read_text()
+    headings = re.findall(r"^#+ (.*)", text.lower(), re.MULTILINE)
     assert section.replace("-", " ") in headings, rule["alert"]
 assert queries and rules
 print(f"{len(queries)} dashboard queries and the metrics of {len(rules)} alerts have data")
