@@ -44,9 +44,10 @@ impl Job {
     pub(super) fn overwrites_string(&self) -> bool {
         match self {
             Self::Operation(request, _) => request.operation.space() == Space::Strings,
-            Self::Steps(request) => {
-                matches!(&request.steps, Steps::String(steps) if steps.first().is_some_and(overwrites))
-            }
+            Self::Steps(request) => match &request.steps {
+                Steps::String(steps) => steps.first().is_some_and(overwrites),
+                Steps::Record(_) => false,
+            },
         }
     }
 
