@@ -112,7 +112,7 @@ impl Reader {
         for (section, _) in table::SECTIONS {
             root.insert(section.into(), Value::Table(Table::new()));
         }
-        for setting in SETTINGS {
+        for setting in SETTINGS.as_slice() {
             if let Initial::Preset(text) = setting.initial
                 && let Ok(value) = text.parse()
             {

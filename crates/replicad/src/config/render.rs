@@ -21,7 +21,7 @@ pub fn default_file() -> String {
     let mut file = HEAD.to_owned();
     for (section, meaning) in SECTIONS {
         let _infallible = write!(file, "\n# {meaning}\n[{section}]\n");
-        for setting in SETTINGS {
+        for setting in SETTINGS.as_slice() {
             if let Some(name) = setting.name_in(section) {
                 render(setting, name, &mut file);
             }

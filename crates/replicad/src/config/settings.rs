@@ -1,10 +1,12 @@
 //! Declares every setting once: its field, allowed values, default and meaning.
 //!
-//! `replicad config` prints the settings in this order, with their doc comments line by line.
+//! `replicad config` prints the doc comments line by line. Do not reorder fields: serde reads a
+//! sequence into a struct by position.
 
 use serde::Deserialize;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use super::table::Initial::{Example, Preset};
 use super::table::Kind::{self, Address, Boolean, Choice, Hash, Integer, Name, Nodes, Path};
@@ -131,7 +133,7 @@ settings! {
     pub struct Node in "node" {
         /// ID of this node. Must match an entry of cluster.nodes, unless the node is started with --join. Required,
         /// unless the node is started with --ordinal.
-        id: Option<u32> = Integer(1, MAX_NODES, ""), Example("1");
+        id: #[serde(default)] Option<u32> = Integer(1, MAX_NODES, ""), Example("1");
         /// Directory for this node's data. Created if missing.
         data_dir: PathBuf = Path, Preset("\"./replicad-node\"");
         /// The directory against which the relative paths in the configuration file are resolved. With "file", it is the
@@ -166,12 +168,12 @@ settings! {
         conflict: Conflict =
             Choice(&["hybrid", "lamport", "caller", "siblings"]), Preset("\"hybrid\"");
         /// K, the number of replicas of each key. If unset, every node replicates every key.
-        replication_factor: Option<u32> = MAX_QUORUM, Example("3");
+        replication_factor: #[serde(default)] Option<u32> = MAX_QUORUM, Example("3");
         /// W, the number of replicas that must acknowledge a write at level QUORUM. If unset, a majority of the replicas.
-        write_quorum: Option<u32> = MAX_QUORUM, Example("2");
+        write_quorum: #[serde(default)] Option<u32> = MAX_QUORUM, Example("2");
         /// R, the number of replicas that must reply to a read at level QUORUM. If unset, K - W + 1, so that every read quorum
         /// overlaps every write quorum.
-        read_quorum: Option<u32> = MAX_QUORUM, Example("2");
+        read_quorum: #[serde(default)] Option<u32> = MAX_QUORUM, Example("2");
         /// Write to all replicas and read from one (W = K, R = 1). A replica of a key can then serve reads without contacting
         /// other nodes, but writes to a key fail while any of its replicas is down.
         read_optimised: bool = Boolean, Preset("false");
@@ -204,27 +206,27 @@ settings! {
     pub struct PeerTlsFiles in "tls.peers" {
         /// Certificate of the cluster's private certificate authority (CA), used to verify peers. To enable TLS between nodes,
         /// set peers.ca, peers.cert and peers.key together.
-        ca: Option<PathBuf> = Path, Example("\"ca.pem\"");
-        /// Certificate that this node presents to its peers.
-        cert: Option<PathBuf> = Path, Example("\"node-1.pem\"");
-        /// Private key for peers.cert.
-        key: Option<PathBuf> = Path, Example("\"node-1-key.pem\"");
+        ca: #[serde(default)] Option<PathBuf> = Path, Example("\"ca.pem\"");
         /// Revocation list for peer certificates, written by `replicad cert revoke`. Optional; requires peers.ca.
-        revoked: Option<PathBuf> = Path, Example("\"revoked.pem\"");
+        revoked: #[serde(default)] Option<PathBuf> = Path, Example("\"revoked.pem\"");
+        /// Certificate that this node presents to its peers.
+        cert: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1.pem\"");
+        /// Private key for peers.cert.
+        key: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1-key.pem\"");
     }
 
     /// The section `[tls.clients]`: the PEM files for TLS with clients.
     #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
     pub struct ClientTlsFiles in "tls.clients" {
+        /// If set, each client must present a certificate signed by this CA. Optional; requires clients.cert.
+        ca: #[serde(default)] Option<PathBuf> = Path, Example("\"ca.pem\"");
+        /// Revocation list for client certificates. Optional; requires clients.ca.
+        revoked: #[serde(default)] Option<PathBuf> = Path, Example("\"revoked.pem\"");
         /// Certificate that this node presents to clients. May be the same file as peers.cert. To enable TLS for clients, set
         /// clients.cert and clients.key together.
-        cert: Option<PathBuf> = Path, Example("\"node-1.pem\"");
+        cert: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1.pem\"");
         /// Private key for clients.cert.
-        key: Option<PathBuf> = Path, Example("\"node-1-key.pem\"");
-        /// If set, each client must present a certificate signed by this CA. Optional; requires clients.cert.
-        ca: Option<PathBuf> = Path, Example("\"ca.pem\"");
-        /// Revocation list for client certificates. Optional; requires clients.ca.
-        revoked: Option<PathBuf> = Path, Example("\"revoked.pem\"");
+        key: #[serde(default)] Option<PathBuf> = Path, Example("\"node-1-key.pem\"");
     }
 
     /// The section `[auth]`: client authentication.
@@ -232,7 +234,7 @@ settings! {
     pub struct Auth in "auth" {
         /// Hash of the password that clients must send with AUTH. Generate the hash with `replicad password`. If this
         /// setting and password_file are unset, clients need no password.
-        password_hash: Option<String> = Hash, Example("\"$argon2id$...\"");
+        password_hash: #[serde(default)] Option<String> = Hash, Example("\"$argon2id$...\"");
         /// File whose first line is the password. Subcommands that are given this configuration with --config send that
         /// password. The node requires it of clients, unless password_hash is set.
         password_file = Path, Example("\"password\"");
@@ -252,12 +254,13 @@ settings! {
         sync: SyncMode = Choice(&["always", "interval", "none"]), Preset("\"always\"");
         /// Time between flushes to disk when storage.sync is "interval".
         interval_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("100");
+        /// If set, `replicad snapshot` can create snapshots only inside this directory. If unset, a client can create a
+        /// snapshot wherever the process has write access.
+        snapshot_dir: #[serde(default)] Option<PathBuf> =
+            Path, Example("\"/var/backups/replicad\"");
         /// Minimum free disk space. With less free space, the node rejects writes but still serves reads. The node preallocates
         /// a quarter of this amount in the file store.reserve.
         reserve_bytes: u64 = Integer(0, 1 << 50, "bytes"), Preset("268435456");
-        /// If set, `replicad snapshot` can create snapshots only inside this directory. If unset, a client can create a
-        /// snapshot wherever the process has write access.
-        snapshot_dir: Option<PathBuf> = Path, Example("\"/var/backups/replicad\"");
         /// Size of the storage engine's page cache. Requests are served from memory, so only checkpoints and snapshots use it.
         cache_bytes: usize = Integer(MIB, 1 << 50, "bytes"), Preset("4194304");
         #[doc = " Size of the write-ahead log, up to 8 GiB. A larger log needs fewer checkpoints, \
@@ -441,7 +444,7 @@ settings! {
     pub struct Metrics in "metrics" {
         /// Address of the status page and of the HTTP endpoints /metrics, /health and /ready. They have no encryption and no
         /// authentication. If unset, they are disabled.
-        listen: Option<String> = Address, Example("\"127.0.0.1:7201\"");
+        listen: #[serde(default)] Option<String> = Address, Example("\"127.0.0.1:7201\"");
     }
 }
 
@@ -454,7 +457,43 @@ impl fmt::Debug for Auth {
     }
 }
 
+/// The first setting of each pair is printed after the second, although its field comes earlier.
+const PRINTED_AFTER: [(&str, &str); 4] = [
+    ("tls.peers.revoked", "tls.peers.key"),
+    ("tls.clients.ca", "tls.clients.key"),
+    ("tls.clients.revoked", "tls.clients.ca"),
+    ("storage.snapshot_dir", "storage.reserve_bytes"),
+];
+
+/// All settings, in the order in which `replicad config` prints them.
+pub(super) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
+    let mut settings = declared();
+    for (moved, after) in PRINTED_AFTER {
+        let index = |key| settings.iter().position(|it| it.key == key);
+        let (from, to) = index(moved).zip(index(after)).expect("both are declared");
+        settings[from..=to].rotate_left(1);
+    }
+    settings
+});
+
 /// Returns the setting that has this key.
 pub(super) fn find(key: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.key == key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sequence_fills_the_fields_in_their_released_order() {
+        let files = toml::Value::from(vec!["ca", "revoked", "cert"]);
+        let peers = PeerTlsFiles::deserialize(files.clone()).expect("the key is optional");
+        assert_eq!((peers.cert, peers.key), (Some("cert".into()), None));
+        let clients = ClientTlsFiles::deserialize(files).expect("the key is optional");
+        assert_eq!((clients.cert, clients.key), (Some("cert".into()), None));
+        let values: toml::Value = "['always', 1, 'backups', 2, 3, 4]".parse().expect("TOML");
+        let storage = Storage::deserialize(values).expect("the types match");
+        assert_eq!(storage.reserve_bytes, 2);
+    }
 }

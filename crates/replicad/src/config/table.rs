@@ -52,7 +52,7 @@ pub(super) const NODE_KEYS: [&str; 3] = ["id", "address", "client"];
 /// The most nodes that a store can have.
 pub(super) const MAX_NODES: i64 = replica::MAX_NODES as i64;
 
-/// Declares the struct of each section, and the list `SETTINGS`.
+/// Declares the struct of each section, and the function `declared`, which lists the settings.
 ///
 /// An entry has the form `name: Type = Kind, Initial;`. An entry without a type gets no field,
 /// because a released struct cannot gain one. The reader or `ClientOptions` takes its value.
@@ -64,13 +64,15 @@ macro_rules! settings {
             $name:ident $(: $(#[$serde:meta])? $type:ty)? = $kind:expr, $initial:expr;
         )+}
     )+) => {
-        /// All settings, section by section.
-        pub(super) const SETTINGS: &[Setting] = &[$($(Setting {
-            key: concat!($prefix, ".", stringify!($name)),
-            kind: $kind,
-            initial: $initial,
-            meaning: &[$($line),+],
-        },)+)+];
+        /// Returns all settings in the order of their declaration.
+        fn declared() -> Vec<Setting> {
+            vec![$($(Setting {
+                key: concat!($prefix, ".", stringify!($name)),
+                kind: $kind,
+                initial: $initial,
+                meaning: &[$($line),+],
+            },)+)+]
+        }
 
         $(settings! {
             @struct $(#[$attribute])* $section

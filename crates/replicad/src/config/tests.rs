@@ -107,7 +107,7 @@ fn every_setting_is_printed_and_each_example_is_valid() {
     with_examples = uncommented.collect::<Vec<_>>().join("\n");
     let table: Table = with_examples.parse().expect("TOML");
     let mut in_file = 0;
-    for setting in settings::SETTINGS {
+    for setting in settings::SETTINGS.as_slice() {
         let mut value = Some(&toml::Value::Table(table.clone()));
         for name in setting.key.split('.') {
             value = value
