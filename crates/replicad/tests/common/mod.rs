@@ -10,6 +10,10 @@ use replicad::client::{Client, Value};
 use std::panic::Location;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+/// How long each node may take to start.
+const START_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running cluster.
 pub(crate) struct Process {
@@ -54,7 +58,7 @@ impl Process {
         drop(child.0.stdout.take());
         let process = Self { child, port };
         for node in 1..=3 {
-            until(|| process.is_up(node));
+            running::within(START_PATIENCE, "the node is up", || process.is_up(node));
         }
         process
     }

@@ -50,13 +50,15 @@ impl Drop for Running {
 }
 
 /// Waits until the condition that `what` describes is true.
-pub(crate) fn until(what: &str, mut is_true: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, is_true: impl FnMut() -> bool) {
+    within(PATIENCE, what, is_true);
+}
+
+/// Waits like [`until`], but fails after `limit`.
+pub(crate) fn within(limit: Duration, what: &str, mut is_true: impl FnMut() -> bool) {
     let start = Instant::now();
     while !is_true() {
-        assert!(
-            start.elapsed() < PATIENCE,
-            "not within {PATIENCE:?}: {what}"
-        );
+        assert!(start.elapsed() < limit, "not within {limit:?}: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
