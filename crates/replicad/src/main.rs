@@ -1,4 +1,4 @@
-//! The `replicad` program; see [`replicad::cli`].
+//! The `replicad` program; see `replicad::cli`.
 
 use std::process::ExitCode;
 

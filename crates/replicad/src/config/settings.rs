@@ -248,9 +248,9 @@ settings! {
         ///   interval: every interval_ms
         ///   none:     whenever the operating system decides
         /// With "interval", a process crash or a machine failure loses the node's unflushed writes.
-        /// With "none", only a machine failure does. The node then restarts as a new incarnation
-        /// and recovers from the other replicas. If a majority of the replicas fail at once,
-        /// acknowledged writes may be lost.
+        /// With "none", only a machine failure does. In both modes, a node restarts as a new
+        /// incarnation after any crash, and recovers from the other replicas. If a majority of the
+        /// replicas fail at once, acknowledged writes may be lost.
         sync: SyncMode = Choice(&["always", "interval", "none"]), Preset("\"always\"");
         /// Time between flushes to disk when storage.sync is "interval".
         interval_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("100");

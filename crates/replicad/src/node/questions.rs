@@ -33,7 +33,7 @@ const WAITING_QUESTIONS: usize = 64;
 type Message = PeerMessage<Register>;
 
 /// A peer's reply, or `None` if the reply has the wrong type or too many queries are in flight.
-/// Dropping the future cancels the query.
+/// Dropping the future ends the wait, but not the work of the peer.
 pub(super) type Reply<T> = BoxFuture<Option<T>>;
 
 /// This node's queries that wait for a reply.

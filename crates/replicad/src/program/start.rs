@@ -21,8 +21,9 @@ use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::net::listen;
 use replica_runtime::net::tcp::TransportOptions;
 
-/// How long a restarted node waits for a quorum before it accepts clients anyway. Together with the
-/// request timeout, it stays below the 5 s after which clients resend a command.
+/// How long a restarted node waits for a quorum before it accepts clients anyway. Without the wait,
+/// it would reject requests that could succeed a moment later. Together with the request timeout,
+/// the wait stays below the 5 s after which clients resend a command.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How often the node checks for that quorum.
