@@ -21,10 +21,11 @@ const MIN_DELTA_BYTES: u64 = 16 << 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Chunk {
-    /// The bytes. `open` and `merge` take a document's chunks concatenated, in any order.
+    /// The encoded chunk. `Document::open` and `Document::merge` take a document's chunks
+    /// concatenated, in any order.
     pub bytes: Vec<u8>,
-    /// If `true`, the chunk has the whole document. It replaces the chunks that this handle has
-    /// read or written; do that atomically. If `false`, add the chunk to them.
+    /// Whether the chunk contains the whole document. If `true`, atomically replace the stored
+    /// chunks that this `Document` has read or written. If `false`, add the chunk to them.
     pub is_whole: bool,
     /// The save point to pass to the next [`Document::changes_since`], once this chunk is durable.
     pub saved: SavePoint,

@@ -29,8 +29,8 @@ pub enum DocumentError {
         /// The ID in the file or message.
         found: ObjectId,
     },
-    /// Two handles have used one replica ID. A caller passed the same random number twice, or the
-    /// data is forged.
+    /// Two `Document` values have used the same replica ID. A caller passed the same random number
+    /// twice, or the data is forged.
     #[error(
         "two handles of the document have used the replica ID {replica}; pass a new random number \
          each time a document is created or opened"
@@ -95,7 +95,7 @@ pub enum DocumentError {
         /// The first 500 characters of the peer's explanation, without control characters.
         reason: String,
     },
-    /// A chunk follows another one that is not there, so the chunks would give a wrong state.
+    /// A chunk from an incremental save depends on an earlier chunk that is missing.
     #[error(
         "a chunk of the document is missing; pass all of its stored chunks together, or use \
          another copy of the document"

@@ -30,7 +30,8 @@ pub enum SyncError {
     /// Server code has deleted the document. Its name cannot be used again.
     #[error("the document was deleted; its name cannot be used again")]
     Deleted,
-    /// The cluster stores or serves another type under this name, or none.
+    /// The cluster stores a document of another type under this name, or the server does not serve
+    /// the requested type under the name's prefix.
     #[error(
         "this name holds another type, or the server does not serve this type under its prefix"
     )]

@@ -10,7 +10,7 @@ pub(super) const MAX_PRESENCE_BYTES: usize = 4 << 10;
 /// The most entries of one document. A newcomer gets all at once, so they must fit into its queue.
 const MAX_ENTRIES: usize = 1000;
 
-/// The ticks after which an entry goes, if its node has not repeated it.
+/// The number of ticks after which an entry expires, unless its node announces it again.
 const LIFETIME_TICKS: u32 = 3;
 
 /// The presence of one handle.

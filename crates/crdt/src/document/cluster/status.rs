@@ -6,12 +6,12 @@ use super::SyncError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// Whether this device has ever had the cluster's contents. Until then, the document is
-    /// "loading", which differs from empty. It can be edited all the same.
+    /// Whether this device has ever received the document from the cluster. Until then, the local
+    /// copy is editable, but may be empty even if the cluster's copy is not.
     pub is_loaded: bool,
     /// Whether a node has the document open for this device.
     pub is_online: bool,
-    /// Whether a write quorum holds all changes of this device, and all that they build on.
+    /// Whether a write quorum holds all changes of this device and their causal dependencies.
     pub is_stored: bool,
     /// Whether the token allowed only reading when the document was last opened.
     pub is_read_only: bool,
