@@ -111,7 +111,7 @@ pub struct Json {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// The place, as a JSON Pointer.
+    /// The location of the conflicting values, as a JSON Pointer.
     pub pointer: String,
     /// The concurrent values, at least two. The first is the one that readers see.
     pub values: Vec<Value>,

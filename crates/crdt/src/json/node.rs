@@ -15,7 +15,7 @@ use crate::map::DotMap;
 use crate::register::Register;
 use crate::sequence::{List, Text};
 
-/// What a write to a place says: the value itself, or the type of container that holds the value.
+/// The payload of a write: a scalar value, or the type of the container that holds the value.
 ///
 /// The event of a container keeps the place present while the container is empty. The order of the
 /// variants is part of the serialised form.

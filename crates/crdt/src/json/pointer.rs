@@ -87,7 +87,7 @@ impl<'n> Route<'n> {
         }
     }
 
-    /// Checks that `index` is valid in a sequence of length `len`, for which `is_valid` says so.
+    /// Returns an out-of-range error with `index` and `len`, unless `is_valid`.
     pub(super) fn check(&self, is_valid: bool, index: usize, len: usize) -> Result<(), JsonError> {
         is_valid.then_some(()).ok_or_else(|| JsonError::OutOfRange {
             pointer: self.pointer(),

@@ -1,4 +1,4 @@
-//! What happened in a run, and who had seen what: all that a specification may look at.
+//! The events of a run and their visibility relation, which are the input of a specification.
 
 use crate::causal::{Dot, ReplicaId};
 use crate::clock::Timestamp;
@@ -97,7 +97,7 @@ impl<'a, O> History<'a, O> {
         Self { events, visible }
     }
 
-    /// Whether with every event those are visible that its author had seen.
+    /// Returns `true` if the history is causally closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.events().all(|event| self.visible.includes(event.seen))
     }

@@ -1,4 +1,4 @@
-//! Everything that can happen to a few replicas with a few changes.
+//! An exhaustive search of the histories with a few replicas and changes.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;

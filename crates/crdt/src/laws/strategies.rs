@@ -10,7 +10,7 @@ mod proptest;
 #[cfg(feature = "quickcheck")]
 mod quickcheck;
 
-/// Identities are few, so that they meet.
+/// Replica IDs come from a small range, so that generated values share IDs.
 const REPLICAS: u64 = 5;
 /// Counters are small, so that ranges touch and overlap.
 const COUNTERS: u64 = 24;

@@ -1,4 +1,4 @@
-//! What a type must say of itself to be put to the test.
+//! The adapter trait through which the law checks drive a type.
 
 pub(super) mod driver;
 

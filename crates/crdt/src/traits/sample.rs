@@ -12,7 +12,7 @@ pub(crate) const WIDE: u8 = 0x80;
 /// Vectors at this depth are empty, so that a value of a recursive type is finite.
 const MAX_DEPTH: u8 = 6;
 
-/// A reproducible stream of decisions for one generated change.
+/// A seeded source of pseudo-random numbers, from which a law check generates one change.
 #[derive(Debug, Clone)]
 pub struct Choices {
     state: u64,

@@ -52,7 +52,7 @@ impl<T: DotStore + 'static> Inverse<T> {
         })
     }
 
-    /// Makes the edit.
+    /// Applies this inverse, which reverts the recorded change.
     pub fn apply(self, edit: &mut Edit<'_, T>) {
         for revert in self.0 {
             revert(edit);

@@ -67,7 +67,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         })
     }
 
-    /// Sets the number of steps that are kept.
+    /// Sets the maximum number of undo steps that the history keeps.
     #[must_use = "this returns the history"]
     pub fn with_limit(mut self, steps: usize) -> Self {
         self.limit = steps;

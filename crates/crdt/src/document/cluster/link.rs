@@ -187,7 +187,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         self.link.failures > 0 || self.link.stage == Stage::Ended
     }
 
-    /// Returns whether the edits up to `count` are stored or refused, or `None` if that is open.
+    /// Returns whether the edits up to `count` are stored or refused, or `None` while pending.
     pub fn stored(&self, count: u64) -> Option<Result<(), SyncError>> {
         match self.link.stage {
             _ if self.link.stored >= count => Some(Ok(())),
@@ -198,7 +198,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         }
     }
 
-    /// Returns whether the document has caught up with a node, or `None` if that is open.
+    /// Returns whether the document has caught up with a node, or `None` while pending.
     pub fn synced(&self) -> Option<Result<(), SyncError>> {
         let link = &self.link;
         match link.is_online() {

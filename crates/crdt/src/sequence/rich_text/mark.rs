@@ -11,7 +11,8 @@ use crate::codec::{Cbor, InvalidBytes};
 use crate::sequence::{Bias, Cursor, Text};
 use crate::traits::view::ViewError;
 
-/// The inserted text to which a format of a [`RichText`](super::RichText) extends.
+/// Controls whether text that is inserted in or next to a formatted range of a
+/// [`RichText`](super::RichText) inherits the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Expand {

@@ -16,7 +16,7 @@ use crate::traits::Unit;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Patch {
-    /// The changed value, with list items by their IDs.
+    /// The path of the changed value. It identifies list items by their IDs.
     pub path: Path,
     /// The changed value as a JSON Pointer into the view, with list items by their indices.
     /// A `~` in the ID of a tree node is escaped, so use `path` to select a node.
