@@ -1,6 +1,6 @@
 //! The stored state of a record, and its encoding.
 
-use crdt::{Dot, DotStore, Edit, ReplicaId};
+use crdt::{Dot, DotStore, Edit, InvalidBytes, ReplicaId};
 use replica::policies::expiring::{Expiring, Lifetime};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
