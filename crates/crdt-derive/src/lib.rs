@@ -158,8 +158,8 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// another struct, a type alias or a qualified path, put `#[crdt(recursive)]` on one field of the
 /// cycle. Without it, the compiler reports an overflow while evaluating a requirement. The type of
 /// a marked field must meet all conditions in the table of generated items. A struct with a marked
-/// field implements `View` and `Undo` only if you write `#[crdt(recursive, view)]`, which
-/// requires both of the field.
+/// field implements `View` and `Undo` only if you write `#[crdt(recursive, view)]`, which requires
+/// the field's type to implement both traits.
 ///
 /// Each struct counts as one level towards `MAX_ENVELOPE_DEPTH`, and so does each map.
 ///
@@ -242,7 +242,8 @@ pub fn derive_sample(input: TokenStream) -> TokenStream {
     derived.unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// Makes a plain enum or struct a value of a `Register` or an `MvCell`, or an element of a set.
+/// Derives the traits that a plain enum or struct needs to be stored in a `Register`, an `MvCell`
+/// or a set.
 ///
 /// A write replaces the whole value. To merge fields separately, derive [`Crdt`](macro@Crdt).
 ///

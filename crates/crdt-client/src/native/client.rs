@@ -14,7 +14,8 @@ use super::keeper::Keeper;
 use super::socket::parse_url;
 use super::{Error, SharedDocument, Token, lock};
 
-/// A device: local copies of documents, and one connection to any node of a cluster.
+/// A client that keeps local copies of documents, and syncs them over one connection to any node of
+/// a cluster.
 ///
 /// ```no_run
 /// use crdt_client::{Client, crdt::Text};
@@ -55,7 +56,8 @@ impl Client {
         Self::start(Some(directory.into()), urls, token.into()).await
     }
 
-    /// Starts a client that saves nothing. Its edits are lost if it ends before they are stored.
+    /// Starts a client that keeps its documents only in memory. Edits are lost if the client stops
+    /// before the cluster has stored them.
     ///
     /// # Errors
     /// Fails if a URL is invalid.
@@ -104,7 +106,7 @@ impl Client {
             .unwrap_or(Err(Error::Closed))
     }
 
-    /// Connects again without a pause, and asks again for the documents that were refused. Call
+    /// Reconnects without a backoff delay, and retries the documents that the cluster refused. Call
     /// this when the network has returned, or when the user has signed in again.
     pub fn reconnect(&self) {
         self.keeper.connection.input(Device::reconnect);

@@ -76,8 +76,8 @@ impl<T: DocumentType> SharedDocument<T> {
         }
     }
 
-    /// Shows `value` to the other devices that have the document open, for example a name and a
-    /// cursor. It is never stored. An empty value removes it.
+    /// Publishes this device's presence data, such as a user name and a cursor, to the other
+    /// devices that have the document open. The data is never stored. An empty `value` clears it.
     ///
     /// # Errors
     /// [`SyncError::OverLimit`] if `value` is larger than 4 KiB.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The cluster does not serve the document, or does not take its changes.
+    /// The cluster does not serve the document, or rejects its changes.
     #[error(transparent)]
     Sync(#[from] SyncError),
     /// The document cannot be created or encoded.
@@ -42,16 +42,16 @@ pub enum Error {
     LocalCopy {
         /// The file.
         path: PathBuf,
-        /// The error of opening it.
+        /// The reason why the file's contents could not be opened as this document.
         cause: DocumentError,
     },
     /// The client has the document with this name open as another type.
     #[error("the document {0:?} is open as another type")]
     OpenAsOtherType(String),
-    /// The document with this name cannot be forgotten, because it has a handle.
+    /// `Client::forget` was called while a `SharedDocument` for the named document still exists.
     #[error("the document {0:?} is open; drop its handles first")]
     InUse(String),
-    /// The client has no directory.
+    /// Edits cannot be saved locally, because the client was created with `Client::in_memory`.
     #[error("this client keeps its documents only in memory")]
     InMemory,
     /// The client was closed.

@@ -23,9 +23,9 @@ type ReadText<T> = for<'a> fn(&'a T, &str) -> Option<Cow<'a, Text>>;
 type SpliceText<T> = fn(&mut Edit<'_, T>, &str, Range<usize>, &str) -> Edited;
 type NamedEdit<T> = fn(&mut Edit<'_, T>, &mut Arguments) -> Edited;
 
-/// The parts of a type that the macro names.
+/// The text fields and edit functions that `export_document!` exposes to JavaScript for a type.
 pub struct Exports<T: 'static> {
-    /// The fields that lead to each value with texts, and the functions that reach it.
+    /// For each field in the macro's `texts` list: its path, and functions to read and splice it.
     pub texts: &'static [(&'static [&'static str], ReadText<T>, SpliceText<T>)],
     pub edits: &'static [(&'static str, NamedEdit<T>)],
 }
@@ -53,7 +53,9 @@ struct Typed<T: 'static> {
 }
 
 impl<T: DocumentType + View + Undo> Exports<T> {
-    /// Opens a document from its chunks. Without chunks, the document is still loading.
+    /// Opens a document from its locally saved chunks, or creates an empty one if there are none.
+    ///
+    /// `is_stored` is `true` if the cluster has confirmed all edits in `chunks`.
     pub fn open(
         self,
         name: &str,
@@ -109,13 +111,13 @@ impl<T: DocumentType + View + Undo> Exports<T> {
 }
 
 impl Arguments {
-    /// Takes the next argument. A missing one is `null`.
+    /// Deserialises the next argument, or `null` if none is left. Error messages call it `name`.
     pub fn take<A: DeserializeOwned>(&mut self, name: &str) -> Result<A, Failure> {
         let value = serde_json::from_value(self.0.next().unwrap_or_default());
         Ok(value.map_err(|error| format!("the argument `{name}` is invalid: {error}"))?)
     }
 
-    /// Fails if an argument is left.
+    /// Returns an error if JavaScript passed more arguments than the edit function has read.
     pub fn finish(&mut self) -> Edited {
         (self.0.next()).map_or(Ok(()), |_| Err("the edit has too many arguments".into()))
     }
@@ -140,14 +142,18 @@ impl Content {
         Ok(self.0.call(method, arguments)?.to_string())
     }
 
-    /// Merges further chunks of the store, or all of its chunks. `has_edits` tells whether a new
-    /// chunk is unconfirmed.
+    /// Merges chunks from local storage into the document.
+    ///
+    /// Set `is_all` if `chunks` contains every stored chunk of the document. Set `has_edits` if a
+    /// new chunk contains edits that the cluster has not confirmed.
     pub fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Result<(), Failure> {
         self.0.merge(chunks, is_all, has_edits)
     }
 
-    /// Returns the unsaved changes, followed by the byte 1 if the chunk is whole, or else 0. If the
-    /// chunk does not reach the store, merge all chunks before the next call.
+    /// Encodes the unsaved changes as a chunk, or returns `None` if there is nothing to save.
+    ///
+    /// One extra byte follows the chunk: 1 if the chunk contains the whole document, otherwise 0.
+    /// If saving the chunk fails, pass all stored chunks to `merge` before calling this again.
     pub fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure> {
         self.0.next_chunk(compact)
     }

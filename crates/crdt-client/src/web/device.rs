@@ -9,11 +9,11 @@ use wasm_bindgen::prelude::{JsValue, wasm_bindgen};
 
 use super::{Failure, INTERFACE};
 
-/// See [`internal::Device`].
+/// The client's state machine for the sync protocol. It wraps [`internal::Device`] for JavaScript.
 #[wasm_bindgen(js_name = CrdtDevice)]
 pub struct Device(internal::Device<Link>);
 
-/// The sync of one document. See [`Synced`].
+/// The sync state of one document. It wraps [`Synced`] for JavaScript.
 #[wasm_bindgen(js_name = CrdtLink)]
 #[derive(Clone)]
 pub struct Link(pub(super) Rc<RefCell<Synced<dyn Syncable>>>);
@@ -105,12 +105,19 @@ impl Link {
         self.0.borrow().has_failed()
     }
 
-    /// After `false`, the status has the error.
+    /// Returns whether a write quorum has stored the local edits up to `count`, which is a result
+    /// of `edit_count`.
+    ///
+    /// Returns `None` while the outcome is pending. `Some(false)` means that the edits were
+    /// refused, and `status` then reports the error.
     pub fn stored(&self, count: f64) -> Option<bool> {
         Some(self.0.borrow().stored(count as u64)?.is_ok())
     }
 
-    /// After `false`, the status has the error.
+    /// Returns whether the local copy of the document has caught up with a node of the cluster.
+    ///
+    /// Returns `None` while the outcome is pending. `Some(false)` means that the sync has failed,
+    /// and `status` then reports the error.
     pub fn synced(&self) -> Option<bool> {
         Some(self.0.borrow().synced()?.is_ok())
     }

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use super::Failure;
 
-/// A value with texts at JSON Pointers.
+/// A CRDT that contains editable texts, each of which is addressed by a JSON Pointer.
 pub trait Texts: Sized {
     /// Returns the text at `pointer`.
     fn text_at(&self, pointer: &str) -> Option<Cow<'_, Text>>;

@@ -111,7 +111,8 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         Self { equal, ..self }
     }
 
-    /// Requires that the `value` of each replica is the one `expected` for the changes it has seen.
+    /// Adds a check against a reference model: on each replica, `value(state)` must equal
+    /// `expected(history)`, where `history` contains the operations that the replica has seen.
     ///
     /// The harness checks this only on causally consistent histories, in which [`History::sees`] is
     /// transitive. A textbook specification therefore fits, even for a type with deltas. To specify
@@ -130,9 +131,10 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         self
     }
 
-    /// Requires that `holds` is true of each replica that has not missed a delta.
+    /// Adds an invariant: `holds` must return `true` for each replica that has received all causal
+    /// dependencies of the changes in its state.
     ///
-    /// A violation has `name` as its law. A harness can have several invariants.
+    /// A failed check reports `name` as the violated law. A harness can have several invariants.
     pub fn invariant(mut self, name: &'static str, holds: impl Fn(&T) -> bool + 'static) -> Self {
         self.properties.push(Box::new(move |state, _| {
             let result = ("invariant(state)", &holds(state));

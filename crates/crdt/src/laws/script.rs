@@ -1,4 +1,4 @@
-//! Scripts: what happens to the replicas of a type, as data.
+//! Test scripts: sequences of changes and message deliveries on a few replicas.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -27,8 +27,9 @@ pub enum Step {
     },
     /// A replica joins the full state of another replica.
     ///
-    /// A replica that joins its own state also restarts: a hostile clock steps back, and a
-    /// [`Harness`](super::Harness) with an encoding saves and reopens the replica.
+    /// A replica that joins its own state also restarts: its clock steps back if the test simulates
+    /// faulty clocks, and a [`Harness`](super::Harness) with an encoding saves and reopens the
+    /// replica.
     Join {
         /// The index of the sending replica.
         from: u8,

@@ -24,7 +24,7 @@ pub struct Choices {
 }
 
 impl Choices {
-    /// Creates the stream that `seed` determines.
+    /// Creates a generator from `seed`. Equal seeds produce the same sequence of numbers.
     pub const fn new(seed: u64) -> Self {
         Self {
             state: seed,
@@ -43,7 +43,7 @@ impl Choices {
         }
     }
 
-    /// Returns the next decision, a number below `count`. Returns 0 if `count` is 0.
+    /// Returns the next pseudo-random number below `count`. Returns 0 if `count` is 0.
     pub fn pick(&mut self, count: usize) -> usize {
         // Knuth's 64-bit linear congruential generator; its high bits are the random ones.
         let step = |state: u64| {
@@ -96,13 +96,14 @@ impl Choices {
 ///
 /// The built-in numbers and strings have three small values each. Under
 /// [`Choice::sample`](crate::laws::Choice::sample) and a [`Harness`](crate::laws::Harness) they
-/// also take edge values and wide values. Floats are never NaN, because a state must equal itself.
+/// also take edge cases and, for integers, values from the type's full range. Floats are never NaN,
+/// because a state must equal itself.
 #[diagnostic::on_unimplemented(
     message = "the law kit has no sample values of `{Self}`",
     note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`"
 )]
 pub trait Sample {
-    /// Returns the value that `choices` selects.
+    /// Generates a test value, with `choices` as the only source of randomness.
     fn sample(choices: &mut Choices) -> Self;
 }
 

@@ -23,7 +23,7 @@ use crate::codec::envelope::depth::{Limit, Limited};
     note = "each key, element and value in it needs `#[derive(Value)]`, or serde's traits"
 )]
 pub trait View: Crdt {
-    /// Returns the view.
+    /// Returns the view: the current value as plain JSON, without CRDT metadata.
     ///
     /// # Errors
     /// If JSON cannot represent a value, such as an integer of more than 64 bits.
@@ -59,8 +59,10 @@ pub trait View: Crdt {
         write(edit, &json)
     }
 
-    /// Writes `json`, which is not `null`, to a new value. Implement this for your own CRDT, and
-    /// call [`fill`](Self::fill).
+    /// Initialises an empty CRDT from `json`, which is never `null`.
+    ///
+    /// Implement this method for your own CRDT. Callers should use [`fill`](Self::fill), which
+    /// validates the data before it writes anything.
     ///
     /// # Errors
     /// If `json` does not fit this type. A part of it may have been written.

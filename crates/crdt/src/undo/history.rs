@@ -28,8 +28,8 @@ type Scope<T> = Box<dyn Fn(&T, &CausalContext) -> Option<CausalContext> + Send +
 /// A change through [`Document::change`] is not recorded, so use that for imports and other edits
 /// that the user did not make. The [module documentation](super) has an example and the rules.
 ///
-/// Steps stay in memory and belong to one handle. If you pass another handle, such as the reopened
-/// document, the history starts again without steps.
+/// Steps stay in memory and belong to one `Document` instance. If you pass another instance, such
+/// as the reopened document, the history discards all its steps.
 ///
 /// After an undo, store the state with [`Document::save`] or in chunks. Other serde formats refuse
 /// restored text and positions.
@@ -127,7 +127,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         self.record(document, |document| document.try_change(change))
     }
 
-    /// Edits the document as a part of the last step, for example to continue a word.
+    /// Edits the document and adds the change to the last undo step, for example so that one undo
+    /// reverts all keystrokes of a word.
     ///
     /// A new step starts instead after an undo or redo, or once the step has 10,000 changes.
     #[doc(alias = "group")]

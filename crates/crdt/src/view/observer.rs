@@ -53,7 +53,8 @@ impl<T: View + Serialize> Observer<T> {
 
     /// Returns the patches that turn the view of the previous call into the current view.
     ///
-    /// If `document` is not the handle of the previous call, one patch sets the whole view.
+    /// If `document` is a different `Document` instance than in the previous call, the result is
+    /// one patch that replaces the whole view.
     ///
     /// # Errors
     /// The error of [`View::to_json`] for a changed value. The next call covers these changes again.
@@ -67,7 +68,7 @@ impl<T: View + Serialize> Observer<T> {
         Ok(patches.found)
     }
 
-    /// Drops the patches of all changes since the previous call.
+    /// Advances the observer to the current state of `document` without producing patches.
     pub fn skip(&mut self, document: &Document<T>) {
         self.seen.advance(document, self.seen.missing(document));
     }

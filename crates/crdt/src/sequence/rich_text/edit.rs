@@ -58,7 +58,8 @@ impl Edit<'_, RichText> {
         Ok(())
     }
 
-    /// Inserts `text` before the character at `position`, with the formats that [`Expand`] there.
+    /// Inserts `text` before the character at `position`. The new text inherits the surrounding
+    /// formats according to their [`Expand`] rules.
     ///
     /// # Errors
     /// [`PositionError::OutOfRange`] if the position is beyond the end of the text.
@@ -66,7 +67,8 @@ impl Edit<'_, RichText> {
         self.splice(position..position, text)
     }
 
-    /// Appends `text`, with the formats that [`Expand`] after the last character.
+    /// Appends `text`, which inherits the last character's formats according to their [`Expand`]
+    /// rules.
     pub fn push_str(&mut self, text: &str) {
         self.insert(self.len(), text).expect(CHECKED);
     }
@@ -95,7 +97,8 @@ impl Edit<'_, RichText> {
         Ok(())
     }
 
-    /// Sets the format `key` of the characters in `range`. It expands by [`Expand::for_key`].
+    /// Sets the format `key` of the characters in `range`. [`Expand::for_key`] decides whether text
+    /// that is typed there later inherits the format.
     ///
     /// For the format of a line, such as `header`, pass only the line feed that ends the line.
     ///
@@ -165,7 +168,9 @@ impl Edit<'_, RichText> {
         self.apply_delta_with(delta, Expand::for_key)
     }
 
-    /// Applies a Quill delta, and asks `expand` how the format of each key expands.
+    /// Applies a Quill delta with custom rules for format inheritance. For each format key,
+    /// `expand` decides whether text that is typed in or after the formatted range inherits the
+    /// format.
     ///
     /// # Errors
     /// The errors of [`apply_delta`](Self::apply_delta).

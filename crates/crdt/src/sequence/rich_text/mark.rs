@@ -16,16 +16,18 @@ use crate::traits::view::ViewError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Expand {
-    /// Text inside the range or directly after it, as for bold.
+    /// Text that is inserted inside the range or directly after it inherits the format, as for
+    /// bold.
     After,
-    /// Only text inside the range, as for a link or a comment.
+    /// Only text that is inserted inside the range inherits the format, as for a link or a comment.
     Inside,
-    /// No text, as for a heading on a line feed. Each character stores its own copy of the format.
+    /// Inserted text never inherits the format, as for a heading on a line feed. Each character
+    /// stores its own copy of the format.
     Never,
 }
 
 impl Expand {
-    /// Returns the default for `key`, which suits Quill's formats.
+    /// Returns the default rule for the format named `key`. The defaults suit the Quill editor.
     ///
     /// | Keys | Default |
     /// |---|---|

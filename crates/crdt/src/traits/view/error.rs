@@ -18,8 +18,8 @@ pub struct ViewError {
 }
 
 impl ViewError {
-    /// Creates an error with an empty `pointer`. Each enclosing container prepends its key or index
-    /// as the error propagates.
+    /// Creates an error with an empty `pointer`. During `View::fill`, each enclosing container
+    /// prepends its key or index as the error propagates.
     pub fn new(reason: impl Display) -> Self {
         let (pointer, reason) = (String::new(), reason.to_string());
         Self { pointer, reason }

@@ -58,11 +58,12 @@ pub enum Action {
     /// ```
     #[non_exhaustive]
     Format {
-        /// The characters, in the observer's [`Unit`].
+        /// The range whose formats change, in the observer's [`Unit`].
         range: Range<usize>,
         /// The formats that change. The value `null` removes a format.
         attributes: Map<String, Value>,
-        /// The embed that the range becomes. The range is then one U+FFFC without formats.
+        /// The embedded object, such as an image, that replaces the range. If this is `Some`, the
+        /// range covers one unformatted placeholder character, U+FFFC.
         embed: Option<Value>,
     },
     /// Inserts an item into a list.
