@@ -45,8 +45,8 @@ pub struct SavePoint {
 }
 
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
-    /// Returns a chunk with the changes since the save point `saved`, or `None` if there are none.
-    /// Add the chunk to your *store*: the file or database that holds the document.
+    /// Returns a chunk with the changes that your store lacks, or `None` if it lacks nothing. The
+    /// *store* is the file or database that holds the document, and `saved` is its save point.
     ///
     /// A keystroke takes under 100 bytes, however large the document is. `stored_len` is the size
     /// of the store now. The chunk has the whole document if that size is not as `saved` expects,

@@ -10,7 +10,7 @@
 //! | 4 | the length of the payload |
 //! | 4 | the [shape](crate::Shape) |
 //! | 4 | the CRC-32 of the 14 bytes above, which tells a damaged length from a torn tail |
-//! | any | the payload, in the [compact format](crate::encoding::compact) |
+//! | any | the payload, in the [compact format](crate::codec::compact) |
 //! | 4 | the CRC-32 of the payload |
 
 use alloc::vec::Vec;

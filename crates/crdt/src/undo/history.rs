@@ -103,8 +103,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
 
     /// Edits the document like [`Document::change`], as a new step.
     ///
-    /// The step discards the steps that could be redone. A change without a net effect, such as
-    /// adding and removing a new element of a set, records no step.
+    /// The step discards the steps that could be redone. A change that leaves the stored events as
+    /// they were, such as adding and removing a new element of a set, records no step.
     pub fn change<R>(
         &mut self,
         document: &mut Document<T>,
