@@ -12,7 +12,7 @@ use crate::causal::{
     BehindFrontier, Causal, CausalContext, CounterOverflow, Digest, DotStore, Frontier, JoinError,
     NotStable, ReadContext, ReadContextError, ReplicaId, Report, Stability,
 };
-use crate::lattice::Lattice;
+use crate::lattice::{Difference, Lattice};
 
 /// Identifies a replicated object. The application chooses the ID, and all replicas of the object
 /// must use the same one.
@@ -356,10 +356,7 @@ impl<S: DotStore> CausalReplica<S> {
     #[doc(alias = "effective delta")]
     pub fn join_news(&mut self, other: &Causal<S>) -> Result<Causal<S>, IdentityReused> {
         self.check_identity(other)?;
-        Ok(crate::lattice::Difference::join_news(
-            &mut self.state,
-            other,
-        ))
+        Ok(Difference::join_news(&mut self.state, other))
     }
 
     /// Validates `other` like [`join_checked`](Self::join_checked), joins it, and returns the part
@@ -371,10 +368,7 @@ impl<S: DotStore> CausalReplica<S> {
     pub fn join_news_checked(&mut self, other: &Causal<S>) -> Result<Causal<S>, JoinError> {
         self.check_identity(other)?;
         self.state.check_dots(other)?;
-        Ok(crate::lattice::Difference::join_news(
-            &mut self.state,
-            other,
-        ))
+        Ok(Difference::join_news(&mut self.state, other))
     }
 
     /// Creates a stability report of this replica's current state, to send to the replicas that

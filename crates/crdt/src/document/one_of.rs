@@ -7,6 +7,8 @@ use core::hash::{Hash, Hasher};
 use super::{Crdt, Paths};
 use crate::causal::edit::project;
 use crate::causal::{CausalContext, Clear, Edit, forward_store, remove_observed};
+#[cfg(feature = "postcard")]
+use crate::codec::{Enveloped, Shape};
 use crate::register::Register;
 use crate::traits::{Choices, Generate};
 
@@ -175,13 +177,12 @@ impl<E: Enum> fmt::Debug for OneOf<E> {
 }
 
 #[cfg(feature = "postcard")]
-impl<E: Enum<Fields: crate::codec::Shape>> crate::codec::Shape for OneOf<E> {
-    const SHAPE: u32 =
-        crate::codec::shape_of("one of", &[<E::Fields as crate::codec::Shape>::SHAPE]);
+impl<E: Enum<Fields: Shape>> Shape for OneOf<E> {
+    const SHAPE: u32 = crate::codec::shape_of("one of", &[<E::Fields as Shape>::SHAPE]);
 }
 
 #[cfg(feature = "postcard")]
-impl<E: Enum<Fields: crate::codec::Shape>> crate::codec::Enveloped for OneOf<E> {
+impl<E: Enum<Fields: Shape>> Enveloped for OneOf<E> {
     const KIND: u16 = crate::codec::envelope::ONE_OF;
 }
 

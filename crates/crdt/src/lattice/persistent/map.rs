@@ -11,6 +11,8 @@ use im::OrdMap;
 use im::ordmap::DiffItem;
 
 use super::is_much_smaller;
+#[cfg(feature = "postcard")]
+use crate::codec::{Enveloped, Shape};
 use crate::lattice::{Difference, Lattice, product_order};
 
 /// A grow-only map of lattices whose clones take constant time and share their entries. A missing
@@ -334,13 +336,11 @@ mod wire {
 }
 
 #[cfg(feature = "postcard")]
-impl<K: crate::codec::Shape, L: crate::codec::Shape> crate::codec::Shape for PersistentMap<K, L> {
+impl<K: Shape, L: Shape> Shape for PersistentMap<K, L> {
     const SHAPE: u32 = crate::lattice::MapOf::<K, L>::SHAPE;
 }
 
 #[cfg(feature = "postcard")]
-impl<K: crate::codec::Shape, L: crate::codec::Shape> crate::codec::Enveloped
-    for PersistentMap<K, L>
-{
+impl<K: Shape, L: Shape> Enveloped for PersistentMap<K, L> {
     const KIND: u16 = crate::lattice::MapOf::<K, L>::KIND;
 }
