@@ -1,8 +1,8 @@
 //! An ordered map from byte strings to byte strings.
 
 use bytes::Bytes;
-use crdt::causal::Clear;
-use crdt::{DotFun, DotMap, Edit, Timestamp};
+use crdt::causal::{Clear, forward_store};
+use crdt::{Cell, Dot, DotFun, DotMap, DotStore, Edit, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -49,7 +49,27 @@ use crate::policies::integer::parse_integer;
 #[serde(transparent)]
 pub struct FieldMap(Entries);
 
-crdt::causal::forward_store!([] FieldMap, 0, |this| !this.0.is_empty());
+// The map has no tombstones, so `purge` and `mark_count` keep their constant-time defaults.
+impl DotStore for FieldMap {
+    forward_store!(lookups to 0);
+    forward_store!(joins to 0);
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.0.conflict(&other.0)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
+    }
+}
+
+impl Cell for FieldMap {
+    forward_store!(cell to 0);
+
+    fn is_visible(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
 
 impl Clear for FieldMap {}
 
