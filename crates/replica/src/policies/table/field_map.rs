@@ -224,7 +224,7 @@ fn add_to_own_total(entry: &mut Edit<'_, DotFun<Event>>, amount: i64) {
         }
     }
     for part in [store, delta] {
-        *part = crdt::DotStore::unknown_to(part, &replaced);
+        *part = DotStore::unknown_to(part, &replaced);
     }
     entry.add(Event::Total(total.saturating_add(amount.into())));
 }
