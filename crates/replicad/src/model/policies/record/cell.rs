@@ -1,6 +1,6 @@
 //! The stored state of a record, and its encoding.
 
-use crdt::{Dot, DotStore, Edit, InvalidBytes, ReplicaId};
+use crdt::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, ReplicaId, Timestamp};
 use replica::policies::expiring::{Expiring, Lifetime};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -52,7 +52,59 @@ impl From<StoredRecord> for RecordCell {
     }
 }
 
-crdt::causal::forward_store!([] RecordCell, 0, |this| this.0.is_visible());
+impl DotStore for RecordCell {
+    fn is_bottom(&self) -> bool {
+        self.0.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.0.dots()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.0.is_live(dot)
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        self.0.live_of(events)
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        self.0.join(mine, &other.0, theirs)
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self(self.0.unknown_to(known))
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.0.conflict(&other.0)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        self.0.live_digest()
+    }
+}
+
+impl Cell for RecordCell {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        self.0.is_visible()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        self.0.validate()
+    }
+}
 
 fn marker() -> Counter {
     Counter::from_iter([(Dot::new(NO_REPLICA, 1), Count::default())])
