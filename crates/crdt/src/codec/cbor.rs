@@ -1,4 +1,5 @@
-//! Values that are stored by name, as self-describing CBOR inside any binary format.
+//! Values that are stored as self-describing CBOR, with their field and variant names, inside any
+//! binary format.
 
 pub(crate) mod tree;
 
@@ -15,7 +16,7 @@ use super::envelope::depth::Limit;
 use crate::codec::{EnvelopeError, Shape, shape_of};
 use tree::{Keys, Readable, Tree};
 
-/// Makes any serde type a value or an element.
+/// A wrapper that lets a CRDT store any serde type as a value or an element, encoded as CBOR.
 ///
 /// The type needs neither `Ord`, `Hash` nor [`Shape`]. It may contain floats and hash maps, and use
 /// `#[serde(tag)]`, `untagged` and `flatten`. For a type of your own, `#[derive(Value)]` needs no
@@ -40,13 +41,13 @@ use tree::{Keys, Readable, Tree};
 /// compares and hashes the bytes. Maps are sorted, so equal hash maps have equal bytes. Equal hash
 /// sets may not, because serde presents a set as a list.
 ///
-/// **Changing the type.** Variants and fields are stored by name. A program passes on the fields
-/// that its `T` ignores, and refuses a value that its `T` cannot decode. All `Cbor` types have the
-/// same shape.
+/// **Changing the type.** Variants and fields are stored by name. Fields that `T` ignores stay in
+/// the encoded bytes, so they still reach other replicas. A value that `T` cannot decode is
+/// rejected. All `Cbor` types have the same `Shape` fingerprint.
 ///
-/// **Serialisation.** Binary formats get one byte string. Readable formats get the data as `T`
-/// wrote it. JSON turns integer keys into strings, so such a map returns from JSON as an equal `T`
-/// with other bytes.
+/// **Serialisation.** Binary formats store one byte string. Human-readable formats store the data
+/// as `T` serialised it. JSON turns integer keys into strings, so a map with such keys decodes from
+/// JSON to an equal `T`, but with different CBOR bytes.
 #[derive(Clone)]
 pub struct Cbor<T> {
     value: T,
@@ -54,7 +55,8 @@ pub struct Cbor<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Cbor<T> {
-    /// Encodes `value` and decodes it again, so that this replica reads what all others read.
+    /// Wraps a copy of `value`. The copy is made by encoding and decoding `value`, so this replica
+    /// reads the same value as the replicas that receive the bytes.
     ///
     /// As in JSON, a `#[serde(skip)]` field takes its default, and `Some(None)` becomes `None`.
     ///

@@ -45,7 +45,7 @@ pub(crate) use decoder::{decode, decode_postcard};
 pub(crate) use encoder::encode;
 pub(crate) use tables::Tables;
 
-/// The most levels down to a value inside [`Deep`]. The deepest JSON value takes 260.
+/// The maximum nesting depth of a value inside [`Deep`]. The deepest JSON value takes 260 levels.
 const MAX_DEPTH: usize = 300;
 
 /// The serde name of [`Deep`].
@@ -61,8 +61,8 @@ pub(crate) struct Deep<T>(pub(crate) T);
 /// The nibble that announces a longer code.
 const ESCAPE: u8 = 15;
 
-/// The least large number. Counters and times in milliseconds are below it, and nearly all random
-/// numbers are above it.
+/// The smallest number that counts as large. Counters and times in milliseconds are below it, and
+/// nearly all random numbers are above it.
 const LARGE: u64 = 1 << 48;
 
 const NEW_NUMBER: u64 = 1;
@@ -72,7 +72,7 @@ const FIRST_INDEX: u64 = 5;
 /// The lengths of indexed strings. The maximum fits a UUID, and bounds what an index expands to.
 const SHORT: RangeInclusive<usize> = 2..=40;
 
-/// The most characters of a message that an error repeats. The message can quote the input.
+/// The maximum number of characters that an error keeps of a message, which can quote the input.
 const MAX_REASON_CHARS: usize = 500;
 
 /// The reason why a value cannot be encoded or decoded.

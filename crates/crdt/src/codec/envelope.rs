@@ -127,8 +127,9 @@ pub enum EnvelopeError {
         #[source]
         cause: postcard::Error,
     },
-    /// A [`Cbor`](super::Cbor) or a derived `Value` cannot be stored or read without loss.
-    /// If a variant or field is unknown, the reading program needs an upgrade.
+    /// A [`Cbor`](super::Cbor) value, or a value whose type derives `Value`, cannot be encoded or
+    /// decoded without losing data. If `reason` names an unknown variant or field, upgrade the
+    /// program that reads the data.
     #[error("invalid value of type {reason}")]
     #[non_exhaustive]
     InvalidValue {
@@ -403,7 +404,7 @@ mod tests {
         );
         assert_eq!(wrong.to_string(), text);
         assert_eq!(decode::<GSet<u64>>(&bytes, LIMIT), Ok(numbers));
-        // A wider number takes in a narrower one; a narrower one refuses what does not fit.
+        // A wider integer type decodes a narrower one. A narrower type rejects values out of range.
         let wider: GSet<u128> = [7, 300].into_iter().collect();
         assert_eq!(decode::<GSet<u128>>(&bytes, LIMIT), Ok(wider));
         let large: GSet<u64> = [70_000].into_iter().collect();
@@ -422,7 +423,8 @@ mod tests {
         );
     }
 
-    /// Version 1 did not say what is inside: a wrong guess is an error where the bytes show it, never a panic.
+    /// Version 1 has no shape. Decoding it as the wrong type fails if the bytes do not fit that
+    /// type, and never panics.
     #[test]
     fn contents_of_the_first_version_are_taken_for_what_is_asked_for() {
         let first = |payload: &[u8]| {

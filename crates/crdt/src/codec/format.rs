@@ -2,8 +2,8 @@
 
 /// The format in which a [`Document`](crate::Document) writes files and sync messages.
 ///
-/// A document reads both formats. Choose [`Compact`](Self::Compact) unless a program that lacks
-/// that format must read the data.
+/// A document reads both formats. Choose [`Compact`](Self::Compact) unless the data must be read by
+/// a version of this crate that does not support that format.
 ///
 /// ```
 /// use crdt::document::Format;
@@ -18,13 +18,14 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum Format {
-    /// The [envelope](crate::encode) of version 3, which every program with documents reads.
+    /// Version 3 of the [envelope](crate::encode) format. Every version of this crate that has
+    /// `Document` can read it.
     #[default]
     Compatible,
-    /// The envelope of version 4, which writes each replica ID and each short key once, and lets
-    /// `Json` nest 128 levels deep.
+    /// Version 4 of the envelope format, which saves space by writing each replica ID and each
+    /// short key only once. It also lets `Json` nest 128 levels deep.
     ///
-    /// A program without this format refuses it with
+    /// A version of this crate that does not support this format rejects the data with
     /// [`EnvelopeError::UnknownVersion`](super::EnvelopeError::UnknownVersion).
     Compact,
 }

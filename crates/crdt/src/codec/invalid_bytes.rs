@@ -1,4 +1,4 @@
-//! Why bytes were refused.
+//! The error for decoded data that violates an invariant.
 
 /// The error returned for decoded data that violates an invariant of its type.
 ///
@@ -61,8 +61,8 @@ pub enum InvalidBytes {
     /// A [`Closed`](crate::Closed) set lists surviving events of a writer that is not in the set.
     #[error("surviving events are recorded for a writer that is not closed (sealed)")]
     NotClosed,
-    /// The per-range causal contexts of a [`Knowledge`](crate::Knowledge) overlap its base or are
-    /// not in normal form.
+    /// In a map's causal context ([`Knowledge`](crate::Knowledge)), the additional contexts of key
+    /// ranges overlap the context common to all keys, or are not in normal form.
     #[error("the causal contexts of the map's key ranges are not in normal form")]
     Exceptions,
     /// The events of a [`Text`](crate::Text) or [`List`](crate::List) are malformed. The field

@@ -1,4 +1,4 @@
-//! Parts of wire forms that several types share.
+//! Serde helpers that several types share.
 
 mod marked;
 pub(crate) mod number;
@@ -79,8 +79,8 @@ where
     deserializer.deserialize_seq(List { what, is_before })
 }
 
-/// Decodes a map that a compact format writes by ascending keys. In text, where people and tools move the
-/// entries of an object about, they may come in any order; but no key twice.
+/// Decodes a map without duplicate keys. Binary formats must have the keys in ascending order.
+/// Human-readable formats may have any order, because people and tools reorder entries.
 pub(crate) fn ascending_map<'de, D, K, V>(
     deserializer: D,
     what: &'static str,
@@ -137,8 +137,8 @@ where
     ascending_by(deserializer, what, |a: &(K, V), b| a.0 < b.0)
 }
 
-/// An option that every format tells from its content: in JSON `None` and `Some(())` are both `null`.
-/// The bytes of compact formats are those of `Option`.
+/// Serialises an `Option` with an explicit tag, because JSON writes both `None` and `Some(())` as
+/// `null`. In postcard, the bytes are those of a plain `Option`.
 pub(crate) mod option {
     use super::{Null, from_null};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

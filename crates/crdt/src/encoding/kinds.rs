@@ -81,7 +81,7 @@ macro_rules! kinds {
     };
 }
 
-// The frozen table: numbers are only ever added, below 0x100.
+// Stored data contains these kinds, so never change or reuse one. New kinds must be below 0x100.
 kinds! {
     0x01 VersionVector;
     0x02 CausalContext;
@@ -136,7 +136,7 @@ kinds! {
     0x2c MapOf<K, L>;
 }
 
-/// The kinds of types that are not of this crate; in the table like the others.
+/// The kinds of standard library types, which `KINDS` also lists.
 const OPTION: u16 = 0x2d;
 const PAIR_OF_STORES: u16 = 0x4b;
 

@@ -43,7 +43,8 @@ pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Keys {
     All,
-    /// Other keys stay in the order of their type, which added fields do not change.
+    /// Sorts only string keys. Other keys keep the order in which they were serialised, which does
+    /// not change when a field is added to their type.
     Names,
 }
 

@@ -20,7 +20,7 @@ pub(crate) fn decode<'a, T: DeserializeOwned>(
     bytes: &'a [u8],
     tables: &mut Tables,
 ) -> Result<(T, &'a [u8]), Fault> {
-    // One string more than the capacity has the same effect as all of them.
+    // `trim` empties a table that exceeds its capacity, so copying more strings would be wasted.
     let most = tables.capacity.saturating_add(1);
     let mut reader = Reader::<true>::new(bytes, tables);
     let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;

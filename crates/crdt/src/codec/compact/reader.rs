@@ -20,7 +20,8 @@ pub(super) struct Reader<'de, const COMPACT: bool> {
     /// The index of the previous unsigned integer, if that was large.
     leader: Option<usize>,
     old_strings: &'de [SmallVec<[u8; 24]>],
-    /// These stay apart from the table until the payload ends, so that values can borrow from both.
+    /// The short strings that this payload introduces. They enter the table only after the payload
+    /// ends, because decoding borrows from the table.
     pub(super) new_strings: Vec<&'de [u8]>,
 }
 

@@ -44,7 +44,7 @@ impl Tables {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Table<K> {
     pub(super) entries: Vec<K>,
-    /// Covers a prefix of `entries`. It catches up on use, so a decoder never hashes.
+    /// A hash index of a prefix of `entries`. Only `find` extends it, so a decoder never hashes.
     index: HashTable<usize>,
 }
 

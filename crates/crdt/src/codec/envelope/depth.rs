@@ -13,8 +13,9 @@ use core::cell::Cell;
 /// Each list, map, option and enum with contents counts as one level. Structs and tuples do not
 /// count. A nested [`OrMap`](crate::OrMap) takes one level per map, or two if an enum holds it.
 ///
-/// A recursive store should forward [`DotStore::live_digest`](crate::DotStore::live_digest) to its
-/// map. Otherwise each level visits all events below it while the store is decoded.
+/// If you implement a recursive store around a map, forward
+/// [`DotStore::live_digest`](crate::DotStore::live_digest) to that map. Otherwise decoding computes
+/// the digest of each level by visiting all events below that level.
 pub const MAX_ENVELOPE_DEPTH: usize = 128;
 
 /// Records whether the limit was reached, because postcard discards the text of custom errors.

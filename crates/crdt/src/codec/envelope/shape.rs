@@ -17,8 +17,9 @@ use alloc::vec::Vec;
 /// library types and for the types of this crate. For any other type, use `#[derive(Value)]` or
 /// [`Cbor`](crate::encoding::Cbor), which store variants and fields by name.
 ///
-/// For a smaller encoding by position, call [`shape_of`] with a unique name and the shapes of the
-/// fields. Change the name whenever the type's serialised form changes.
+/// For a smaller encoding that stores fields by position, implement this trait yourself: call
+/// [`shape_of`] with a unique name and the shapes of the fields. Change the name whenever the
+/// type's serialised form changes.
 ///
 /// ```
 /// use crdt::{EnvelopeError, GSet, Shape, decode, encode, shape_of};
@@ -52,7 +53,7 @@ pub trait Shape {
     /// must not change unless the serialised form changes.
     const SHAPE: u32;
 
-    /// Whether every encoded value is known to decode, so that a document need not try it.
+    /// Whether every encoded value is known to decode, so that a document can skip a trial decode.
     #[doc(hidden)]
     const ALWAYS_DECODES: bool = false;
 }
@@ -66,7 +67,7 @@ pub const fn shape_of(name: &str, parts: &[u32]) -> u32 {
         hash = hash.with(name[i]);
         i += 1;
     }
-    // No byte of UTF-8: a name does not run on into parts.
+    // 0xff never occurs in UTF-8, so it separates the name from the parts unambiguously.
     hash = hash.with(0xff);
     i = 0;
     while i < parts.len() {
@@ -77,7 +78,7 @@ pub const fn shape_of(name: &str, parts: &[u32]) -> u32 {
     hash.folded()
 }
 
-/// The hash of Fowler, Noll and Vo, 64 bits, variant 1a: simple enough to be computed by compilers.
+/// The 64-bit FNV-1a hash, which is simple enough to compute at compile time.
 struct Fnv(u64);
 
 impl Fnv {
@@ -90,7 +91,7 @@ impl Fnv {
         Self(mixed.wrapping_mul(0x0000_0100_0000_01b3))
     }
 
-    /// Both halves in one.
+    /// Reduces the hash to 32 bits by XORing its two halves.
     const fn folded(self) -> u32 {
         let [a, b, c, d, e, f, g, h] = self.0.to_le_bytes();
         u32::from_le_bytes([a ^ e, b ^ f, c ^ g, d ^ h])
@@ -107,7 +108,8 @@ macro_rules! named {
 }
 pub(crate) use named;
 
-// Numbers of any width are written alike, but for those of one byte; one that is too large is refused.
+// Integers wider than one byte share one encoding per signedness, and so one shape. Decoding
+// rejects a value that does not fit the requested type.
 named! {
     "nothing": ();
     "bool": bool;
@@ -180,7 +182,7 @@ mod tests {
     use crate::{Causal, GSet, LwwMap, MvCell, OrMap, Packet, SetUnion};
     use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
 
-    /// What another program computes: the numbers do not hang on this compiler.
+    /// The expected fingerprints, which do not depend on the compiler.
     const FROZEN: [u32; 29] = [
         0xcfba_fe9f,
         0xc568_ea94,
@@ -213,7 +215,7 @@ mod tests {
         0x2498_9771,
     ];
 
-    /// Frozen: these numbers are in files.
+    /// Stored files contain these fingerprints.
     #[test]
     fn shapes_do_not_change() {
         let shapes = [
