@@ -4,14 +4,14 @@
 //! |---|---|---|---|
 //! | [`GCounter`] | no | no | the writers |
 //! | [`PnCounter`] | yes | no | the writers |
-//! | [`Counter`] | yes | yes; frees memory; a concurrent increment restores its writer's total | the writers since the last reset |
+//! | [`Counter`] | yes | yes; frees memory; a writer that increments concurrently keeps its whole total | the writers since the last reset |
 //! | [`ResettableCounter`] | yes | yes; frees memory | the runs of equal increments since the last reset |
-//! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, times those that have reset it |
+//! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, multiplied by the writers that have reset it |
 //!
-//! Use [`Counter`] in a struct, list or map, and [`PnCounter`] for a number that stands alone,
-//! without a causal context. [`ResettableCounter`] also nests; its reset cancels exactly the
-//! increments that it observed. [`RunningTotalCounter`] stays small in a busy store, but it cannot
-//! be removed, so it does not nest.
+//! Use [`Counter`] in a struct, list or map, and [`PnCounter`] for a standalone number without a
+//! causal context. [`ResettableCounter`] can also be nested; its reset cancels exactly the
+//! increments that it observed. [`RunningTotalCounter`] also resets exactly and does not grow with
+//! the number of increments, but it cannot be removed from a container.
 
 mod grow_only;
 mod nestable;

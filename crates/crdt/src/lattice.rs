@@ -53,10 +53,11 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
     #[doc(alias = "merge")]
     fn join(&mut self, other: &Self) -> bool;
 
-    /// Merges `other` into `self` like [`join`](Self::join), and consumes it.
+    /// Merges `other` into `self` like [`join`](Self::join), but takes `other` by value. Returns
+    /// `true` if `self` changed.
     ///
     /// Override this method if your type can move its contents instead of cloning them. The
-    /// [law kit](crate::laws::check_lattice) checks that both methods agree.
+    /// [lattice law check](crate::laws::check_lattice) detects a faulty override, as here:
     ///
     /// ```
     /// use crdt::{Lattice, laws};
@@ -109,8 +110,8 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
 /// let a: VersionVector = [(ReplicaId(1), 4), (ReplicaId(2), 2)].into_iter().collect();
 /// let mut b: VersionVector = [(ReplicaId(1), 4), (ReplicaId(3), 1)].into_iter().collect();
 /// let news = b.join_news(&a);
-/// assert_eq!(news.to_string(), "<2:2>", "only what b did not have is worth forwarding");
-/// assert_eq!(b.join_news(&a), VersionVector::default(), "the second time nothing is");
+/// assert_eq!(news.to_string(), "<2:2>", "the part of `a` that `b` lacked");
+/// assert_eq!(b.join_news(&a), VersionVector::default(), "`b` now includes `a`");
 /// ```
 ///
 /// Source: Enes, Almeida, Baquero, Leitão, *Efficient Synchronization of State-based CRDTs*,

@@ -27,13 +27,14 @@ use crate::traits::{Choices, Generate, Sample as _};
 ///
 /// # Which counter
 ///
-/// No counter here has all three of exact resets, removal and a bounded size.
+/// Each of these counters offers two of three properties: a reset that cancels exactly the observed
+/// increments, removal from a container, and a size independent of the number of increments.
 ///
 /// | Type | Reset concurrent with an increment | Can be removed | Size grows with |
 /// |---|---|---|---|
 /// | `Counter` | the writer's whole total survives | yes | the writers |
 /// | [`ResettableCounter`](crate::ResettableCounter) | only the increment survives | yes | the increments, unless they are equal and consecutive |
-/// | [`RunningTotalCounter`](crate::RunningTotalCounter) | only the increment survives | no | the writers, times those that have reset it |
+/// | [`RunningTotalCounter`](crate::RunningTotalCounter) | only the increment survives | no | the writers, multiplied by the writers that have reset it |
 ///
 /// Use `Counter` unless resets race with increments and must be exact, as for a quota that is reset
 /// every hour. Then use `RunningTotalCounter`, or `ResettableCounter` if it must also be removable.
@@ -43,8 +44,8 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// **Order and join.** The counter is a [`DotFun`] from dots to totals, and is ordered and joined
 /// like one. Each increment replaces its writer's total.
 ///
-/// **Invariants.** Each writer has at most one live total. While a delta is missing, an earlier
-/// total can stay live too; the value ignores it.
+/// **Invariants.** The counter normally stores at most one total per writer. While one of a
+/// writer's deltas is missing, an earlier total can remain too; only the latest total counts.
 ///
 /// **Cost.** 32 bytes for each replica ID that has changed the counter since the last reset. Reads,
 /// changes and joins are linear in the number of those IDs. A delta holds one total.
@@ -130,7 +131,7 @@ impl Edit<'_, Counter> {
         self.totals().add(total);
     }
 
-    /// Discards the totals that this change has observed.
+    /// Resets the counter by discarding each writer's total that this change has observed.
     ///
     /// A writer that increments concurrently keeps its whole total.
     pub fn reset(&mut self) {

@@ -53,7 +53,7 @@ use run::{Run, Runs, overlaps};
 /// a.join(&reset)?;
 /// b.join(&more)?;
 /// assert_eq!(a.state(), b.state());
-/// assert_eq!(a.value(), 1, "the reset had seen the four");
+/// assert_eq!(a.value(), 1, "the reset cancelled only the 4 that it had observed");
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
@@ -93,7 +93,7 @@ impl ResettableCounter {
         self.runs.iter().collect()
     }
 
-    /// Adds an increment that is new.
+    /// Records a new increment, extending the preceding run if possible.
     fn insert(&mut self, dot: Dot, amount: i64) {
         let new = Run::new(dot.into(), amount);
         match self.runs.up_to(dot) {
@@ -130,7 +130,7 @@ fn restricted_to(runs: &[Run], events: &CausalContext) -> impl Iterator<Item = R
     parts.map(|(range, amount, _)| Run::new(range, amount))
 }
 
-/// Sorts runs of different events, and unites those that continue each other.
+/// Sorts disjoint runs, and merges consecutive runs that have the same amount.
 fn united(mut parts: Vec<Run>) -> List {
     parts.sort_unstable_by_key(Run::first);
     let mut runs = List::new();
@@ -300,7 +300,7 @@ mod wire {
 
     impl<'de> Deserialize<'de> for ResettableCounter {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            // Not into a `SmallVec`, which reserves whatever length the input announces.
+            // Decode into a `Vec`, because a `SmallVec` reserves any length that the input claims.
             let coded: Vec<Run> = Deserialize::deserialize(deserializer)?;
             let mut runs = List::new();
             for run in coded {

@@ -22,8 +22,8 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// | two resets that observed different increments | only increments that neither observed are counted |
 ///
 /// A reset that observes a change of a writer also observes all earlier increments of that writer.
-/// A reset with a [read context](crate::CausalReplica::change_seen) cancels nothing of a writer
-/// that has changed the counter since the read, because the total that was read no longer exists.
+/// A reset with a [read context](crate::CausalReplica::change_seen) skips any writer that has
+/// changed the counter since the read, because that change replaced the total that was read.
 ///
 /// **Order and join.** The counter is a [`DotFun`] from dots to [`Count`]s, and is ordered and
 /// joined like one. Each change replaces its writer's count. If two resets cancel different totals
@@ -49,7 +49,7 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// a.join(&reset)?;
 /// b.join(&more)?;
 /// assert_eq!(a.state(), b.state());
-/// assert_eq!(a.value(), 1, "the reset had seen the four");
+/// assert_eq!(a.value(), 1, "the reset cancelled only the 4 that it had observed");
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
@@ -111,7 +111,8 @@ impl Edit<'_, RunningTotalCounter> {
 }
 
 impl DotStore for RunningTotalCounter {
-    /// A writer whose count was removed would restart its total below the cancelled one.
+    /// Forbids removing the counter from a map. After a removal, a writer would restart its total
+    /// below the total that a reset has cancelled, and its new increments would not count.
     const FORGETS_LOSERS: bool = true;
 
     forward_store!(lookups to counts);

@@ -37,7 +37,7 @@ use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
 /// assert_eq!(a.state(), b.state());
 /// assert!(!a.is_enabled(), "the enable had not seen the disable");
 /// b.join(&a.change(|flag| flag.enable()))?;
-/// assert!(b.is_enabled(), "this one had");
+/// assert!(b.is_enabled(), "the last enable had seen the disable");
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
@@ -105,7 +105,7 @@ mod tests {
     const ENABLE: Op = |flag| flag.enable();
     const DISABLE: Op = |flag| flag.disable();
 
-    /// Two operations that have not seen each other, on a flag that both have seen after `start`.
+    /// Applies `start` to two replicas, then `ops` concurrently, and returns the merged state.
     fn concurrently(start: Op, ops: [Op; 2]) -> Result<Causal<DisableWinsFlag>, IdentityReused> {
         let [mut a, mut b] =
             [1, 2].map(|id| CausalReplica::<DisableWinsFlag>::new(ObjectId(1), ReplicaId(id)));

@@ -105,7 +105,8 @@ mod tests {
 
     type Op = fn(&mut Edit<'_, EnableWinsFlag>);
 
-    /// Two operations that have not seen each other, on a flag that is enabled.
+    /// Applies `ops` concurrently to two replicas of an enabled flag, and returns the merged
+    /// states.
     fn concurrently(ops: [Op; 2]) -> Result<[Causal<EnableWinsFlag>; 2], IdentityReused> {
         let [mut a, mut b] =
             [1, 2].map(|id| CausalReplica::<EnableWinsFlag>::new(ObjectId(1), ReplicaId(id)));

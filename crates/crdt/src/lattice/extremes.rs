@@ -27,7 +27,7 @@ use crate::lattice::{Difference, Lattice};
 /// let delta = right.raise(9);
 /// left.join(&delta);
 /// assert_eq!((left.get(), left == right), (Some(&9), true));
-/// assert_eq!(left.raise(4), Max::default(), "a smaller value is no news");
+/// assert_eq!(left.raise(4), Max::default(), "a smaller value gives an empty delta");
 /// ```
 ///
 /// **Not for** values that must be able to decrease. Use [`LwwRegister`](crate::LwwRegister)
@@ -64,7 +64,7 @@ impl<T: Ord + Clone + fmt::Debug> Max<T> {
 
     /// Raises the register to at least `value` and returns the delta.
     ///
-    /// The delta is bottom if the register already holds an equal or larger value.
+    /// The delta is empty if the register already holds an equal or larger value.
     #[must_use = "the delta is what other replicas join"]
     pub fn raise(&mut self, value: T) -> Self {
         let delta = Self::of(value);
@@ -130,7 +130,7 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
 /// assert!(earliest.join(&Min::of(20)));
 /// assert!(!earliest.join(&Min::of(25)));
 /// assert_eq!(earliest.get(), Some(&20));
-/// assert!(earliest > Min::of(25), "the order is that of the lattice");
+/// assert!(earliest > Min::of(25), "a smaller value is a greater state");
 /// ```
 ///
 /// **Not for** values that must be able to increase. Use [`LwwRegister`](crate::LwwRegister)
@@ -168,7 +168,7 @@ impl<T: Ord + Clone + fmt::Debug> Min<T> {
 
     /// Lowers the register to at most `value` and returns the delta.
     ///
-    /// The delta is bottom if the register already holds an equal or smaller value.
+    /// The delta is empty if the register already holds an equal or smaller value.
     #[must_use = "the delta is what other replicas join"]
     pub fn lower(&mut self, value: T) -> Self {
         let delta = Self::of(value);

@@ -1,4 +1,4 @@
-//! A state that starts anew whenever its version rises.
+//! A versioned state, in which a higher version replaces the state of a lower one.
 
 use core::cmp::Ordering;
 use core::fmt;
@@ -79,7 +79,7 @@ impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
 
     /// Moves to version `first` with state `second`, and returns the delta.
     ///
-    /// If `first` is lower than the current version, nothing changes and the delta is bottom. If
+    /// If `first` is lower than the current version, nothing changes and the delta is empty. If
     /// `first` equals the current version, `second` is joined into the current state.
     #[must_use = "the delta is what other replicas join"]
     pub fn restart(&mut self, first: A, second: B) -> Self {
@@ -93,7 +93,7 @@ impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
     /// Applies `mutate` to the state of the current version, and returns the delta of the pair.
     ///
     /// `mutate` must change the state and return the delta of that change. If the pair is empty,
-    /// `mutate` is not called and the delta is bottom.
+    /// `mutate` is not called and the delta is empty.
     #[must_use = "the delta is what other replicas join"]
     pub fn update(&mut self, mutate: impl FnOnce(&mut B) -> B) -> Self {
         let Some((first, second)) = &mut self.parts else {

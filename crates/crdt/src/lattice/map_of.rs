@@ -1,4 +1,4 @@
-//! A lattice for each key.
+//! A grow-only map whose values are lattices.
 
 use alloc::collections::{BTreeMap, btree_map};
 use alloc::format;
@@ -51,7 +51,8 @@ pub struct MapOf<K, L> {
 }
 
 impl<K: Ord, L> MapOf<K, L> {
-    /// Returns the value of `key`, or `None` if the value is bottom. Takes O(log n).
+    /// Returns the value of `key`, or `None` if the key is absent. A key whose value is bottom
+    /// (empty) counts as absent. Takes O(log n).
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
     where
         K: Borrow<Q>,

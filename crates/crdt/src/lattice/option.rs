@@ -1,4 +1,4 @@
-//! A lattice with one more state below it.
+//! `Option` as a lattice, with `None` as its least state.
 
 use crate::lattice::{Difference, Lattice};
 
@@ -18,7 +18,7 @@ use crate::lattice::{Difference, Lattice};
 /// use crdt::{Lattice, Max};
 ///
 /// let mut unset: Option<Max<u8>> = None;
-/// assert!(unset.join(&Some(Max::default())), "something, if only bottom, is more than nothing");
+/// assert!(unset.join(&Some(Max::default())), "even an empty `Some` is greater than `None`");
 /// assert!(unset.join(&Some(Max::of(2))));
 /// assert!(!unset.join(&None));
 /// ```

@@ -11,8 +11,9 @@
 //! d changed entries out of n. States that were built or decoded separately share nothing, and take
 //! one pass over both.
 //!
-//! A join with a greater or equal state adopts that state's tree. Relatives that join each other
-//! therefore share everything again, and the next join costs only the changes since.
+//! Joining a greater or equal state adopts that state's tree. Two relatives that have joined each
+//! other therefore share their whole tree again, and the cost of their next join depends only on
+//! later changes.
 //!
 //! The wrappers exist because `imbl` orders its collections lexicographically, whereas a
 //! [`Lattice`](crate::Lattice) must be ordered by inclusion. They convert from and to the `imbl`
@@ -20,7 +21,8 @@
 //!
 //! # Why the other types do not use `imbl`
 //!
-//! They are built for joining deltas and states from other processes, which share no subtrees.
+//! The other types of this crate are designed to join deltas and states from other processes. Such
+//! states share no subtrees with the local state.
 //!
 //! - [`OrMap`](crate::OrMap) and [`LwwMap`](crate::LwwMap) store sorted chunks and join two maps in
 //!   place in one ordered pass, which is faster than inserting into a B-tree entry by entry. Their

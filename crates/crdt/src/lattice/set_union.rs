@@ -87,7 +87,7 @@ impl<T: Ord> SetUnion<T> {
 impl<T: Ord + Clone> SetUnion<T> {
     /// Inserts `element` and returns the delta. Takes O(log n).
     ///
-    /// The delta is bottom if the set already contained the element.
+    /// The delta is empty if the set already contained the element.
     #[must_use = "the delta is what other replicas join"]
     pub fn insert(&mut self, element: T) -> Self {
         if self.elements.contains(&element) {

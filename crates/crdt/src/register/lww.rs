@@ -32,7 +32,7 @@ use crate::register::lww_order::LwwWrite;
 /// let coffee = right.write(Timestamp(5), "coffee");
 /// left.join(&coffee);
 /// right.join(&tea);
-/// assert_eq!(left.value(), Some(&"coffee"), "equal times: the smaller value");
+/// assert_eq!(left.value(), Some(&"coffee"), "on a timestamp tie, the smaller value wins");
 /// assert_eq!(left, right);
 /// ```
 ///
@@ -138,7 +138,7 @@ mod wire {
     use serde::ser::SerializeMap as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    /// The last write as text: all of its fields, or none.
+    /// The human-readable form of the last write. Either both fields are present, or neither is.
     #[derive(Deserialize)]
     #[serde(bound = "V: Deserialize<'de>")]
     struct Text<V> {

@@ -1,13 +1,14 @@
-//! The one order of last-writer-wins, and the write that it orders.
+//! The order of writes that the last-writer-wins types share.
 
 use core::cmp::Ordering;
 use core::fmt;
 
 use crate::clock::Timestamp;
 
-/// The frozen order of writes: the greater one wins. The higher timestamp wins; at equal timestamps a
-/// value beats a tombstone (`None`), and the smaller value beats the larger. Where writes are events
-/// with dots, equal ones need a further tie-break.
+/// Compares two writes; the greater one wins. This order must never change.
+///
+/// The higher timestamp wins. At equal timestamps, a value beats a tombstone (`None`), and the
+/// smaller value beats the larger. A caller whose writes have dots must break remaining ties.
 pub(crate) fn write_order<V: Ord>(
     a: (Timestamp, Option<&V>),
     b: (Timestamp, Option<&V>),
@@ -21,7 +22,7 @@ pub(crate) fn write_order<V: Ord>(
     }
 }
 
-/// A write without a dot: two of equal time and value are the same write.
+/// A write without a dot. Two writes with equal timestamps and values are indistinguishable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(

@@ -31,7 +31,7 @@ impl<V> Version<V> {
 }
 
 impl<V: Ord> Version<V> {
-    /// Whether `other` makes this version superfluous: it replaces it, or is the same.
+    /// Returns `true` if `other` replaces or equals this version.
     fn is_covered_by(&self, other: &Self) -> bool {
         match self.clock.partial_cmp(&other.clock) {
             Some(Ordering::Less) => true,
@@ -40,7 +40,8 @@ impl<V: Ord> Version<V> {
         }
     }
 
-    /// An arbitrary total order in which versions are kept, by clock and then by value.
+    /// Compares by clock and then by value, in the arbitrary total order in which versions are
+    /// stored.
     fn canonical_order(&self, other: &Self) -> Ordering {
         let clocks = self.clock.canonical_order(&other.clock);
         clocks.then_with(|| self.value.cmp(&other.value))
@@ -176,7 +177,8 @@ impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
         }
     }
 
-    /// Adds a version unless it is superfluous, and drops those that it replaces.
+    /// Adds `new` and drops the versions that it replaces. Returns `false`, and changes nothing, if
+    /// a stored version replaces or equals `new`.
     fn admit(&mut self, new: &Version<V>) -> bool {
         if self.covers(new) {
             return false;
@@ -253,7 +255,7 @@ mod wire {
 
     impl<'de, V: Ord + Deserialize<'de>> Deserialize<'de> for MvRegister<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            // Not into a `SmallVec`, which reserves whatever length the input announces.
+            // Decode into a `Vec`, because a `SmallVec` reserves any length that the input claims.
             let versions: Vec<Version<V>> = Deserialize::deserialize(deserializer)?;
             if !versions.is_sorted_by(|a, b| a.canonical_order(b).is_lt()) {
                 return Err(D::Error::custom(InvalidBytes::Unsorted("versions")));

@@ -1,4 +1,4 @@
-//! Multi-value: concurrent writes are kept side by side.
+//! A multi-value register that identifies concurrent writes by their dots.
 
 use core::fmt::{self, Debug};
 use core::hash::Hash;

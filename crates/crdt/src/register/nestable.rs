@@ -17,15 +17,15 @@ use crate::traits::{Choices, Generate, Sample};
 /// [`get`](Self::get) picks the same winner among them on every replica: the write with the latest
 /// time, and among those the write with the greatest dot (replica ID first).
 ///
-/// `set` on an [`Edit`] needs no clock. Its time is one above the times that it replaces, so
-/// the longer chain of writes wins. To let the most recent write win, use
-/// `set_at` on all replicas.
+/// `set` on an [`Edit`] needs no clock. It uses a logical time, one above the latest time of the
+/// writes that it replaces, so the write with the longest chain of predecessors wins. To let the
+/// most recent write win instead, pass a clock reading to `set_at` on all replicas.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
 /// | two writes | the later time wins; [`values`](Self::values) returns both |
 /// | write and clear, or write and removal of the container | the written value is kept |
-/// | a losing write, and a clear that observed only the winner | the losing value becomes the value |
+/// | a losing write, and a clear that observed only the winner | the losing write survives, and `get` returns its value |
 ///
 /// **Order and join.** The register is a [`DotFun`] from dots to times and values, and is ordered
 /// and joined like one.
@@ -118,7 +118,8 @@ impl<T> Register<T> {
         self.winner().map(|(time, _)| *time)
     }
 
-    /// Iterates over the values of all concurrent writes, from the winner down.
+    /// Iterates over the values of all concurrent writes, in descending order of time and then dot.
+    /// The winning value comes first.
     ///
     /// More than one value means a conflict. The next write resolves it.
     #[doc(alias("conflicts", "siblings"))]

@@ -53,20 +53,23 @@ impl Run {
         (self.first..=self.last).map(move |counter| Dot::new(replica, counter))
     }
 
-    /// Amount times number: below 2^127, whatever they are.
+    /// Returns the sum of the run's increments. Its magnitude is always below 2^127.
     pub(super) fn total(&self) -> i128 {
         i128::from(self.amount) * (i128::from(self.last - self.first) + 1)
     }
 
-    /// Whether `next` goes on where this run ends, by the same amount.
+    /// Returns `true` if `next` starts directly after this run and has the same amount.
     pub(super) fn is_extended_by(&self, next: &Self) -> bool {
         self.replica == next.replica
             && self.last.checked_add(1) == Some(next.first)
             && self.amount == next.amount
     }
 
-    /// The run as binary formats hold it behind another. Of the same replica, that is small numbers: the gap to the one
-    /// before in place of the replica, no counter, and how many events follow the first.
+    /// Encodes this run relative to the preceding run, for binary formats.
+    ///
+    /// If both runs are from one replica, `replica` holds the distance from the end of `before`,
+    /// `first` is zero, and `last` holds the number of events after the first. Otherwise the run is
+    /// unchanged.
     #[cfg(feature = "serde")]
     pub(super) fn coded(self, before: Option<&Self>) -> Self {
         match before {
@@ -80,7 +83,7 @@ impl Run {
         }
     }
 
-    /// The run that was [`coded`](Self::coded), or written whole, as all were once.
+    /// Reverses [`coded`](Self::coded). A run with a nonzero `first` is returned unchanged.
     #[cfg(feature = "serde")]
     pub(super) fn decoded(self, before: Option<&Self>) -> Result<Self, InvalidBytes> {
         if self.first > 0 {
@@ -169,7 +172,7 @@ impl fmt::Debug for Runs {
     }
 }
 
-/// The events that are in both sorted lists, each run of them with its amount in either.
+/// Returns the ranges of events that are in both sorted lists, with their amounts in `a` and `b`.
 pub(super) fn overlaps(a: &[Run], b: &[Run]) -> Vec<(DotRange, i64, i64)> {
     let (mut i, mut j) = (0, 0);
     let mut found = Vec::new();

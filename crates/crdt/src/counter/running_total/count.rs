@@ -14,10 +14,12 @@ use crate::causal::{CausalContext, Clear, DotFun, Edit, ReplicaId};
 ///
 /// # Forgetting a counter
 ///
-/// A reset frees no memory. If every writer uses [`Count::add_restarting`] instead of `add`, a
-/// counter without a [total](Self::total) can be [removed](crate::causal::remove_observed)
-/// completely. The removing replica must know that every replica has seen the counter's events, and
-/// must have every change that was made without knowledge of them.
+/// A reset frees no memory. To free it, [remove](crate::causal::remove_observed) the whole counter
+/// once its [total](Self::total) is `None`. This is safe only under three conditions:
+///
+/// - Every writer uses [`Count::add_restarting`] instead of `add`.
+/// - The removing replica knows that every replica has seen the counter's events.
+/// - The removing replica has received every change that was made without seeing those events.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Count {
@@ -97,12 +99,12 @@ impl Count {
         }
     }
 
-    /// Adds `amount` like [`add`](Self::add), but starts a new total if the writer has no
-    /// increment left that counts.
+    /// Adds `amount` like [`add`](Self::add), but restarts the writer's total from zero if the
+    /// writer has no uncancelled increments.
     ///
     /// The value of the counter is the same as after `add`, and the two functions can be mixed. The
-    /// new total depends on no earlier event, so the counter can be
-    /// [forgotten](Self#forgetting-a-counter) concurrently. It costs one cancelled total.
+    /// new total depends on no earlier event, so it stays correct if another replica concurrently
+    /// [removes the counter](Self#forgetting-a-counter). A restart stores one cancelled total.
     pub fn add_restarting(counts: &mut Edit<'_, DotFun<Self>>, amount: i64) {
         if amount == 0 {
             return;
@@ -138,8 +140,9 @@ impl Count {
     }
 }
 
-/// Clearing resets the counter. A spared count keeps all increments of its writer that no earlier
-/// reset has cancelled. Increment a counter that is cleared with [`Count::add_restarting`].
+/// Clearing resets the counter. A count whose dot is in `spared` keeps all increments of its writer
+/// that no earlier reset has cancelled. If you clear a counter, use [`Count::add_restarting`] for
+/// its increments.
 impl Clear for DotFun<Count> {
     fn has_value(&self) -> bool {
         Count::total(self).is_some()

@@ -27,10 +27,10 @@ use crate::lattice::{Difference, Lattice, product_order};
 ///
 /// **Invariants.** The map never stores a bottom value.
 ///
-/// **Cost.** An update takes O(log n). A join or a difference takes O(d log n) for a delta of d
-/// entries, and for [relatives](super) that differ in d entries, plus the work on those values. The
-/// first change to a shared leaf clones its values, up to 16, so large values should be persistent
-/// too.
+/// **Cost.** An update takes O(log n). A join or a difference takes O(d log n), plus the work on
+/// the affected values. Here d is the size of the delta, or the number of entries in which two
+/// [clones of one map](super) have diverged. The first change to a shared tree leaf clones its
+/// values, up to 16, so large values should be persistent too.
 ///
 /// ```
 /// use crdt::lattice::persistent::{PersistentMap, PersistentSet};
@@ -55,7 +55,8 @@ pub struct PersistentMap<K, L> {
 }
 
 impl<K: Ord, L> PersistentMap<K, L> {
-    /// Returns the value of `key`, or `None` if the value is bottom. Takes O(log n).
+    /// Returns the value of `key`, or `None` if the key is absent. A key whose value is bottom
+    /// (empty) counts as absent. Takes O(log n).
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
     where
         K: Borrow<Q>,
@@ -237,7 +238,8 @@ impl<K, L> Default for PersistentMap<K, L> {
     }
 }
 
-/// Removes the entries whose values are bottom, and keeps sharing the others. Takes O(n).
+/// Converts an `OrdMap`, dropping the entries whose values are bottom (empty). Unchanged subtrees
+/// stay shared with clones of the `OrdMap`. Takes O(n).
 impl<K: Ord + Clone, L: Lattice> From<OrdMap<K, L>> for PersistentMap<K, L> {
     fn from(all: OrdMap<K, L>) -> Self {
         let (mut entries, bottom) = (all.clone(), L::default());

@@ -19,8 +19,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 ///
 /// **Order and join.** The order is set inclusion, and the join is set union.
 ///
-/// **Cost.** An insert takes O(log n). A join or a difference takes O(d log n) for a delta of d
-/// elements, and for [relatives](super) that differ in d elements.
+/// **Cost.** An insert takes O(log n). A join or a difference takes O(d log n). Here d is the size
+/// of the delta, or the number of elements in which two [clones of one set](super) have diverged.
 ///
 /// ```
 /// use crdt::lattice::persistent::PersistentSet;
@@ -69,7 +69,7 @@ impl<T: Ord> PersistentSet<T> {
 impl<T: Ord + Clone> PersistentSet<T> {
     /// Inserts `element` and returns the delta. Takes O(log n).
     ///
-    /// The delta is bottom if the set already contained the element.
+    /// The delta is empty if the set already contained the element.
     #[must_use = "send this delta to the other replicas"]
     pub fn insert(&mut self, element: T) -> Self {
         match self.add(&element) {
@@ -78,7 +78,7 @@ impl<T: Ord + Clone> PersistentSet<T> {
         }
     }
 
-    /// Returns `true` if `element` is new. Otherwise no shared node is copied.
+    /// Inserts `element` and returns `true` if it is new. A duplicate copies no shared node.
     fn add(&mut self, element: &T) -> bool {
         !self.contains(element) && self.elements.insert(element.clone()).is_none()
     }
