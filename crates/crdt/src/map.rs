@@ -9,7 +9,8 @@
 //! | a map where the last write to each key wins | [`LwwMap`] | joins two maps in one ordered pass |
 //! | a large map for a replicated key-value store | [`MapReplica`] | computes the writes that a peer lacks; garbage-collects tombstones safely |
 //!
-//! A type listed as "[`Causal`] of" also nests in structs, lists and maps.
+//! "[`Causal`] of" marks a type that needs a causal context. Wrap it in `Causal` to use it alone,
+//! or nest it in a struct, list or map, where it shares the context of the enclosing object.
 //!
 //! [`Causal`]: crate::Causal
 //! [`MapReplica`]: crate::MapReplica

@@ -8,7 +8,8 @@
 //! | a set where removal is permanent | [`TwoPhaseSet`] | simple, but a removed element cannot be added again |
 //! | a set where the latest add or remove wins | [`LwwSet`] | compares timestamps |
 //!
-//! A type listed as "[`Causal`] of" also nests in structs, lists and maps.
+//! "[`Causal`] of" marks a type that needs a causal context. Wrap it in `Causal` to use it alone,
+//! or nest it in a struct, list or map, where it shares the context of the enclosing object.
 //!
 //! [`Causal`]: crate::Causal
 

@@ -37,9 +37,10 @@ pub type OrMap<K, S> = DotMap<K, S>;
 
 /// An observed-remove map from keys to causal CRDTs, which can themselves be maps.
 ///
-/// A key is present while its value has at least one live event. Removing a key removes exactly the
-/// updates to it that the remover has observed (reset-remove semantics), so only concurrent updates
-/// survive. All values share the causal context of the outermost object.
+/// A key is present while its value has at least one *live* event: an update that has not been
+/// replaced or removed. Removing a key removes exactly the updates to it that the remover has
+/// observed (reset-remove semantics), so only concurrent updates survive. All values share the
+/// causal context of the outermost object.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -76,7 +77,7 @@ pub type OrMap<K, S> = DotMap<K, S>;
 /// b.join(&removed)?;
 /// assert_eq!(a.state(), b.state());
 /// let tags = a.get("beach").expect("the concurrent tag keeps the photo");
-/// assert!(tags.contains("sea") && !tags.contains("sun"), "the remove had seen the sun alone");
+/// assert!(tags.contains("sea") && !tags.contains("sun"), "only the observed tag was removed");
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
@@ -105,7 +106,7 @@ impl<K: Ord, S> DotMap<K, S> {
         self.entries.get(key)
     }
 
-    /// Returns the place of `key` with its entry, or the place where it belongs.
+    /// Returns the position and entry of `key`, or the position at which to insert it.
     pub(crate) fn find<Q>(&self, key: &Q) -> Result<(Place, &(K, S)), Place>
     where
         K: Borrow<Q>,
@@ -181,7 +182,7 @@ impl<'a, K, S> IntoIterator for &'a DotMap<K, S> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
-    /// A map of entries whose keys ascend strictly, none of them empty.
+    /// Builds a map from entries. The keys must be strictly ascending, and no value may be empty.
     pub(crate) fn from_ascending(entries: impl IntoIterator<Item = (K, S)>) -> Self {
         let entries = SortedMap::from_ascending(entries);
         let digests = entries.iter().map(|(_, value)| live_digest(value));
@@ -192,7 +193,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         }
     }
 
-    /// Notes that the digest of one value has changed.
+    /// Updates the map's digest after the digest of one value has changed.
     const fn note_digest(&mut self, before: u128, after: u128) {
         let others = self.live_digest.wrapping_sub(before);
         self.live_digest = others.wrapping_add(after);

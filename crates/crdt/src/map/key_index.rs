@@ -1,4 +1,4 @@
-//! Which key of a map holds each live dot.
+//! An index from each live dot of a map to the key that holds it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -7,24 +7,25 @@ use crate::causal::context::sort_ranges;
 use crate::causal::{Dot, DotRange};
 use crate::memory_use::tree_bytes;
 
-/// From live dots to keys, as runs of consecutive dots.
+/// An index from live dots to keys, stored as runs of consecutive dots.
 ///
-/// It names every live dot; a dot that is no longer live may still be named after a join in which a
-/// live event lost against another. A look-up may therefore name a key too many, never one too few, and
-/// the index [asks to be dropped](Self::is_worn) before such entries are most of it.
+/// The index contains every live dot. It may also contain stale dots, after a join in which one
+/// live event lost to another. A lookup can therefore return extra keys, but never misses one. To
+/// bound the stale entries, the map discards the index after [many insertions](Self::is_worn).
 ///
 /// **Invariants.** No two runs overlap.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyIndex<K> {
-    /// By the first dot of the run: counter of the last, and the key.
+    /// Maps the first dot of each run to the run's last counter and its key.
     runs: BTreeMap<Dot, (u64, K)>,
-    /// The number of ranges that it was built from, which is the cost of a scan or a rebuild.
+    /// The number of ranges that the index was built from, which is the cost of a scan or a
+    /// rebuild.
     size: usize,
-    /// Number of insertions until it is worn.
+    /// The number of insertions until the index should be discarded.
     insertions_left: usize,
 }
 
-/// A small index is not worth dropping often.
+/// The minimum number of insertions before an index is discarded, so small ones are rarely rebuilt.
 const MIN_INSERTIONS: usize = 64;
 
 impl<K: Clone + Eq> KeyIndex<K> {
@@ -62,12 +63,12 @@ impl<K: Clone + Eq> KeyIndex<K> {
         self.size
     }
 
-    /// Whether so much was inserted that a new index may be much smaller.
+    /// Returns `true` after so many insertions that a rebuilt index may be much smaller.
     pub(crate) const fn is_worn(&self) -> bool {
         self.insertions_left == 0
     }
 
-    /// About how many bytes it holds on the heap, without what the keys hold there.
+    /// Estimates the heap bytes of the index, excluding heap memory that the keys own.
     pub(crate) fn heap_bytes(&self) -> usize {
         tree_bytes::<(Dot, u64, K)>(self.runs.len())
     }
@@ -104,10 +105,10 @@ impl<K: Clone + Eq> KeyIndex<K> {
         }
     }
 
-    /// The runs that share a dot with `range`, with their keys.
+    /// Iterates over the runs that overlap `range` and their keys, in descending order.
     pub(crate) fn overlapping(&self, range: DotRange) -> impl Iterator<Item = (DotRange, &K)> + '_ {
         let end = Dot::new(range.replica, range.last);
-        // Runs do not overlap, so those that start before the range end in order, too.
+        // Runs do not overlap, so the scan can stop at the first run that ends before `range`.
         let backwards = self.runs.range(..=end).rev();
         backwards
             .map(|(start, (last, key))| {

@@ -1,4 +1,4 @@
-//! A map whose entries are last-writer-wins registers, with tombstones that may be forgotten.
+//! A map whose entries are last-writer-wins registers, with tombstones that can be purged.
 
 mod ops;
 #[cfg(feature = "serde")]
@@ -67,7 +67,7 @@ use crate::store::Horizon;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
-    /// All tombstones at or below this time have been forgotten.
+    /// All tombstones at or below this timestamp have been purged.
     purged_up_to: Option<Timestamp>,
     entries: SortedMap<K, LwwWrite<V>>,
     /// Number of entries that are not tombstones.
@@ -196,17 +196,17 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         }
     }
 
-    /// Whether a write of that time comes too late to change anything.
+    /// Returns `true` if `timestamp` is in the purged range, where new writes have no effect.
     fn is_past(&self, timestamp: Timestamp) -> bool {
         self.purged_up_to >= Some(timestamp)
     }
 
-    /// The entries, tombstones included, in key order.
+    /// Iterates over the entries in key order, including tombstones.
     pub(crate) fn writes(&self) -> impl Iterator<Item = (&K, &LwwWrite<V>)> {
         self.entries.iter()
     }
 
-    /// The entries that `other` lacks: those that change it when the two are joined.
+    /// Iterates over the entries that would change `other` if it joined this map.
     fn lacked_by<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a K, &'a LwwWrite<V>)> {
         let past = |write: &LwwWrite<V>, mine, theirs: Option<Timestamp>| {
             mine < theirs && Some(write.timestamp) <= theirs
@@ -283,7 +283,8 @@ where
             .lacked_by(other)
             .map(|(k, write)| (k.clone(), write.clone()));
         let mut out = Self::of_ascending(lacked);
-        // An entry at or below the horizon counts only with it.
+        // `other` accepts an entry in its purged range only from a map that has purged at least as
+        // far.
         let needs_horizon = |(_, write): (_, &LwwWrite<V>)| other.is_past(write.timestamp);
         if self.purged_up_to > other.purged_up_to || out.entries.iter().any(needs_horizon) {
             out.purged_up_to = self.purged_up_to;

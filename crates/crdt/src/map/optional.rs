@@ -38,8 +38,9 @@ pub struct Optional<T> {
     pub(crate) store: Generations<T>,
 }
 
-/// The value of each generation, after markers that say whether it was created (`true`) or removed.
-/// Each creation starts a generation, so a late update of a removed value cannot reach its successor.
+/// Maps each generation to its markers and its value. A marker is `true` for a creation and `false`
+/// for a removal. Each creation starts a generation, so a late update of a removed value cannot
+/// reach its successor.
 type Generations<T> = DotMap<u64, (DotFun<bool>, T)>;
 
 impl<T> Optional<T> {

@@ -11,7 +11,8 @@ use crate::map::dot_map::DotMapIter;
 use crate::map::{DotMap, Optional};
 use crate::traits::{Choices, Generate, Sample};
 
-/// A map of records, in which a removed entry stays removed and an entry can be empty.
+/// A map of CRDTs in which removing an entry wins over concurrent updates of that entry. An entry
+/// stays present even if its value is empty.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -21,11 +22,12 @@ use crate::traits::{Choices, Generate, Sample};
 /// | create, and a remove that did not observe it | the entry is present |
 /// | create, and a remove followed by another create | the value that followed the remove wins |
 ///
-/// An [`OrMap`](crate::OrMap) keeps a removed entry with only the concurrent update, for example a
-/// note without its title. Prefer `RecordMap` whenever a part of a value makes no sense alone.
+/// In an [`OrMap`](crate::OrMap), an entry that is concurrently updated and removed survives with
+/// only that update, for example as a note without its title. Prefer `RecordMap` if such a partial
+/// value would make no sense.
 ///
-/// **Cost.** Each entry is an [`Optional`], so a removed key stays in the state with its marker.
-/// [`len`](Self::len) and iteration also visit those keys. Access by key takes O(log n) time.
+/// **Cost.** Each entry is an [`Optional`], so a removed key stays in the state as a tombstone.
+/// [`len`](Self::len) and iteration have to skip the tombstones. Access by key takes O(log n) time.
 ///
 /// ```
 /// use crdt::{CausalReplica, ObjectId, RecordMap, ReplicaId, Text};
@@ -89,7 +91,7 @@ impl<K: Ord, T> RecordMap<K, T> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Counts the entries.
+    /// Returns the number of entries. Takes time linear in the number of present and removed keys.
     pub fn len(&self) -> usize {
         self.iter().count()
     }

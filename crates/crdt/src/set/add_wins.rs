@@ -77,7 +77,7 @@ pub struct AddWinsSet<E> {
     /// The element of each live add.
     adds: DotBlocks<E>,
     live_digest: u128,
-    /// Made when first needed, and again after a join that brought much.
+    /// The element index. It is built on first use, and discarded by a join that changes many adds.
     lookup: Lazy<Lookup>,
 }
 
@@ -127,7 +127,7 @@ impl<E: Hash + Eq> AddWinsSet<E> {
 #[must_use = "iterators do nothing unless they are asked for items"]
 pub struct AddWinsSetIter<'a, E> {
     adds: dot_blocks::Iter<'a, E>,
-    /// The elements so far, if any has more than one live add.
+    /// The elements already yielded, or `None` if no element has more than one live add.
     seen: Option<HashSet<&'a E, FixedState>>,
 }
 
@@ -235,7 +235,8 @@ impl<E: Eq + Clone + Debug + Hash> AddWinsSet<E> {
         }
     }
 
-    /// Whether a join changes so much that making the look-up anew is faster than keeping it.
+    /// Returns `true` if a join changes so many adds that rebuilding the index is faster than
+    /// updating it.
     fn changes_much(&self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let few = self.adds.len() / 8;
         let named = theirs.as_context().map(CausalContext::event_count);
@@ -246,7 +247,7 @@ impl<E: Eq + Clone + Debug + Hash> AddWinsSet<E> {
         }
     }
 
-    /// Adds a live dot that is not there, with its digest.
+    /// Stores an add under `dot`, which must not be live yet. `digest` is the digest of `dot`.
     fn insert_with(&mut self, dot: Dot, element: E, digest: u128) {
         self.live_digest = self.live_digest.wrapping_add(digest);
         if self.adds.len() == 0 {
@@ -347,7 +348,8 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
     }
 }
 
-/// The digest of live dots after a change; added ones may be counted already.
+/// Returns the digest of the live dots after `change`. If `added_counted` is set, `before` already
+/// includes the added dots.
 fn digest_after<E>(
     before: u128,
     adds: &DotBlocks<E>,
@@ -457,20 +459,20 @@ mod tests {
     use alloc::collections::{BTreeMap, BTreeSet};
     use proptest::prelude::*;
 
-    /// The set as the kernel says it: elements, each with the dots of its live adds.
+    /// The reference model: a map from each element to the dots of its live adds.
     type Plain = crate::DotMap<u8, crate::DotSet>;
 
     fn dot(replica: u64, counter: u64) -> Dot {
         Dot::new(ReplicaId(replica), counter)
     }
 
-    /// Dots of three writers; two of them far away from the others, so that the index must widen.
+    /// Generates dots of three writers, with counters that are small or close to `u64::MAX`.
     fn dots() -> impl Strategy<Value = Dot> {
         let counter = prop_oneof![1_u64..200, (u64::MAX - 70)..=u64::MAX];
         (1_u64..4, counter).prop_map(|(r, c)| dot(r, c))
     }
 
-    /// What all replicas agree a dot adds.
+    /// Returns the element that `dot` adds, which is the same on all replicas.
     fn element(dot: Dot) -> u8 {
         (dot.counter % 29) as u8
     }

@@ -1,4 +1,4 @@
-//! Where the elements of a set are among its adds.
+//! Finds the adds of an element in an add-wins set.
 
 use alloc::boxed::Box;
 use core::borrow::Borrow;
@@ -8,19 +8,19 @@ use smallvec::SmallVec;
 use crate::causal::dot_blocks::{DotBlocks, Place};
 use crate::causal::value_index::{self, ValueIndex};
 
-/// Up to this number of adds, looking at each is as fast as the index.
+/// Up to this number of adds, a scan is as fast as the index.
 const INDEX_FROM: usize = 16;
 
-/// Where elements are among the adds.
+/// Locates the adds of each element, and counts the distinct elements.
 #[derive(Debug, Clone)]
 pub(crate) struct Lookup {
-    /// The adds of each element, if there are too many to look at all. Boxed, so that small sets stay small.
+    /// The hash index, or `None` while a scan suffices. It is boxed to keep small sets small.
     index: Option<Box<ValueIndex>>,
-    /// Number of elements: fewer than adds where concurrent adds of one element are live.
+    /// The number of distinct elements. An element can have several concurrent adds.
     distinct: usize,
 }
 
-/// An element that is looked for: its hash is taken once, and only where there is an index.
+/// An element to look up, with its precomputed hash. The hash is zero if there is no index.
 #[derive(Debug)]
 pub(crate) struct Wanted<'q, Q: ?Sized> {
     element: &'q Q,
@@ -28,24 +28,24 @@ pub(crate) struct Wanted<'q, Q: ?Sized> {
 }
 
 impl Lookup {
-    /// Number of elements.
+    /// Returns the number of distinct elements.
     pub(crate) const fn distinct(&self) -> usize {
         self.distinct
     }
 
-    /// How many bytes it takes, which are on the heap.
+    /// Returns the heap bytes of the lookup, including the struct itself.
     pub(crate) fn heap_bytes(&self) -> usize {
         let index = self.index.as_deref();
         let of_index = index.map_or(0, |index| size_of::<ValueIndex>() + index.heap_bytes());
         size_of::<Self>() + of_index
     }
 
-    /// Whether a set with so many adds needs no more than to look at each of them.
+    /// Returns `true` if a set with this many adds needs no hash index.
     pub(crate) const fn is_small(adds: usize) -> bool {
         adds <= INDEX_FROM
     }
 
-    /// Of all adds.
+    /// Builds the lookup for `adds`.
     pub(crate) fn of<E: Hash + Eq>(adds: &DotBlocks<E>) -> Self {
         let mut lookup = Self {
             index: (!Self::is_small(adds.len())).then(|| Box::new(ValueIndex::new(adds.len()))),
@@ -69,7 +69,7 @@ impl Lookup {
         Wanted { element, hash }
     }
 
-    /// Whether an element is present.
+    /// Returns `true` if the element has a live add.
     pub(crate) fn contains<E, Q>(&self, adds: &DotBlocks<E>, wanted: &Wanted<'_, Q>) -> bool
     where
         E: Borrow<Q>,
@@ -84,7 +84,7 @@ impl Lookup {
         }
     }
 
-    /// The live adds of an element.
+    /// Returns the positions of the element's live adds.
     pub(crate) fn places<E, Q>(
         &self,
         adds: &DotBlocks<E>,
@@ -105,7 +105,7 @@ impl Lookup {
         }
     }
 
-    /// An add became live: `adds` holds it.
+    /// Records the add at `at`, which `adds` must already contain.
     pub(crate) fn note_added<E: Hash + Eq>(&mut self, adds: &DotBlocks<E>, at: Place) {
         let element = adds.get_at(at).expect("the add is live");
         let is_new = match &mut self.index {
@@ -119,7 +119,7 @@ impl Lookup {
         self.distinct += usize::from(is_new);
     }
 
-    /// An add of an element with that hash became live, and the element has no other.
+    /// Records the add at `at`, whose element has the given `hash` and no other live add.
     pub(crate) fn note_new<E: Hash + Eq>(&mut self, adds: &DotBlocks<E>, at: Place, hash: u64) {
         match &mut self.index {
             Some(index) => {
@@ -130,7 +130,7 @@ impl Lookup {
         }
     }
 
-    /// An add is no longer live: `adds` does not hold it any more.
+    /// Records the removal of the add at `at`, which `adds` must no longer contain.
     pub(crate) fn note_removed<E, Q>(
         &mut self,
         adds: &DotBlocks<E>,

@@ -40,7 +40,7 @@ use crate::store::Horizon;
 /// left.join(&removed);
 /// right.join(&inserted);
 /// assert_eq!(left, right);
-/// assert!(left.contains("tea"), "equal times: the insert");
+/// assert!(left.contains("tea"), "on a timestamp tie, the insert wins");
 /// ```
 ///
 /// **When not to use it.** Do not use timestamps that can violate causality: an insert that follows

@@ -47,7 +47,7 @@ use crate::map::dot_map::DotMapIter;
 /// assert_eq!(a.state(), b.state());
 /// assert!(!a.contains("eve"), "the add had not seen the remove");
 /// let _ = a.change(|who| who.add("eve"));
-/// assert!(a.contains("eve"), "this one had");
+/// assert!(a.contains("eve"), "the last add had seen the remove");
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///

@@ -19,7 +19,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         self.update_at(at, key, change)
     }
 
-    /// Updates the value of `key`, which is or belongs at the place `at`.
+    /// Updates the value of `key`. `at` is the key's position, or the position at which to insert
+    /// it.
     pub(crate) fn update_at<R>(
         &mut self,
         at: Result<Place, Place>,
@@ -68,8 +69,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         items: impl IntoIterator<Item = (K, T)>,
         mut change: impl FnMut(&mut Edit<'_, S>, T),
     ) {
-        // In order, each key is mostly behind all that the delta has, which needs no search and
-        // moves nothing.
+        // Sorted keys can usually be appended to the delta, without searching or moving entries.
         let mut items: Vec<(K, T)> = items.into_iter().collect();
         items.sort_by(|a, b| a.0.cmp(&b.0));
         for (key, item) in items {

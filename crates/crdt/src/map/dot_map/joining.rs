@@ -29,7 +29,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         let context = theirs.as_context();
         let few = context.and_then(|theirs| self.keys_of(other, theirs));
         let (Some(context), Some(keys)) = (context, few) else {
-            // After one pass over all keys another one, to build the index again, costs no more.
+            // This join visits every key, so rebuilding the index later has a similar cost.
             self.keys_by_dot.forget();
             return self.join_all(mine, other, theirs, tell);
         };
@@ -94,16 +94,17 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     }
 }
 
-/// What a join does with each key.
+/// The per-key merge policy for a join that visits both maps in order.
 struct Join<'a, M, T, F> {
     mine: &'a M,
     theirs: &'a T,
     /// The context of the other side, if it has few ranges, as that of a small delta does.
     few_events: Option<&'a CausalContext>,
-    /// Neither side has seen any event of the other, so all that is live on either side stays.
+    /// Whether the two causal contexts share no event, so neither side has removed the other's
+    /// events.
     is_disjoint: bool,
-    /// The digest of what is live. If the sides are disjoint, that of the other side is in it from the
-    /// start, and leaves it for each key that both hold.
+    /// The running digest of the live dots. If the contexts are disjoint, it starts with the other
+    /// map's digest included, and `meet` subtracts the part that it would otherwise count twice.
     digest: u128,
     tell: F,
 }

@@ -12,7 +12,7 @@ use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, DotStore, Knows, Search};
 use crate::map::key_index::KeyIndex;
 
-/// Below this number of keys asking each of them is as fast as the index.
+/// Below this number of keys, a scan is as fast as the index.
 pub(super) const INDEX_FROM: usize = 32;
 
 /// A scan that visits this many nested entries without a hit builds the index, even for few keys.
@@ -62,7 +62,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         }
     }
 
-    /// Notes in the index what became of events under `key`.
+    /// Updates the index with the events that a local change added or removed under `key`.
     pub(super) fn note_keys(&mut self, key: &K, touched: &[Touched]) {
         let Some(index) = self.keys_by_dot.get_mut() else {
             return;
@@ -78,7 +78,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         }
     }
 
-    /// Notes in the index what a delta made obsolete and what it brought.
+    /// Updates the index with the events that the delta `other` removes and adds.
     pub(super) fn note_delta(&mut self, mine: &impl Knows, other: &Self, theirs: &CausalContext) {
         let Some(index) = self.keys_by_dot.get_mut() else {
             return;
@@ -144,7 +144,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     }
 }
 
-/// Searches the value of one entry. Returns 0 after a hit, and otherwise the visited entries.
+/// Searches one value. Returns 0 after a hit, and otherwise the number of entries visited.
 #[inline]
 fn count_misses(value: &impl DotStore, events: &CausalContext, search: &mut Search) -> usize {
     let Search { hits, visits, .. } = *search;

@@ -1,4 +1,4 @@
-//! The map as it travels.
+//! Serialisation of a `DotMap`, and validation when decoding.
 
 use super::DotMap;
 use crate::causal::DotStore;

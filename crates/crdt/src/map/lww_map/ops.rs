@@ -1,4 +1,4 @@
-//! What changes a last-writer-wins map.
+//! Writes, joins and purges of a last-writer-wins map.
 
 use super::{Behind, Horizon, LwwMap, LwwWrite, SortedMap, Timestamp};
 use crate::causal::{Change, MergeReport};
@@ -14,7 +14,7 @@ where
 {
     /// Writes `value` to `key` and returns the delta. Takes O(log n).
     ///
-    /// Nothing changes, and the delta is bottom, if the write loses to the current entry or if
+    /// Nothing changes, and the delta is empty, if the write loses to the current entry or if
     /// `timestamp` is at or below [`purged_up_to`](Self::purged_up_to).
     #[must_use = "the delta is what other replicas join"]
     pub fn insert(&mut self, key: K, value: V, timestamp: Timestamp) -> Self {
@@ -24,7 +24,7 @@ where
 
     /// Removes `key` by writing a tombstone, and returns the delta. Takes O(log n).
     ///
-    /// The key does not have to exist. Nothing changes, and the delta is bottom, if the tombstone
+    /// The key does not have to exist. Nothing changes, and the delta is empty, if the tombstone
     /// loses to the current entry or if `timestamp` is at or below
     /// [`purged_up_to`](Self::purged_up_to).
     #[must_use = "the delta is what other replicas join"]
@@ -76,7 +76,7 @@ where
         let beneath = |write: &LwwWrite<V>| {
             advances && write.value.is_some() && Some(write.timestamp) <= other.purged_up_to
         };
-        // The merge drops these, and finds them again if the other side holds them.
+        // The merge first drops these entries, and then restores those that `other` also holds.
         let dropped: Vec<(K, LwwWrite<V>)> = match advances {
             true => {
                 let entries = self.entries.iter().filter(|(_, write)| beneath(write));
@@ -97,7 +97,8 @@ where
         report
     }
 
-    /// Corrects what a report says of keys that were visible, and that a merge has dropped first.
+    /// Corrects `report` for the `dropped` keys, which had a value but which the merge saw as
+    /// absent.
     fn correct(&self, report: &mut MergeReport<K>, dropped: &[(K, LwwWrite<V>)]) {
         let was_there = |key: &K| dropped.binary_search_by(|(k, _)| k.cmp(key)).is_ok();
         report.added.retain(|key| !was_there(key));
@@ -150,9 +151,11 @@ where
     /// A purge has no delta. Other replicas learn of it from the full state or from a
     /// [`difference`](crate::Difference::difference).
     ///
-    /// `horizon` must be computed from promises about this map: their counters must count this
-    /// map's writes, and their times must refer to this map's timestamps. The map does not count
-    /// its writes, so the caller must track a dot for each write:
+    /// `horizon` is the garbage-collection watermark. It is computed from the replicas' promises,
+    /// which are lower bounds on their future timestamps. The promises must be about this map:
+    /// their counters must count this map's writes, and their times must refer to this map's
+    /// timestamps. The map does not count its writes, so the caller must track a dot for each
+    /// write:
     ///
     /// ```
     /// use crdt::{CausalContext, Dot, Lattice, LwwMap, OwnerView, Promise, Promises, ReplicaId, Timestamp};
@@ -174,10 +177,10 @@ where
     /// promises.record(there, Promise { time: Timestamp(7), counter: 1 });
     /// let clock = Timestamp(9);
     /// let horizon = |seen: &_| promises.horizon(&owners, 2, here, seen, clock);
-    /// assert!(horizon(&seen).is_none(), "what it wrote before is not here");
+    /// assert!(horizon(&seen).is_none(), "the other replica's write has not arrived");
     /// map.join(&on_its_way.0);
     /// seen.insert(on_its_way.1);
-    /// let horizon = horizon(&seen).expect("all of it is here");
+    /// let horizon = horizon(&seen).expect("every write before the promise has arrived");
     /// assert_eq!(map.purge(&horizon), 1);
     /// assert_eq!((map.len(), map.tombstone_count()), (1, 0));
     /// ```
@@ -196,8 +199,11 @@ where
         self.entries.retain(keep)
     }
 
-    /// Joins entries that come with a horizon, and tells of each key that changes, in order, whether it had
-    /// and has a value. Of a key that was dropped for the horizon it says that it had none.
+    /// Joins the entries of a map that has purged up to `purged_up_to`.
+    ///
+    /// For each key that takes the other map's entry, in order, calls `tell` with the key, whether
+    /// it had a value, and whether it has one now. A key that the other map's purge drops first
+    /// counts as having had no value.
     pub(super) fn merge<F>(
         &mut self,
         purged_up_to: Option<Timestamp>,
@@ -206,7 +212,7 @@ where
     ) -> bool {
         let advances = purged_up_to > self.purged_up_to;
         if advances {
-            // What the other side holds of these comes back with it.
+            // The merge below restores the dropped entries that the other map also holds.
             self.entries
                 .retain(|_, write| Some(write.timestamp) > purged_up_to);
             self.visible = self
@@ -242,10 +248,11 @@ where
     }
 }
 
-/// For joins that report nothing.
+/// Ignores a change. This is the `tell` callback of joins that produce no report.
 pub(super) const fn untold<K>(_: &K, _: bool, _: bool) {}
 
-/// The winner of each key is taken, if it lies above a time.
+/// The merge policy that keeps the winning write of each key. It ignores incoming writes with a
+/// timestamp at or below `above`.
 pub(super) struct Winners<F> {
     above: Option<Timestamp>,
     visible: usize,

@@ -1,4 +1,4 @@
-//! Decoding, with the checks that types cannot make.
+//! Decoding of an `LwwMap`, which rejects tombstones in the purged range.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
