@@ -306,7 +306,8 @@ impl<S: DotStore> Difference for Causal<S> {
             false => self.store.clone(),
         };
         let mut context = self.context.difference(&other.context);
-        // A digest of the other side would take a pass over it: it is asked for what is obsolete here alone.
+        // Look up in `other` only the events that are obsolete here. Computing its digest would
+        // visit its whole store.
         let obsolete = self.context.difference(&live).difference(&context);
         let undone = other.store.live_of(&obsolete);
         if !undone.is_empty() {
@@ -370,7 +371,7 @@ mod wire {
             if live.as_slice().iter().any(|run| run.first == 0) {
                 return Err(D::Error::custom(InvalidBytes::ZeroCounter));
             }
-            // By ranges: a few bytes can name a run of very many events.
+            // Check ranges, not single dots: a few bytes can encode a huge range of events.
             let Some(live) = CausalContext::of_disjoint(live) else {
                 return Err(D::Error::custom(InvalidBytes::DotTwice));
             };

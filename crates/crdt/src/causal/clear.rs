@@ -27,7 +27,10 @@ pub trait Clear: Cell {
         self.is_visible()
     }
 
-    /// Deletes the effect of the events that this change has observed, except those in `spared`.
+    /// Deletes the cell's value as part of the change `edit`.
+    ///
+    /// The deletion undoes the events that the change has observed. Events whose dots are in
+    /// `spared` keep their effect; pass an empty context to spare none.
     fn clear_except(edit: &mut Edit<'_, Self>, spared: &CausalContext) {
         const {
             assert!(
@@ -48,8 +51,11 @@ pub trait Clear: Cell {
     }
 }
 
-/// Removes the events that this change has observed, except those in `spared`, whatever they mean
-/// to the store. To delete a value, call [`Clear::clear_except`] instead.
+/// Removes from the store every event that the change `edit` has observed, unless its dot is in
+/// `spared`.
+///
+/// This also removes events that the type keeps to record a deletion. To delete a value, call
+/// [`Clear::clear_except`] instead.
 ///
 /// Takes O(n log n) time for a store with n events.
 pub fn remove_observed<S: DotStore>(edit: &mut Edit<'_, S>, spared: &CausalContext) {

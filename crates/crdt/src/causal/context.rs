@@ -27,7 +27,7 @@ pub struct DotRange {
 }
 
 impl DotRange {
-    /// Whether all events of this run are in `other`.
+    /// Returns `true` if all events of this range are in `other`.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
         self.replica == other.replica && self.first >= other.first && self.last <= other.last
     }
@@ -117,7 +117,7 @@ impl CausalContext {
             })
     }
 
-    /// The events of runs that share none; `None` if two of them share one.
+    /// Builds a context from disjoint ranges. Returns `None` if two ranges overlap.
     pub(crate) fn of_disjoint(runs: impl Iterator<Item = DotRange>) -> Option<Self> {
         let mut runs: Vec<DotRange> = runs.collect();
         sort_ranges(&mut runs);
@@ -354,7 +354,8 @@ impl FromIterator<DotRange> for CausalContext {
     }
 }
 
-/// By writer and first event. Within a generic function the sort would be compiled anew for each kind of iterator, 15 KB each time.
+/// Sorts by replica and then by first counter. This function is not generic, because the sort would
+/// otherwise add 15 KB of code for each iterator type.
 pub(crate) fn sort_ranges(ranges: &mut [DotRange]) {
     ranges.sort_unstable_by_key(|range| (range.replica, range.first));
 }

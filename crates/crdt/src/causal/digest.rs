@@ -106,7 +106,7 @@ impl Difference for Digest {
 
 impl PartialOrd for Digest {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        // Nothing that is obsolete below is live above.
+        // `a <= b` if `b` has seen all events of `a`, and no event obsolete in `a` is live in `b`.
         let below = |a: &Self, b: &Self| {
             b.context.includes(&a.context) && a.live.includes(&b.live.intersection(&a.context))
         };

@@ -1,4 +1,4 @@
-//! Who wrote, and which of its writes it was.
+//! The IDs of replicas and of their events.
 
 use core::fmt;
 

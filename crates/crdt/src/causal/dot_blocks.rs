@@ -22,9 +22,9 @@ const FEW: usize = 8;
 
 /// The values of live dots.
 ///
-/// The counters of a writer are dense, so its live ones are kept as bits: joining and comparing two
-/// tables takes a few operations for 64 events, and an event costs its value and a bit. Writers keep
-/// their [`position`](Writers) for as long as the table lives.
+/// A writer's counters are dense, so the table stores the live ones as bitmasks. A join then
+/// handles 64 events in a few operations, and an event costs its value plus one bit. A writer's
+/// position (its index in `writers`) never changes.
 #[derive(Debug, Clone)]
 pub(crate) struct DotBlocks<V> {
     writers: SmallVec<[Writer<V>; 1]>,
@@ -56,7 +56,7 @@ pub(crate) enum DotChange<V> {
     Added {
         at: Place,
     },
-    /// With the value that it had.
+    /// The dot was removed, and `value` is the value that it had.
     Removed {
         at: Place,
         value: V,
@@ -67,13 +67,13 @@ pub(crate) enum DotChange<V> {
 #[derive(Debug)]
 pub(crate) struct Iter<'a, V> {
     writers: &'a [Writer<V>],
-    /// Positions of the writers that follow.
+    /// The positions of the remaining writers.
     positions: small_map::Iter<'a, ReplicaId, usize>,
     replica: ReplicaId,
-    /// The blocks of the writer that follow.
+    /// The remaining blocks of the current writer.
     blocks: block_list::Iter<'a, V>,
     number: u64,
-    /// The bits of the block that follow, and their values.
+    /// The remaining bits of the current block. `values` yields their values.
     live: u64,
     values: slice::Iter<'a, V>,
 }
@@ -100,7 +100,7 @@ impl<'a, V> Iterator for Iter<'a, V> {
     }
 }
 
-/// Where a dot is in a table: the position of its writer, and its counter.
+/// The location of a dot in a table: the position of its writer, and its counter.
 pub(crate) type Place = (usize, u64);
 
 fn split(counter: u64) -> (u64, u64) {
@@ -119,12 +119,12 @@ fn bits(mut mask: u64) -> impl Iterator<Item = u64> {
 }
 
 impl<V> Block<V> {
-    /// Where the value of a bit is, or would be.
+    /// Returns the index in `values` at which the value of `bit` is stored or would be inserted.
     #[inline]
     fn rank(&self, bit: u64) -> usize {
         let all = bit - 1;
         match self.live & all {
-            // Mostly nothing is missing, and counting bits takes longer than seeing that.
+            // Usually all lower bits are set, and testing for that is faster than counting them.
             below if below == all => bit.trailing_zeros() as usize,
             below => below.count_ones() as usize,
         }
@@ -145,7 +145,7 @@ impl<V> Block<V> {
         self.live |= bit;
     }
 
-    /// Takes out the values of several bits, ascending.
+    /// Removes the bits in `gone`, and returns their values in counter order.
     fn remove_all(&mut self, gone: u64) -> SmallVec<[V; 1]> {
         let (mut kept, mut taken) = (SmallVec::new(), SmallVec::new());
         kept.reserve_exact((self.live & !gone).count_ones() as usize);
@@ -160,7 +160,7 @@ impl<V> Block<V> {
         taken
     }
 
-    /// Copies of the values of some bits that are live.
+    /// Clones the values of the bits in `wanted`, which must be live.
     fn copies(&self, wanted: u64) -> SmallVec<[V; 1]>
     where
         V: Clone,
@@ -225,7 +225,8 @@ impl<V> DotBlocks<V> {
         self.writers.len()
     }
 
-    /// How many bytes it holds on the heap, without what the values hold there. Linear in the blocks.
+    /// Returns the heap memory in bytes, without the memory that the values own. Takes time linear
+    /// in the number of blocks.
     pub(crate) fn heap_bytes(&self) -> usize {
         let writers = self.writers.iter();
         let blocks = writers.clone().flat_map(|writer| writer.blocks.iter());
@@ -278,7 +279,7 @@ impl<V> DotBlocks<V> {
         }
     }
 
-    /// Makes a dot live, and tells where it is. A dot that is live keeps its value.
+    /// Inserts a dot and returns its location. A dot that is already live keeps its value.
     pub(crate) fn insert(&mut self, dot: Dot, value: V) -> Place {
         let position = self.position_or_insert(dot.replica);
         let (number, bit) = split(dot.counter);
@@ -290,13 +291,13 @@ impl<V> DotBlocks<V> {
         (position, dot.counter)
     }
 
-    /// Makes a dot obsolete; where it was and its value, if it was live.
+    /// Removes a dot. Returns its location and value if it was live.
     pub(crate) fn remove(&mut self, dot: Dot) -> Option<(Place, V)> {
         let at = (self.position(dot.replica)?, dot.counter);
         self.remove_at(at).map(|value| (at, value))
     }
 
-    /// Makes the dot at a place obsolete; its value, if it was live.
+    /// Removes the dot at a location. Returns its value if it was live.
     pub(crate) fn remove_at(&mut self, (position, counter): Place) -> Option<V> {
         let (number, bit) = split(counter);
         let remove = |block: &mut Block<V>| (block.live & bit != 0).then(|| block.remove(bit));
@@ -320,7 +321,7 @@ impl<V> DotBlocks<V> {
         }
     }
 
-    /// The live dots as places with their values.
+    /// Iterates over the location and value of each live dot.
     pub(crate) fn places(&self) -> impl Iterator<Item = (Place, &V)> + '_ {
         self.writers
             .iter()
@@ -334,7 +335,7 @@ impl<V> DotBlocks<V> {
             })
     }
 
-    /// The part whose dots `known` lacks.
+    /// Returns a table with only the dots that are not in `known`.
     pub(crate) fn unknown_to(&self, known: &impl Knows) -> Self
     where
         V: Clone,

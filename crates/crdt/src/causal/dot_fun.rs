@@ -78,7 +78,7 @@ impl<V> DotFun<V> {
         self.events.is_empty()
     }
 
-    /// Adds a live event. One that is live already keeps its value.
+    /// Adds an event. An event that is already live keeps its value.
     pub(crate) fn insert(&mut self, dot: Dot, value: V) {
         if self.is_empty() {
             self.events.push((dot, value));
@@ -87,7 +87,7 @@ impl<V> DotFun<V> {
         }
     }
 
-    /// Keeps the events that `keep` says.
+    /// Keeps only the events for which `keep` returns `true`.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(Dot, &V) -> bool) {
         self.events.retain(|(dot, value)| keep(*dot, value));
     }
@@ -96,7 +96,7 @@ impl<V> DotFun<V> {
         self.events.clear();
     }
 
-    /// Takes events as they were decoded; [`validate`](Self::validate) tells whether they are a store.
+    /// Wraps decoded events without checking them. Call [`validate`](Self::validate) afterwards.
     #[cfg(feature = "serde")]
     pub(crate) fn from_decoded(events: Vec<(Dot, V)>) -> Self {
         Self {
@@ -104,7 +104,7 @@ impl<V> DotFun<V> {
         }
     }
 
-    /// Checks what decoding cannot see of itself.
+    /// Checks that the dots ascend strictly and that no counter is zero.
     pub(crate) fn validate(&self) -> Result<(), InvalidBytes> {
         if self.events.iter().any(|e| e.0.counter == 0) {
             return Err(InvalidBytes::ZeroCounter);
@@ -211,7 +211,7 @@ impl<V: Clone + Ord + Debug + Hash> DotStore for DotFun<V> {
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         if let ([(dot, _)], []) = (self.events.as_slice(), other.events.as_slice()) {
-            // Most of what goes is the only event.
+            // Fast path for the most common removal: that of the store's only event.
             let goes = theirs.knows(*dot);
             if goes {
                 self.events.clear();
@@ -308,7 +308,7 @@ mod wire {
 
     impl<'de, V: Deserialize<'de>> Deserialize<'de> for DotFun<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            // Not into a `SmallVec`, which reserves whatever length the input announces.
+            // Decode into a `Vec`: a `SmallVec` would reserve any length that the input declares.
             let listed = Vec::deserialize(deserializer)?;
             let events = decode_dots(listed).map_err(D::Error::custom)?;
             let store = Self::from_decoded(events);

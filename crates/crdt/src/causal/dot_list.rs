@@ -12,7 +12,7 @@ use crate::causal::{Dot, ReplicaId};
 use crate::codec::InvalidBytes;
 use crate::codec::wire::{MaybeCompact, Number, compact};
 
-/// The state of coding a sorted list of dots.
+/// The previous dot of a sorted list, from which the next dot's offsets are measured.
 #[derive(Debug, Default)]
 pub(crate) struct DeltaDots {
     replica: u64,
@@ -90,7 +90,7 @@ impl<'de> Visitor<'de> for EitherForm {
     }
 }
 
-/// Decodes a list of dots with what belongs to each.
+/// Decodes the dots in a list of `(dot, value)` pairs.
 pub(crate) fn decode_dots<V>(listed: Vec<(ListedDot, V)>) -> Result<Vec<(Dot, V)>, InvalidBytes> {
     let mut code = DeltaDots::default();
     let listed = listed.into_iter();
@@ -99,7 +99,7 @@ pub(crate) fn decode_dots<V>(listed: Vec<(ListedDot, V)>) -> Result<Vec<(Dot, V)
         .collect()
 }
 
-/// Sorted dots as a list; in binary formats delta-coded.
+/// Serialises sorted dots as a list. Binary formats use delta encoding.
 pub(crate) fn serialize<S: Serializer>(dots: &[Dot], serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
         return serializer.collect_seq(dots);
@@ -108,7 +108,7 @@ pub(crate) fn serialize<S: Serializer>(dots: &[Dot], serializer: S) -> Result<S:
     serializer.collect_seq(dots.iter().map(|dot| code.encode(*dot)))
 }
 
-/// The dots of a list; whether they are sorted is for the caller to check.
+/// Deserialises a list of dots. The caller must check that they are sorted.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<SmallVec<[Dot; 1]>, D::Error> {

@@ -58,7 +58,7 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
         look_for(events, self)
     }
 
-    /// Passes the live dots that are `among` some events, or all live dots, to `search`.
+    /// Passes the live dots that are in `among` to `search`, or all live dots if `among` is `None`.
     #[doc(hidden)]
     fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
         match among {

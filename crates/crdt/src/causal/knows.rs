@@ -1,4 +1,4 @@
-//! Asking whether an event is known.
+//! The trait for querying which events a replica has seen.
 
 use crate::causal::ranges::Ranges;
 use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};

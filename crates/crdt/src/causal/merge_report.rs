@@ -20,7 +20,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The change from one number of visible values to another.
+    /// Classifies a change by the number of visible values before and after it.
     pub(crate) const fn between(before: usize, after: usize) -> Self {
         match (before, after) {
             (0, 0) => Self::Hidden,

@@ -19,7 +19,7 @@ use crate::causal::search::has_any;
     note = "for your own struct, add `#[derive(Crdt)]`; for such an enum use `OneOf<E>`, and instead of `Option` use `Optional<T>`"
 )]
 pub trait Crdt: Cell {
-    /// Records the path of each value that has a live event in `dots`.
+    /// Adds to `paths` the location of each value that stores one of the events in `dots`.
     ///
     /// The default treats the whole type as one value. A container calls [`Paths::enter`] for its
     /// parts instead.

@@ -125,7 +125,7 @@ fn shared(a: &impl DotStore, b: &impl DotStore) -> Option<Dot> {
     if a.is_bottom() || b.is_bottom() {
         return None;
     }
-    // By ranges: a few bytes can name a run of very many events.
+    // Compare ranges, not single dots: a few bytes can encode a huge range of events.
     let live: CausalContext = a.dot_ranges().collect();
     live.intersection(&b.dot_ranges().collect()).dots().next()
 }

@@ -15,14 +15,16 @@ pub enum Segment {
     Field(&'static str),
     /// A key of a map, formatted with `Display`.
     Key(String),
-    /// An item of a list or a node of a tree, by the dot that created it. A move keeps the dot.
+    /// An item of a list or a node of a tree, identified by the dot of the event that created it.
+    /// The dot stays the same when the item or node moves.
     Item(Dot),
 }
 
 /// The location of a value inside a document. It dereferences to its segments, outermost first.
 ///
-/// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`. The ID of an item is
-/// printed as its [`Dot`] prints, with any `~` unescaped. To select values, compare the segments.
+/// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`. A list item or tree node
+/// appears as its [`Dot`], in which `~` is not escaped. To match a path in code, compare its
+/// segments instead of its text.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Path(pub(crate) Vec<Segment>);
 
@@ -66,7 +68,8 @@ impl Paths {
         self.is_in_whole_state
     }
 
-    /// Records the current path.
+    /// Adds the current path to the results. The current path consists of the segments passed to
+    /// the enclosing `enter` calls.
     pub fn record(&mut self) {
         self.found.push(self.current.clone());
     }

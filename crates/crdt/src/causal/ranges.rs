@@ -1,4 +1,4 @@
-//! Sorted sets of counters, kept as ranges: the part of a causal context that belongs to one replica.
+//! Sets of counters stored as sorted ranges: one replica's part of a causal context.
 
 #[cfg(feature = "serde")]
 pub(crate) mod text;
@@ -14,7 +14,8 @@ pub(crate) struct Range {
     pub(crate) last: u64,
 }
 
-/// A set of counters as sorted ranges that neither overlap nor touch; so equal sets are equal lists.
+/// A set of counters, stored as sorted ranges that are neither overlapping nor adjacent. Equal sets
+/// therefore have equal lists.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Ranges(SmallVec<[Range; 1]>);
 
@@ -71,7 +72,7 @@ impl Ranges {
     #[inline]
     pub(crate) fn contains_range(&self, range: Range) -> bool {
         let holds = |r: &Range| r.first <= range.first && range.last <= r.last;
-        // Mostly nothing is missing.
+        // Fast path: most sets have no gaps.
         if let [all] = self.0.as_slice() {
             return holds(all);
         }
@@ -93,7 +94,7 @@ impl Ranges {
         other.0.iter().all(|&r| self.contains_range(r))
     }
 
-    /// Which of the 64 counters from `first` on are in the set, as bits from the lowest.
+    /// Returns a bitmask in which bit `i` is set if the set contains `first + i`.
     pub(crate) fn mask(&self, first: u64) -> u64 {
         let last = first.saturating_add(63);
         let start = self.0.partition_point(|r| r.last < first);
@@ -104,10 +105,10 @@ impl Ranges {
         })
     }
 
-    /// Adds a range; true if anything in it was new. Constant time at the end of the set.
+    /// Adds a range, and returns `true` if the set grew. Appending takes constant time.
     #[inline]
     pub(crate) fn insert(&mut self, new: Range) -> bool {
-        // Nearly always the next event of a replica, or one seen before: only the last range is touched.
+        // Fast path: a replica's next event, or a recent duplicate, affects only the last range.
         if let Some(last) = self.0.last_mut()
             && last.first <= new.first
             && new.first <= last.last.saturating_add(1)
@@ -121,7 +122,7 @@ impl Ranges {
 
     #[inline(never)]
     fn insert_apart(&mut self, new: Range) -> bool {
-        // The first range that overlaps or touches `new`, and the first one behind it.
+        // `from..until` are the indices of the ranges that overlap `new` or are adjacent to it.
         let from = match self.0.last() {
             Some(last) if last.last.saturating_add(1) < new.first => {
                 self.0.push(new);
@@ -149,7 +150,7 @@ impl Ranges {
         true
     }
 
-    /// Adds all of `other`; true if anything was new.
+    /// Adds all counters of `other`. Returns `true` if the set grew.
     pub(crate) fn union(&mut self, other: &Self) -> bool {
         if other.0.len() <= 2 {
             return other.0.iter().fold(false, |grew, &r| self.insert(r) | grew);
@@ -220,7 +221,7 @@ impl Ranges {
         Self(self.shared_with(other).collect())
     }
 
-    /// The ranges that are in both, ascending.
+    /// Iterates over the ranges of the intersection, in ascending order.
     fn shared_with<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Range> + 'a {
         let (mut mine, mut theirs) = (self.as_slice(), other.as_slice());
         core::iter::from_fn(move || {
@@ -244,8 +245,8 @@ impl Ranges {
 
 #[cfg(feature = "serde")]
 mod wire {
-    //! Compact formats hold ranges as gap and length pairs: small numbers, whatever the counters. A gap
-    //! counts the absent counters before the range, a length is one less than the number of counters in it.
+    //! Compact formats store each range as a `(gap, length)` pair, which keeps the numbers small.
+    //! `gap` counts the absent counters since the previous range, and `length` is `last - first`.
 
     use super::{Range, Ranges};
     use crate::codec::InvalidBytes;
@@ -272,7 +273,7 @@ mod wire {
             Ok(ranges)
         }
 
-        /// Adds a range behind the others.
+        /// Decodes a `(gap, length)` pair and appends the range.
         pub(super) fn push_coded(&mut self, gap: u64, length: u64) -> Result<(), InvalidBytes> {
             if !self.is_empty() && gap == 0 {
                 return Err(InvalidBytes::Unsorted("ranges that touch"));

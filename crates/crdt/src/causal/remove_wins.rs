@@ -1,4 +1,4 @@
-//! The one core of everything in which a concurrent removal wins: live adds and live removes.
+//! The dot store shared by the types in which a removal wins over a concurrent add.
 
 use crate::causal::{CausalContext, Cell, Dot, DotSet, DotStore, Edit, Events, Knows, Stable};
 use crate::clock::Timestamp;
@@ -6,8 +6,9 @@ use crate::codec::InvalidBytes;
 
 /// The adds and the removes of one element that no later operation has seen.
 ///
-/// Both kinds make obsolete the adds and removes that their author has seen. Present while an add is
-/// live and no remove is: a live remove beats every live add, since none of them has seen it.
+/// An add or a remove replaces all adds and removes that it observes. The element is present if an
+/// add is live and no remove is. A live remove wins over every live add, because none of those adds
+/// observed it.
 ///
 /// **Invariants.** No dot is both an add and a remove.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
@@ -27,8 +28,10 @@ impl RemoveWins {
         !self.removes.is_empty()
     }
 
-    /// Whether an author sees an add and no remove, of the live events that it has seen. A purge does not
-    /// change that: it takes only what every later author has seen, the remove with the adds it beats.
+    /// Returns `true` if the live events that the change observes include an add and no remove.
+    ///
+    /// A purge does not affect the result. It drops a remove together with the adds that the remove
+    /// overrides, and only if every later change observes them all.
     pub(crate) fn is_present_to(&self, events: &Events) -> bool {
         let sees = |marks: &DotSet| marks.dots().any(|dot| events.has_seen(dot));
         sees(&self.adds) && !sees(&self.removes)
@@ -36,7 +39,7 @@ impl RemoveWins {
 }
 
 impl Edit<'_, RemoveWins> {
-    /// Makes obsolete what the author has seen, and leaves an add.
+    /// Replaces the events that this change has observed with an add.
     pub(crate) fn add(&mut self) {
         self.clear();
         let (store, delta, events) = self.parts();
@@ -45,7 +48,7 @@ impl Edit<'_, RemoveWins> {
         delta.adds.insert(dot);
     }
 
-    /// Makes obsolete what the author has seen, and leaves a remove.
+    /// Replaces the events that this change has observed with a remove.
     pub(crate) fn remove(&mut self) {
         self.clear();
         let (store, delta, events) = self.parts();
@@ -92,8 +95,8 @@ impl DotStore for RemoveWins {
             .or_else(|| removes.find(|dot| other.adds.is_live(*dot)))
     }
 
-    /// A live remove shows a reader the same as nothing, whatever adds are live beside it. All go or
-    /// none does.
+    /// Drops all events if they are all stable and one is a remove. Readers see no difference,
+    /// because a live remove hides every add.
     fn purge(&mut self, stable: &Stable) -> CausalContext {
         let live: CausalContext = self.dots().collect();
         if !self.is_removed() || !stable.context().includes(&live) {

@@ -49,7 +49,7 @@ pub struct ObjectId(
 pub struct CausalReplica<S> {
     object: ObjectId,
     id: ReplicaId,
-    /// Number of dots minted.
+    /// The number of dots generated under `id`.
     minted: u64,
     state: Causal<S>,
     frontier: Frontier,
@@ -76,7 +76,7 @@ pub struct IdentityReused {
 }
 
 impl IdentityReused {
-    /// Refuses an event of an identity beyond those that its handle has minted.
+    /// Rejects a `counter` above `minted`, the number of dots that `replica` has generated.
     pub(crate) const fn check(replica: ReplicaId, minted: u64, counter: u64) -> Result<(), Self> {
         if counter <= minted {
             return Ok(());

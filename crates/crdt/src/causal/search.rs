@@ -28,7 +28,7 @@ impl Search {
         self.wants_any && self.hits > 0
     }
 
-    /// Notes those of the ranges `live` that overlap `among`.
+    /// Records the ranges in `live` that overlap `among`, or all of them if `among` is `None`.
     #[inline]
     pub(crate) fn scan(
         &mut self,

@@ -1,4 +1,4 @@
-//! Where a value is among live dots: a hash index that is never iterated.
+//! A hash index from each value to its live dots.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::hash::{BuildHasher as _, Hash};
@@ -13,20 +13,20 @@ use crate::memory_use::tree_bytes;
 /// Bits of a narrow entry that hold the counter; the others hold the writer's position.
 const COUNTER_BITS: u32 = 48;
 
-/// Seed of the hash. Fixed, because nothing here may depend on chance; nothing is ever iterated, so
-/// only the time of a look-up depends on it.
+/// The hash seed, which is fixed to keep the crate deterministic. The table's order is never
+/// exposed, so the seed affects only lookup time.
 const SEED: u64 = 0x5bd1_e995_9d1b_899f;
 
 /// The dots of each value in a [`DotBlocks`], as (position of the writer, counter).
 ///
-/// **Cost.** 8 to 18 bytes for each value, 16 to 34 once a counter or the number of writers is very large; about 20 more
-/// for each other dot of a value.
+/// **Cost.** 8 to 18 bytes per value, or 16 to 34 once a counter or the number of writers is very
+/// large. Each additional dot of a value takes about 20 bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct ValueIndex {
-    /// One dot of each value, which stands for the value.
+    /// One representative dot for each value.
     table: Table,
-    /// The other dots of values that have several, by the one that stands for them. In the table they would all have one
-    /// hash, and be passed by one after the other.
+    /// The additional dots of each value, keyed by its representative dot. In `table` they would
+    /// all have the same hash and need a linear search.
     others: BTreeMap<Place, BTreeSet<Place>>,
 }
 
@@ -54,12 +54,12 @@ const fn place_of_wide((position, counter): (u32, u64)) -> Place {
     (position as usize, counter)
 }
 
-/// What hashes the values of an index.
+/// Returns the hasher that every index uses.
 pub(crate) const fn hasher() -> FixedState {
     FixedState::with_seed(SEED)
 }
 
-/// The hash that an index of values is asked with.
+/// Hashes `value` for a lookup in an index.
 pub(crate) fn hash<Q: Hash + ?Sized>(value: &Q) -> u64 {
     hasher().hash_one(value)
 }
@@ -78,7 +78,7 @@ impl ValueIndex {
         }
     }
 
-    /// About how many bytes it holds on the heap.
+    /// Estimates the heap memory of the index in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         let table = match &self.table {
             Table::Narrow(table) => table.allocation_size(),
@@ -90,7 +90,7 @@ impl ValueIndex {
             + tree_bytes::<Place>(others)
     }
 
-    /// The place of a dot of a value with that hash; of several, any.
+    /// Returns the location of one dot of the value that has `hash` and satisfies `is_value`.
     pub(crate) fn place(&self, hash: u64, is_value: impl Fn(Place) -> bool) -> Option<Place> {
         match &self.table {
             Table::Narrow(table) => {
@@ -104,7 +104,8 @@ impl ValueIndex {
         }
     }
 
-    /// The places of the dots of a value with that hash, in no particular order.
+    /// Returns the locations of all dots of the value that has `hash` and satisfies `is_value`, in
+    /// no particular order.
     pub(crate) fn places(
         &self,
         hash: u64,
@@ -120,7 +121,7 @@ impl ValueIndex {
         places
     }
 
-    /// Notes a dot that is live in `blocks` with a value of that hash that has no other.
+    /// Indexes the live dot at `at`. Its value must have the hash `hash` and no other indexed dot.
     pub(crate) fn insert_new<V: Hash>(&mut self, blocks: &DotBlocks<V>, at: Place, hash: u64) {
         self.make_room_for(blocks, at);
         match &mut self.table {
@@ -134,7 +135,7 @@ impl ValueIndex {
         }
     }
 
-    /// Notes a dot that is live in `blocks` with that value; true if it is the only one of the value.
+    /// Indexes the live dot at `at` under `value`. Returns `true` if the value has no other dot.
     pub(crate) fn insert<V: Hash + Eq>(
         &mut self,
         blocks: &DotBlocks<V>,
@@ -178,7 +179,8 @@ impl ValueIndex {
         self.table = Table::Wide(larger);
     }
 
-    /// Forgets a dot that had a value with that hash. `is_value` says of live dots whether they have it.
+    /// Removes the dot at `at`, whose value had the hash `hash`. `is_value` must return `true` for
+    /// the live dots with the same value.
     pub(crate) fn remove(&mut self, at: Place, hash: u64, is_value: impl Fn(Place) -> bool) {
         let others = &mut self.others;
         let stands = |held| held == at || is_value(held);
@@ -195,7 +197,8 @@ impl ValueIndex {
     }
 }
 
-/// Which dot stands for a value when `gone` is not live any more, where `held` did; `None` if the value has no other.
+/// Removes `gone` from the dots of the value that `held` represents. Returns the value's
+/// representative afterwards, or `None` if no dot remains.
 fn successor(
     others: &mut BTreeMap<Place, BTreeSet<Place>>,
     held: Place,
@@ -215,7 +218,7 @@ fn successor(
     Some(next)
 }
 
-/// Inserts an entry, unless there is one with the same value: then returns that.
+/// Inserts `entry`, or returns the existing entry for the same value.
 fn insert<E: Copy>(
     table: &mut HashTable<E>,
     hash: u64,
@@ -232,7 +235,8 @@ fn insert<E: Copy>(
     }
 }
 
-/// Puts the next entry of a value in the place of the one that stood for it, or removes that if there is none.
+/// Replaces the entry that `stands` matches with the result of `next`. Removes the entry if `next`
+/// returns `None`.
 fn remove<E: Copy>(
     table: &mut HashTable<E>,
     hash: u64,

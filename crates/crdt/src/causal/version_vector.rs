@@ -15,7 +15,7 @@ const INLINE: usize = 4;
 
 type Entry = (ReplicaId, u64);
 
-/// Up to this number of replicas, comparing two lists of them in place is faster than a call.
+/// Up to this number of replicas, an inline loop compares two lists faster than `==` does.
 const SHORT: usize = 8;
 
 /// The most replicas that are stored as a list, which bounds the numbers that a new replica moves.
@@ -66,8 +66,8 @@ pub struct VersionVector {
 /// The number of replicas determines the variant, so equal vectors have the same one.
 #[derive(Clone, PartialEq, Eq)]
 enum Counters {
-    /// The replicas, ascending, and behind them their counters in the same order, so that either
-    /// half is gone over by itself.
+    /// The replica IDs in ascending order, followed by their counters in the same order. Each half
+    /// can be scanned as one slice.
     List(SmallVec<[u64; 2 * INLINE]>),
     /// More than [`MAX_LIST`] replicas.
     Tree(BTreeMap<ReplicaId, u64>),
@@ -259,8 +259,8 @@ fn same(a: &[u64], b: &[u64]) -> bool {
 impl Lattice for VersionVector {
     #[inline]
     fn join(&mut self, other: &Self) -> bool {
-        // The common case is that both count the same replicas. Then no step depends on what the steps
-        // before have found, so that none waits for another.
+        // Usually both vectors list the same replicas. The counters can then be compared
+        // independently of each other, without a search.
         if let (Counters::List(mine), Counters::List(theirs)) =
             (&mut self.counters, &other.counters)
         {
@@ -375,7 +375,7 @@ mod wire {
 
     impl<'de> Deserialize<'de> for VersionVector {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            // Not into a `SmallVec`, which reserves whatever length the input announces.
+            // Decode into a `Vec`: a `SmallVec` would reserve any length that the input declares.
             let list: Vec<MaybeCompact<Number, Number>> = Deserialize::deserialize(deserializer)?;
             let mut entries: Vec<(ReplicaId, u64)> = Vec::with_capacity(list.len());
             for MaybeCompact { pair, is_compact } in list {

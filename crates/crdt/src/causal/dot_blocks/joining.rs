@@ -1,4 +1,4 @@
-//! What a join does with two tables, and what it would do.
+//! Joins two dot tables, or previews the values that a join would add and remove.
 
 use core::ops::Range;
 use either::Either;
@@ -8,7 +8,8 @@ use super::{BLOCK, Block, DotBlocks, DotChange, bits};
 use crate::causal::Knows;
 
 impl<V> DotBlocks<V> {
-    /// The values here of the dots that a join would remove. Looks only at what `theirs` names.
+    /// Iterates over the values that joining `other`, whose causal context is `theirs`, would
+    /// remove from this table. Visits only the blocks that overlap the spans of `theirs`.
     pub(crate) fn obsolete_in<'a>(
         &'a self,
         other: &'a Self,
@@ -19,7 +20,7 @@ impl<V> DotBlocks<V> {
             let held = other.position(writer.replica).map(|p| &other.writers[p]);
             let spans = theirs.spans(writer.replica);
             let blocks = spans.flat_map(|(first, last)| writer.blocks_within(first, last));
-            // A block is there again for each span that reaches into it.
+            // A block appears once for each span that overlaps it, so skip the repeats.
             let mut before = None;
             let blocks = blocks.filter(move |b| before.replace(b.number) != Some(b.number));
             blocks.flat_map(move |block| {
@@ -35,8 +36,8 @@ impl<V> DotBlocks<V> {
         })
     }
 
-    /// The values of the dots that are live here and that `other` neither holds nor, by `known`, has
-    /// seen: what a join would add there.
+    /// Iterates over the values that joining this table would add to `other`, whose causal context
+    /// is `known`.
     pub(crate) fn news_for<'a>(
         &'a self,
         other: &'a Self,
@@ -159,7 +160,7 @@ impl<V> DotBlocks<V> {
         }
     }
 
-    /// Takes from a block of the other side what is not known here.
+    /// Copies the dots of the block `theirs` that are neither live here nor in the context `mine`.
     fn take_block(
         &mut self,
         position: usize,

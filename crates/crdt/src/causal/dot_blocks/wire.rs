@@ -1,5 +1,7 @@
-//! A list of writers, each with its list of (counter, value). In binary formats replicas and counters are
-//! gaps to the ones before, and a run of consecutive counters is one entry: (0, values).
+//! Serialises a dot table as a list of writers, each with its `(counter, value)` pairs.
+//!
+//! Binary formats store each replica ID and counter as an offset from the previous one. They store
+//! a run of consecutive counters as the single entry `(0, values)`.
 
 use super::DotBlocks;
 use crate::causal::{Dot, ReplicaId};
@@ -12,14 +14,16 @@ use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::ser::SerializeTuple as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The fewest values that are written as a run: a run takes two bytes, and a value alone one.
+/// The fewest values that are encoded as a run. A run has two bytes of overhead, and a single value
+/// has one.
 const MIN_RUN: usize = 3;
 
-/// A part of what a writer has added.
+/// One or more encoded events of a writer.
 enum Entry<V> {
-    /// The gap to the counter before, or in text the counter itself, and what was added.
+    /// One event's counter and value. In binary formats, the counter is an offset from the previous
+    /// one.
     One(u64, V),
-    /// What the events added that follow one by one.
+    /// The values of events whose counters directly follow the previous counter.
     Run(Vec<V>),
 }
 
@@ -58,7 +62,7 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Entry<V> {
                 let lacks = |at| A::Error::invalid_length(at, &"a counter and a value");
                 let Number(gap): Number = pair.next_element()?.ok_or_else(|| lacks(0))?;
                 match gap {
-                    // Values that take no bytes could be announced without end.
+                    // A short input could declare a huge run of zero-sized values.
                     0 if size_of::<V>() == 0 => Err(A::Error::custom(InvalidBytes::ZeroCounter)),
                     0 => match pair.next_element() {
                         // A buffered run also claims to be readable; its marker comes later.
@@ -82,11 +86,11 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Entry<V> {
     }
 }
 
-/// The entries of one writer, while they are put together.
+/// A builder for the entries of one writer.
 struct Entries<'a, V> {
     readable: bool,
     entries: Vec<Entry<&'a V>>,
-    /// The last values, whose counters follow one by one on what is in the entries.
+    /// The pending values, whose consecutive counters directly follow those in `entries`.
     run: Vec<&'a V>,
     last: u64,
 }

@@ -1,4 +1,4 @@
-//! Ranges as people read them: `"1-17"`, and a lone counter up to 2^53 as its number.
+//! The human-readable form of a range: `"1-17"`, or a number for a single counter up to 2^53.
 
 use core::fmt;
 
@@ -18,17 +18,17 @@ impl Serialize for Range {
     }
 }
 
-/// One range in a format that people read.
+/// One range, as decoded from a human-readable format.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Readable {
-    /// Counters `first..=last`, whatever they are.
+    /// The counters `first..=last`, not yet validated.
     Counters { first: u64, last: u64 },
-    /// As in compact formats: what was written before ranges were made readable.
+    /// A `(gap, length)` pair as in compact formats. Legacy human-readable data also uses it.
     GapAndLength(u64, u64),
 }
 
 impl Ranges {
-    /// Takes ranges as they were read.
+    /// Validates decoded ranges and builds a set from them.
     pub(crate) fn from_readable(list: &[Readable]) -> Result<Self, InvalidBytes> {
         let mut ranges = Self::default();
         for readable in list {
