@@ -56,7 +56,7 @@ const SLOT_BITS: u32 = 10;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "Wire"))]
 pub struct HybridClock {
-    /// The last timestamp given or observed, without its slot.
+    /// The largest timestamp issued or observed, without its slot bits.
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     last: u64,
     slot: u16,
@@ -176,15 +176,15 @@ impl HybridClock {
     }
 }
 
-/// For the clock that threads share.
+/// Accessors for `SharedHybridClock`.
 #[cfg(target_has_atomic = "64")]
 impl HybridClock {
-    /// Where the clock stands.
+    /// Returns the largest timestamp issued or observed, without its slot bits.
     pub(crate) const fn position(&self) -> u64 {
         self.last
     }
 
-    /// The same clock at another position.
+    /// Returns a clock with the same slot and drift bound, set to `position`.
     pub(crate) const fn at(&self, position: u64) -> Self {
         Self {
             last: position,
@@ -194,8 +194,7 @@ impl HybridClock {
 }
 
 impl fmt::Display for HybridClock {
-    /// Formats the clock as its last timestamp and its node slot, for example
-    /// `@4194304007 of slot 7`.
+    /// Formats the result of `last` and the node slot, for example `@4194305023 of slot 7`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of slot {}", self.last(), self.slot)
     }

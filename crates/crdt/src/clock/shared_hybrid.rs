@@ -31,7 +31,7 @@ use crate::clock::{ClockError, HybridClock, Timestamp};
 #[doc(alias("HLC", "atomic HLC"))]
 #[derive(Debug)]
 pub struct SharedHybridClock {
-    /// What the clock's own `last` is; that of `settings` is not looked at.
+    /// The clock's current position. The position stored in `settings` is ignored.
     last: AtomicU64,
     settings: HybridClock,
 }
@@ -59,7 +59,8 @@ impl SharedHybridClock {
     /// Advances the clock and returns a new timestamp, given the current physical time.
     ///
     /// # Errors
-    /// The same as [`HybridClock::tick`].
+    /// `ClockError::Exhausted` if the milliseconds no longer fit into a timestamp, which happens in
+    /// the year 2159. See [`HybridClock::tick`].
     pub fn tick(&self, now_unix_ms: u64) -> Result<Timestamp, ClockError> {
         self.update(|clock| clock.tick(now_unix_ms))
     }
@@ -67,7 +68,8 @@ impl SharedHybridClock {
     /// Advances the clock to at least `seen`, a timestamp received from another node.
     ///
     /// # Errors
-    /// The same as [`HybridClock::observe`].
+    /// `ClockError::Ahead` if `seen` is more than the drift bound ahead of `now_unix_ms`. The clock
+    /// is unchanged. See [`HybridClock::observe`].
     pub fn observe(&self, seen: Timestamp, now_unix_ms: u64) -> Result<(), ClockError> {
         self.update(|clock| clock.observe(seen, now_unix_ms))
     }

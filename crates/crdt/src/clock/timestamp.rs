@@ -1,4 +1,4 @@
-//! 64-bit timestamps, and why one could not be given.
+//! 64-bit timestamps, and the errors of the clocks that issue them.
 
 use core::fmt;
 

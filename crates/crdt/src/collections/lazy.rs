@@ -1,23 +1,27 @@
-//! A value that is made of others when it is first needed.
+//! A cached value that is computed on first use.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use once_cell::race::OnceBox;
 
-/// A value that whoever needs it first makes, without a lock: of several threads that make it at once one
-/// wins, and what the others made is dropped. So whatever makes it must make the same each time.
+/// A lock-free, lazily computed value.
 ///
-/// **Cost.** Asking for it takes one load, or three where it was made by somebody who could only read. A clone copies it.
+/// If several threads compute the value at once, one result is kept and the others are dropped.
+/// Every computation must therefore produce the same value.
+///
+/// **Cost.** A read takes one load, or three if the value was computed through a shared reference.
+/// A clone copies the value.
 #[derive(Debug)]
 pub(crate) struct Lazy<T> {
-    /// Made, or taken over, by one who may change it. Then `shared` is empty.
+    /// The value after a mutable access or a clone. If this is set, `shared` is empty.
     owned: Option<Box<T>>,
-    /// Made by one who could only read. Counted, though it has one owner, so that it can be moved out again.
+    /// The value, if it was computed through a shared reference. The `Arc` has only one owner, and
+    /// serves to move the value out of the `OnceBox`.
     shared: OnceBox<Arc<T>>,
 }
 
 impl<T> Lazy<T> {
-    /// One that is not made yet.
+    /// Creates a `Lazy` without a value.
     pub(crate) const fn new() -> Self {
         Self {
             owned: None,
@@ -25,13 +29,13 @@ impl<T> Lazy<T> {
         }
     }
 
-    /// The value, if it was made.
+    /// Returns the value if it has been computed.
     pub(crate) fn get(&self) -> Option<&T> {
         let owned = self.owned.as_deref();
         owned.or_else(|| self.shared.get().map(|value| &**value))
     }
 
-    /// The value, made if it was not.
+    /// Returns the value, computing it with `make` if necessary.
     pub(crate) fn get_or_make(&self, make: impl FnOnce() -> T) -> &T {
         match &self.owned {
             Some(value) => value,
@@ -39,7 +43,7 @@ impl<T> Lazy<T> {
         }
     }
 
-    /// As if it was never made.
+    /// Discards the value.
     pub(crate) fn forget(&mut self) {
         if self.get().is_some() {
             *self = Self::new();
@@ -48,7 +52,7 @@ impl<T> Lazy<T> {
 }
 
 impl<T: Clone> Lazy<T> {
-    /// The value, if it was made, to be changed.
+    /// Returns the value mutably if it has been computed.
     pub(crate) fn get_mut(&mut self) -> Option<&mut T> {
         if self.owned.is_none() && self.shared.get().is_some() {
             self.take_over();
@@ -56,7 +60,7 @@ impl<T: Clone> Lazy<T> {
         self.owned.as_deref_mut()
     }
 
-    /// The value, made if it was not, to be changed.
+    /// Returns the value mutably, computing it with `make` if necessary.
     pub(crate) fn get_mut_or_make(&mut self, make: impl FnOnce() -> T) -> &mut T {
         if self.owned.is_none() {
             self.take_over();
@@ -70,11 +74,11 @@ impl<T: Clone> Lazy<T> {
         self.owned.take_if(|value| accepts(value))
     }
 
-    /// Moves what was made by one who could only read.
+    /// Moves the value from `shared` to `owned`.
     #[cold]
     fn take_over(&mut self) {
         let value = self.shared.get().cloned();
-        // From here on it has one owner.
+        // Drop the other reference, so that unwrapping the `Arc` does not clone the value.
         self.shared = OnceBox::new();
         self.owned = value.map(|value| Box::new(Arc::unwrap_or_clone(value)));
     }

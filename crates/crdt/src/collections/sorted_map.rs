@@ -1,4 +1,4 @@
-//! An ordered map made for joins: one pass over two maps, in place, sharing what is the same.
+//! A copy-on-write ordered map that joins another map in place, in one pass.
 
 mod merge;
 mod pass;
@@ -20,19 +20,20 @@ use smallvec::SmallVec;
 
 use crate::memory_use::spilled_bytes;
 
-/// Entries in a chunk, at most. Large enough that the list of chunks is small beside the entries, small
-/// enough that moving half a chunk costs less than the cache misses of a search.
+/// The maximum number of entries in a chunk. It is large enough to keep the list of chunks short,
+/// and small enough that moving half a chunk costs less than the cache misses of a search.
 const CHUNK: usize = 256;
 
-/// Bytes in a chunk, about and at most: an insertion moves half of them, and the first write after a
-/// snapshot copies them.
+/// The approximate maximum size of a chunk in bytes. An insertion moves half a chunk on average,
+/// and the first write to a chunk after a snapshot copies it.
 const CHUNK_BYTES: usize = 6144;
 
 /// Entries in key order, cut into chunks that clones share until one of them writes.
 ///
-/// Invariants: keys ascend strictly, no chunk is empty or larger than `LIMIT`, `first` is the first key
-/// of its chunk, `len` is the number of entries. `MAX` is a parameter so that tests reach with few
-/// entries what many entries do.
+/// **Invariants.** Keys ascend strictly. No chunk is empty or larger than `LIMIT`. `first` is the
+/// first key of its chunk, and `len` is the number of entries.
+///
+/// `MAX` is a parameter so that tests can split and merge chunks with few entries.
 #[derive(Clone)]
 pub(crate) struct SortedMap<K, V, const MAX: usize = CHUNK> {
     chunks: Chunks<K, V>,
@@ -77,7 +78,7 @@ impl<K: Clone, V> Clone for Chunk<K, V> {
     }
 }
 
-/// Where an entry stands: its chunk, and its place in it.
+/// The location of an entry: the index of its chunk, and its index in that chunk.
 pub(crate) type Place = (usize, usize);
 
 impl<K, V, const MAX: usize> SortedMap<K, V, MAX> {
@@ -96,12 +97,12 @@ impl<K, V, const MAX: usize> SortedMap<K, V, MAX> {
         self.len
     }
 
-    /// How many bytes it holds on the heap, those that clones share included, without what keys and values
-    /// hold there. Linear in the chunks.
+    /// Returns the heap memory in bytes, including shared chunks but not the memory that keys and
+    /// values own. Takes time linear in the number of chunks.
     pub(crate) fn heap_bytes(&self) -> usize {
         let chunk = |chunk: &Chunk<K, V>| {
             let entries = chunk.entries.capacity() * size_of::<(K, V)>();
-            // The counts of an `Arc` stand before what it holds.
+            // An `Arc` allocation also holds two reference counts.
             entries + size_of::<Vec<(K, V)>>() + 2 * size_of::<usize>()
         };
         spilled_bytes(&self.chunks) + self.chunks.iter().map(chunk).sum::<usize>()
@@ -141,8 +142,8 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
         &self.chunks[chunk].entries[at]
     }
 
-    /// The entries whose keys lie in `bounds`, in key order; none if the bounds are reversed. O(log n)
-    /// to the first.
+    /// Iterates in key order over the entries within `bounds`. Reversed bounds yield nothing.
+    /// Finding the first entry takes O(log n) time.
     pub(crate) fn range<Q, R>(&self, bounds: R) -> impl DoubleEndedIterator<Item = (&K, &V)>
     where
         K: Borrow<Q>,
@@ -174,7 +175,7 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
         })
     }
 
-    /// The place of the first entry behind `key`.
+    /// Returns the location that follows all entries with keys up to and including `key`.
     fn behind<Q: Ord + ?Sized>(&self, key: &Q) -> Place
     where
         K: Borrow<Q>,
@@ -185,7 +186,7 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
         }
     }
 
-    /// The place of `key`, or the place where it belongs.
+    /// Returns the location of `key`, or as an error the location at which to insert it.
     pub(crate) fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Place, Place>
     where
         K: Borrow<Q>,
@@ -239,7 +240,7 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         map
     }
 
-    /// The value of `key`, to be changed; O(log n). Copies its chunk if a clone shares it.
+    /// Returns the value of `key` mutably, in O(log n) time. Copies its chunk if a clone shares it.
     pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -262,7 +263,7 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         }
     }
 
-    /// As [`find`](Self::find), and faster for keys that come in ascending order.
+    /// Searches like [`find`](Self::find), but in constant time for a key above all stored keys.
     pub(crate) fn find_from_end(&self, key: &K) -> Result<Place, Place> {
         if let Some(last) = self.chunks.last()
             && let Some((highest, _)) = last.entries.last()
@@ -287,7 +288,7 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
             return;
         };
         if at == Self::LIMIT && is_last {
-            // Keys that come in ascending order leave full chunks behind.
+            // Start a new chunk instead of splitting, so that ascending insertions fill each chunk.
             self.chunks.push(Chunk::new(vec![(key, value)]));
             return;
         }
@@ -307,7 +308,7 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         self.chunks.insert(chunk + 1, Chunk::new(behind));
     }
 
-    /// Removes an entry, and returns its value; O(log n). Chunks that have become small are united.
+    /// Removes an entry and returns its value, in O(log n) time. Merges chunks that become small.
     pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -335,7 +336,7 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         value
     }
 
-    /// Unites a chunk with the next one if both together are small.
+    /// Merges a chunk with the next one if together they fill at most half a chunk.
     fn unite(&mut self, chunk: usize) {
         let len = |i: usize| self.chunks.get(i).map_or(Self::LIMIT, |c| c.entries.len());
         if len(chunk) + len(chunk + 1) <= Self::LIMIT / 2 {
@@ -345,8 +346,8 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         }
     }
 
-    /// Keeps the entries for which `keep` says so; returns how many were dropped.
-    /// Nothing is touched if all are kept; otherwise O(n).
+    /// Keeps the entries for which `keep` returns `true`, and returns the number removed. Takes
+    /// O(n) time, and rebuilds the map only if an entry is removed.
     pub(crate) fn retain(&mut self, keep: impl Fn(&K, &V) -> bool) -> usize {
         let before = self.len;
         if self.iter().all(|(k, v)| keep(k, v)) {
@@ -374,7 +375,7 @@ impl<K, V, const MAX: usize> Default for SortedMap<K, V, MAX> {
     }
 }
 
-/// By content: two maps may cut the same entries differently.
+/// Compares entries, because equal maps can have different chunk boundaries.
 impl<K: PartialEq, V: PartialEq, const MAX: usize> PartialEq for SortedMap<K, V, MAX> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
@@ -402,7 +403,7 @@ mod wire {
     use serde::ser::SerializeSeq as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    /// A list of pairs, which formats can hold whose maps need strings as keys.
+    /// Serialises a list of pairs, because some formats allow only strings as map keys.
     impl<K: Serialize, V: Serialize, const MAX: usize> Serialize for SortedMap<K, V, MAX> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             let mut list = serializer.serialize_seq(Some(self.len))?;

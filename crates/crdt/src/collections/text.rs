@@ -1,4 +1,4 @@
-//! How collections read in logs.
+//! Helpers for implementing `Display` for collections.
 
 use core::fmt;
 

@@ -27,9 +27,9 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// | starts after the next expected delta | rejected with [`Gap`]; the payload is not accessible |
 ///
 /// The buffer avoids redundant traffic in two ways. It never sends a delta back to the peer that it
-/// came from (BP in Enes et al.). It also forwards only the part of a received payload that changed
-/// the local state (RR). Without RR, replicas connected in a ring would forward the same update
-/// forever.
+/// came from. It also forwards only the part of a received payload that changed the local state;
+/// otherwise replicas connected in a ring would forward the same update forever. Enes et al. call
+/// these two optimisations BP and RR.
 ///
 /// **Order and join.** Joining an accepted packet has the same result as joining the full state
 /// that the sender had when it created the packet.
@@ -99,7 +99,7 @@ pub struct DeltaBuffer<L> {
 #[derive(Debug)]
 struct Buffered<L> {
     sequence: u64,
-    /// The peer that has it already.
+    /// The peer that sent the delta, or `None` for a local change.
     origin: Option<ReplicaId>,
     delta: L,
 }
@@ -108,10 +108,10 @@ struct Buffered<L> {
 struct Peer {
     /// The peer has joined all deltas up to this one.
     acknowledged: u64,
-    /// The last delta of any packet made for it.
+    /// The highest sequence number in any packet built for the peer.
     sent: u64,
-    /// The last delta that was dropped while the peer may have lacked it: up to there it needs the
-    /// state.
+    /// The last dropped delta that the peer may lack. The peer needs the full state until it has
+    /// acknowledged this sequence number.
     dropped: u64,
 }
 
@@ -258,7 +258,7 @@ impl<L: Difference> DeltaBuffer<L> {
                     payload.join(&buffered.delta);
                 }
             }
-            // Not beyond `last`, unless the payload is bottom: some delta is not acknowledged.
+            // A non-empty payload has an unacknowledged delta, so its start is at most `last`.
             (known.acknowledged.saturating_add(1), payload)
         };
         if payload == L::default() {
@@ -346,7 +346,7 @@ impl<L: Difference> DeltaBuffer<L> {
         join_news: impl FnOnce(&L) -> Result<L, E>,
     ) -> Result<u64, ReceiveError<E>> {
         if packet.first() == 1 && self.inbox.is_duplicate(peer, &packet) {
-            // A true duplicate has no news, and is acknowledged even if the join refuses it.
+            // A true duplicate changes nothing, and is acknowledged even if the join fails.
             if let Ok(news) = join_news(&packet.into_payload()) {
                 self.push_from(peer, news);
             }
@@ -379,7 +379,7 @@ impl<L: Difference> DeltaBuffer<L> {
         self.drop_acknowledged();
     }
 
-    /// The last delta that is no longer kept, or never was.
+    /// Returns the highest assigned sequence number whose delta is not in the buffer, or 0.
     fn dropped(&self) -> u64 {
         self.deltas
             .front()
@@ -412,7 +412,7 @@ impl<L: Difference> DeltaBuffer<L> {
         }
     }
 
-    /// A peer that says it has joined all up to `sequence`, if it can have.
+    /// Returns the record of `peer` after checking that delta `sequence` has been sent to it.
     fn sent_to(
         peers: &mut BTreeMap<ReplicaId, Peer>,
         peer: ReplicaId,

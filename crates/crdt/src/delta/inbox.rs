@@ -6,7 +6,7 @@ use crate::causal::ReplicaId;
 use crate::delta::packet::Packet;
 use crate::memory_use::tree_bytes;
 
-/// For each sender the last delta that was joined; 0 for one that is not known.
+/// The sequence number of the last joined delta of each sender. An unknown sender counts as 0.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     joined: BTreeMap<ReplicaId, u64>,
@@ -84,7 +84,7 @@ impl<L> Accepted<'_, L> {
 }
 
 impl Inbox {
-    /// About how many bytes it holds on the heap.
+    /// Estimates the heap memory of the inbox in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         tree_bytes::<(ReplicaId, u64)>(self.joined.len())
     }
@@ -109,7 +109,7 @@ impl Inbox {
                 acknowledge: joined,
             });
         }
-        // Below `packet.last()`, so there is a next one.
+        // `joined < packet.last()`, so the addition cannot overflow.
         let (expected, first) = (joined + 1, packet.first());
         if first > expected {
             return Err(Gap { expected, first });

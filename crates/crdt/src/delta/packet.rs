@@ -1,4 +1,4 @@
-//! What travels between two buffers.
+//! The message that delta buffers exchange.
 
 use core::fmt;
 

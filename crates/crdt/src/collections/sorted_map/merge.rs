@@ -1,5 +1,4 @@
-//! Merging one sorted map into another: one pass over both, or one search for each entry of a small
-//! one.
+//! Merges one sorted map into another, by one pass over both or by one search per incoming entry.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -8,44 +7,45 @@ use core::slice;
 use super::pass::Pass;
 use super::{Chunk, SortedMap};
 
-/// From how many times more entries on the own side the entries of the other are searched for one by
-/// one.
+/// The size ratio above which a merge searches for each entry of the smaller, incoming map.
 const SEARCH_FROM: usize = 32;
 
-/// What becomes of the entries of two maps. What is asked depends on the arguments alone.
+/// Decides how a merge treats each entry. The `&self` methods must not depend on the merge's
+/// progress.
 pub(crate) trait Policy<K, V> {
-    /// Whether entries that only this side holds may change; otherwise they are not looked at.
+    /// Returns `true` if entries that only this map has may change. Otherwise the merge skips them.
     fn looks_at_own(&self) -> bool {
         false
     }
 
-    /// Whether `mine` may change, given what the other side holds under its key. False for two equal
-    /// values: shared chunks are skipped.
+    /// Returns `true` if `mine` may change, given the other map's value for the same key. Must
+    /// return `false` for equal values, because the merge skips shared chunks.
     fn differs(&self, mine: &V, theirs: Option<&V>) -> bool;
 
-    /// Says what becomes of an entry that differs, and takes note.
+    /// Merges an entry for which `differs` returned `true`. The policy may record the change.
     fn meet(&mut self, key: &K, mine: &mut V, theirs: Option<&V>) -> Met;
 
-    /// Whether an entry that only the other side holds is taken as it is.
+    /// Returns `true` if an entry that only the other map has is copied unchanged.
     fn takes_whole(&self, theirs: &V) -> bool;
 
-    /// Says what is taken of an entry that only the other side holds, and takes note.
+    /// Decides how much to copy of an entry that only the other map has. The policy may record the
+    /// change.
     fn fresh(&mut self, key: &K, theirs: &V) -> Fresh<V>;
 }
 
-/// What became of an entry that differs.
+/// The outcome of merging an existing entry.
 pub(crate) enum Met {
-    /// It is as it was.
+    /// The entry is unchanged.
     Stays,
-    /// The value of the other side is to take its place.
+    /// The other map's value must replace the entry's value.
     Replaced,
-    /// Its value was changed in place.
+    /// The policy changed the value in place.
     Changed,
-    /// It is to go.
+    /// The entry must be removed.
     Gone,
 }
 
-/// What is taken of an entry that only the other side holds.
+/// How much to copy of an entry that only the other map has.
 pub(crate) enum Fresh<V> {
     Nothing,
     Whole,
@@ -58,10 +58,10 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         other.len * SEARCH_FROM < self.len
     }
 
-    /// Joins the entries of `other` as `policy` says. True if anything changed.
+    /// Merges the entries of `other` according to `policy`. Returns `true` if this map changed.
     ///
-    /// O(n + m) for n entries here and m there, without copying what stays; chunks that both share are
-    /// skipped; O(m log n) where m is much smaller and own entries are not looked at.
+    /// Takes O(n + m) time for n entries here and m in `other`, and skips chunks that both maps
+    /// share. Takes O(m log n) time if m is much smaller and `policy.looks_at_own()` is `false`.
     pub(crate) fn merge_with(&mut self, other: &Self, policy: &mut impl Policy<K, V>) -> bool {
         match !policy.looks_at_own() && self.is_much_larger_than(other) {
             true => self.merge_by_search(other, policy),
@@ -86,7 +86,8 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         pass.finish(self)
     }
 
-    /// As [`merge_with`](Self::merge_with), but moves entries out of chunks that `other` alone holds.
+    /// Merges like [`merge_with`](Self::merge_with), but moves entries out of the unshared chunks
+    /// of `other` instead of cloning them.
     pub(crate) fn merge_owned(&mut self, other: Self, policy: &mut impl Policy<K, V>) -> bool {
         let owned = |chunk: Chunk<K, V>| Owned(Arc::unwrap_or_clone(chunk.entries).into_iter());
         if !policy.looks_at_own() && self.is_much_larger_than(&other) {
@@ -145,7 +146,7 @@ pub(super) trait Run<K, V> {
     fn take_key(&mut self) -> K;
     fn skip(&mut self, count: usize);
 
-    /// The next entry, as far as it is to be taken; it is skipped otherwise.
+    /// Consumes the next entry, and returns the part of it that `fresh` selects.
     fn take_fresh(&mut self, fresh: Fresh<V>) -> Option<(K, V)> {
         match fresh {
             Fresh::Nothing => {

@@ -8,20 +8,21 @@ use core::cmp::Ordering;
 use super::merge::{Fresh, Met, Policy, Run};
 use super::{Chunk, SortedMap};
 
-/// One ordered pass. Chunks go from `rest` through `current` to `done`. As long as no entry of the current
-/// chunk comes or goes, values change in place, and a chunk that stays as it is is not copied. From the
-/// first that does, what is left of the chunk moves over into `out`, entry by entry.
+/// The state of a merge in key order. Chunks move from `rest` through `current` to `done`.
+///
+/// Values change in place where possible, and an unchanged chunk is not copied. An insertion, a
+/// removal or a change to a shared chunk starts a *rewrite*, which moves the chunk's entries to
+/// `out` one by one.
 pub(super) struct Pass<'p, K, V, P, const MAX: usize> {
     policy: &'p mut P,
     done: Vec<Chunk<K, V>>,
-    /// The chunk that entries of the other map fall into; `None` before the first, and while it is
-    /// rewritten.
+    /// The chunk being merged. It is `None` between chunks and during a rewrite.
     current: Option<Chunk<K, V>>,
-    /// Entries of `current` before this one are dealt with.
+    /// The index of the first unprocessed entry in `current`.
     at: usize,
-    /// What is left of the current chunk while it is rewritten.
+    /// The unprocessed entries of the chunk being rewritten.
     source: Option<vec::IntoIter<(K, V)>>,
-    /// The end of what was rewritten: behind all of `done`, and never more than a chunk holds.
+    /// The rewritten entries that follow `done`. They always fit into one chunk.
     out: Vec<(K, V)>,
     rest: smallvec::IntoIter<[Chunk<K, V>; 1]>,
     len: usize,
@@ -43,15 +44,15 @@ impl<K, V> Held<'_, K, V> {
     }
 }
 
-/// Why no more entries are compared in place.
+/// The reason why an in-place comparison stopped.
 enum Stop<V> {
-    /// The entries of the other map have come to their end.
+    /// No entries remain to be compared.
     End,
-    /// An entry of a shared chunk is to change.
+    /// An entry of a shared chunk may change, or there is no current chunk.
     Rewrite,
     /// An entry of the other map is to be inserted.
     Insert(Fresh<V>),
-    /// The next own entry is to go.
+    /// The next entry of this map must be removed.
     Drop,
 }
 
@@ -87,8 +88,8 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         self.changed
     }
 
-    /// Deals with a chunk of the other map without looking at its entries one by one: one that is
-    /// shared already, or that fits between two chunks and can be shared.
+    /// Tries to merge a chunk of the other map as a whole. Returns `true` if both maps already
+    /// share the chunk, or if it fits between two chunks and is now shared.
     pub(super) fn takes_chunk(&mut self, theirs: &Chunk<K, V>) -> bool {
         self.seek(&theirs.first);
         let is_same = |mine: &Chunk<K, V>| Arc::ptr_eq(&mine.entries, &theirs.entries);
@@ -111,7 +112,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
     }
 
     fn fits_between(&self, theirs: &Chunk<K, V>) -> bool {
-        // Small chunks are not worth a place of their own.
+        // Sharing chunks that are less than half full would fragment the map.
         let (Some(last), true) = (
             theirs.entries.last(),
             theirs.entries.len() >= SortedMap::<K, V, MAX>::LIMIT / 2,
@@ -143,7 +144,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         }
     }
 
-    /// Makes the chunk current that `key` falls into.
+    /// Advances to the chunk whose key range contains `key`.
     fn seek(&mut self, key: &K) {
         let is_ahead = |next: &Chunk<K, V>| next.first <= *key;
         while self.rest.as_slice().first().is_some_and(is_ahead) {
@@ -152,8 +153,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         }
     }
 
-    /// Deals with what is left of the current chunk, behind which all lies that is still to come of the
-    /// other map.
+    /// Finishes the current chunk. All remaining entries of the other map must sort after it.
     fn leave(&mut self) {
         if self.source.is_none() && self.policy.looks_at_own() {
             self.scan(&mut Nothing, 0);
@@ -170,8 +170,8 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         self.at = 0;
     }
 
-    /// Compares entries of `run` with those of the current chunk, as long as its own stay or change in
-    /// place. True if that is so until `end` of them are left; otherwise the chunk is rewritten from here.
+    /// Merges entries of `run` into the current chunk in place, until `end` entries remain. Returns
+    /// `false` if it had to stop and start a rewrite.
     fn scan(&mut self, run: &mut impl Run<K, V>, end: usize) -> bool {
         let stop = match &mut self.current {
             Some(chunk) => {
@@ -200,7 +200,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         false
     }
 
-    /// Starts to rewrite the current chunk: entries that were dealt with move over.
+    /// Starts rewriting the current chunk by moving its processed entries to `out`.
     fn rewrite(&mut self) {
         let entries = self.current.take().map(|chunk| chunk.entries);
         let mut source = Arc::unwrap_or_clone(entries.unwrap_or_default()).into_iter();
@@ -210,7 +210,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         self.source = Some(source);
     }
 
-    /// Deals with entries of either side, in a chunk that is rewritten, until `end` of the run are left.
+    /// Merges entries of `run` into the chunk being rewritten, until `end` entries remain.
     fn merge(&mut self, run: &mut impl Run<K, V>, end: usize) {
         while run.left().len() > end {
             let (key, theirs) = &run.left()[0];
@@ -225,8 +225,8 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         }
     }
 
-    /// Moves own entries over that are below `key` and stay as they are, and tells how the next one
-    /// compares with `key`; none if there is no other.
+    /// Moves unchanged entries below `key` from `source` to `out`. Returns how the next entry
+    /// compares with `key`, or `None` if no entry remains.
     fn move_own(&mut self, key: Option<&K>) -> Option<Ordering> {
         let looks_at_own = self.policy.looks_at_own();
         let source = self.source.as_mut()?;
@@ -243,7 +243,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         }
     }
 
-    /// Deals with an own entry that differs, and whose key the other side does not hold.
+    /// Applies the policy to the next entry, whose key only this map has.
     fn meet_own(&mut self) {
         if let Some((key, mut mine)) = self.source.as_mut().and_then(Iterator::next) {
             let met = self.policy.meet(&key, &mut mine, None);
@@ -251,7 +251,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         }
     }
 
-    /// Deals with an entry whose key both sides hold.
+    /// Applies the policy to the next entry, whose key both maps have.
     fn meet_both(&mut self, run: &mut impl Run<K, V>) {
         let next = self.source.as_mut().and_then(Iterator::next);
         let (Some((key, mut mine)), Some((_, theirs))) = (next, run.left().first()) else {
@@ -268,7 +268,7 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         self.keep(key, mine, &met);
     }
 
-    /// Keeps an own entry, unless it is to go.
+    /// Appends an entry of this map to `out`, unless the policy removed it.
     fn keep(&mut self, key: K, mine: V, met: &Met) {
         self.changed |= !matches!(met, Met::Stays);
         match met {
@@ -297,8 +297,8 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         self.out.push(entry);
     }
 
-    /// Ends what was rewritten: a chunk of another kind comes behind it. A small end is united with the
-    /// chunk before it, or takes some of it over, so that small chunks do not pile up.
+    /// Moves `out` to `done`. To avoid small chunks, a short `out` is merged or rebalanced with the
+    /// previous chunk, unless that chunk is shared.
     fn flush(&mut self) {
         let mut end = core::mem::take(&mut self.out);
         if end.is_empty() {
@@ -321,14 +321,14 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
     }
 }
 
-/// A chunk of all that `out` holds, which starts anew with room for as much.
+/// Moves all entries of `out` into a new chunk, and leaves `out` with capacity for as many.
 #[cold]
 fn full_chunk<K: Clone, V>(out: &mut Vec<(K, V)>) -> Chunk<K, V> {
     let next = Vec::with_capacity(out.len());
     Chunk::new(core::mem::replace(out, next))
 }
 
-/// No entries of the other map.
+/// An empty run, for processing only this map's entries.
 struct Nothing;
 
 impl<K, V> Run<K, V> for Nothing {
@@ -347,8 +347,8 @@ impl<K, V> Run<K, V> for Nothing {
     fn skip(&mut self, _: usize) {}
 }
 
-/// Compares entries of `run` with those of a chunk from `at` on, where they are, until `end` of the run are
-/// left. If the policy looks at own entries and the run is empty, the chunk is gone over to its end.
+/// Merges entries of `run` in place into `held`, starting at index `at`, until `end` entries remain
+/// or a rewrite is needed. If `run` is empty, processes the rest of the chunk.
 fn compare<K: Ord, V>(
     policy: &mut impl Policy<K, V>,
     held: &mut Held<'_, K, V>,
@@ -361,7 +361,7 @@ fn compare<K: Ord, V>(
     let only_own = run.left().is_empty();
     loop {
         let mine = held.entries();
-        // Mostly the same keys are on both sides, and nothing is to be done.
+        // Fast path: usually both maps have the same keys, and the values do not change.
         let both = mine[*at..]
             .iter()
             .zip(&run.left()[..run.left().len() - end]);
