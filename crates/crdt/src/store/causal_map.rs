@@ -1,4 +1,4 @@
-//! The causal map itself: entries and knowledge, and how listings are joined into them.
+//! The causal map: its entries, its causal context, and the joining of deltas.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -90,19 +90,19 @@ pub struct CausalMap<K, C> {
     visible: usize,
 }
 
-/// A key that was joined.
+/// The result of a join for one key.
 pub(crate) struct Seen<'a, K, C> {
     pub(crate) key: &'a K,
-    /// What became of it, if anything did.
+    /// How the cell changed, or `None` if it did not.
     pub(crate) change: Option<Change>,
-    /// The time of the tombstone that was there.
+    /// The timestamp of the key's tombstone before the join, if it had one.
     pub(crate) tombstone: Option<Timestamp>,
-    /// The cell that is there now, bottom if there is none.
+    /// The cell after the join. It is empty if the key has no entry.
     pub(crate) cell: &'a C,
 }
 
 impl<K: Clone, C> Seen<'_, K, C> {
-    /// The key, if it has changed.
+    /// Returns the key and its change, or `None` if the cell is unchanged.
     pub(crate) fn changed(&self) -> Option<(K, Change)> {
         Some((self.key.clone(), self.change?))
     }
@@ -220,8 +220,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         Joined { changed, ..joined }
     }
 
-    /// Joins a listing, and shows `see` each key that it lists or makes absent. What has changed is told to
-    /// `see` only.
+    /// Joins a delta, and calls `see` for each listed key and each local key that a range delta
+    /// omits. The `changed` field of the result stays empty.
     pub(crate) fn join_and_see(
         &mut self,
         listing: &Listing<K, C>,
@@ -241,7 +241,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         let key = listing.key();
         let mut joined = Joined::default();
         self.join_cell(key, listing.cell(), listing, true, see);
-        // Each event touched one key. So who knows it of that key knows it of all.
+        // An event affects only one key, so this key's events can enter the base context.
         let live = || listing.cell().dot_ranges();
         let count = live().fold(0, |sum: u64, run| {
             sum.saturating_add(run.last - run.first + 1)
@@ -279,8 +279,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         joined
     }
 
-    /// Whether each listed key is held, and the held keys of the interval that are not listed: one pass
-    /// over both, so that no key has to be looked up that is not there.
+    /// Returns whether this map has each listed key, and the local keys in the range that are not
+    /// listed. One pass over both avoids lookups of absent keys.
     fn compare_keys(&self, listing: &IntervalListing<K, C>) -> (Vec<bool>, Vec<K>) {
         let mut held = self
             .within(listing.interval())
@@ -298,8 +298,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         (is_held, held_only)
     }
 
-    /// Joins one cell under what its sender knows of the key; knowledge is left to the caller. A key that
-    /// cannot be held is not looked up.
+    /// Joins one cell, given the sender's causal context `known` for the key. The caller must
+    /// update the map's context. If `may_be_held` is `false`, the key must be absent and is not
+    /// looked up.
     fn join_cell(
         &mut self,
         key: &K,
@@ -331,8 +332,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         }
     }
 
-    /// Counts the live events of some writers as known of every key, as each touched one. Returns those that were not,
-    /// unless there are very many. Linear in the entries under exceptions that name one of the writers.
+    /// Adds the live events of the writers selected by `is_one` to the base context. Returns the
+    /// added events, or none if there are more than `MAX_NAMED`.
+    ///
+    /// Visits only the entries in key ranges whose additional context has one of those writers.
     pub(crate) fn base_live(&mut self, is_one: impl Fn(ReplicaId) -> bool) -> Vec<(Dot, K)> {
         let mut live = Vec::new();
         for (interval, beyond) in self.knowledge.exceptions() {
@@ -381,7 +384,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         differs.or_else(|| dot_under_two_keys(self.entries().chain(other.entries())))
     }
 
-    /// Changes the cell of `key`; the events that did it are made [known](Self::know) afterwards.
+    /// Changes the cell of `key`. The caller must then pass the new dots to [`know`](Self::know).
     pub(crate) fn change<T>(&mut self, key: &K, change: impl FnOnce(&mut C) -> T) -> T {
         let visible = &mut self.visible;
         let change = |cell: &mut C| {
@@ -402,28 +405,28 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         self.entries.set_seed(seed);
     }
 
-    /// Says how keys are ordered as bytes.
+    /// Sets the function that maps each key to bytes that sort like the key.
     pub(crate) fn order_by_bytes(&mut self, bytes: fn(&K) -> &[u8]) {
         self.entries.set_bytes(bytes);
     }
 
-    /// Adds an event of this replica to what is known of all keys.
+    /// Adds an event to the base context.
     pub(crate) fn know(&mut self, dot: Dot) {
         self.knowledge.insert(dot);
     }
 
-    /// Counts all events that `writer` could ever number as known for every key; true if that was news.
+    /// Adds every possible dot of `writer` to the base context. Returns `true` if the base grew.
     pub(crate) fn close(&mut self, writer: ReplicaId) -> bool {
         self.knowledge.close(writer)
     }
 
-    /// Forgets a tombstone. Its dot stays known, so a copy of what it deleted stays obsolete (I2).
+    /// Removes a tombstone. The causal context is unchanged, so deleted writes stay obsolete (I2).
     pub(crate) fn forget(&mut self, key: &K) {
         debug_assert!(!self.contains_key(key), "{key:?} holds no tombstone");
         self.entries.remove(key);
     }
 
-    /// Puts back a state that was stored.
+    /// Builds a map from stored parts without validating them.
     pub(crate) fn restore(
         entries: impl IntoIterator<Item = (K, C)>,
         knowledge: Knowledge<K>,
@@ -441,8 +444,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         }
     }
 
-    /// The live events of a cell of another map that are obsolete here. By ranges: a cell may hold a run of
-    /// very many events.
+    /// Returns the events that are live in another map's `cell` but obsolete here. Works on ranges,
+    /// because a cell can hold a huge range of events.
     fn obsolete_of(&self, key: &K, cell: &C) -> CausalContext {
         let live: CausalContext = cell.dot_ranges().collect();
         let known = live.difference(&self.knowledge.of_key(key).unknown_of(&live));
@@ -452,7 +455,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         }
     }
 
-    /// Whether I1 holds and no dot is live under two keys.
+    /// Checks that all cells are valid and non-empty, that I1 holds, and that no dot is live twice.
     pub(crate) fn validate(&self) -> Result<(), crate::codec::InvalidBytes> {
         for (key, cell) in self.entries.iter() {
             cell.validate()?;
@@ -527,7 +530,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> Difference for CausalMap<K, C> {
                 continue;
             }
             if let Some(news) = entries.get(key) {
-                // A winner that is sent makes its loser obsolete.
+                // Omit the dots of losing writes: joining the winner removes them anyway.
                 obsolete = obsolete.difference(&news.losers_in(cell));
             }
             knowledge.join_within(&Interval::of_key(key), &obsolete);
@@ -547,15 +550,15 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> PartialOrd for CausalMap<K, C> {
     }
 }
 
-/// A dot that is live under two keys of some cells; under one key it may be live in many of them. In
-/// `n log n` for `n` runs of events.
+/// Returns a dot that is live under two different keys. Cells with the same key may share dots.
+/// Takes O(n log n) time for n dot ranges.
 pub(crate) fn dot_under_two_keys<'a, K: Ord + 'a, C: DotStore + 'a>(
     cells: impl Iterator<Item = (&'a K, &'a C)>,
 ) -> Option<Dot> {
     let runs = cells.flat_map(|(key, cell)| cell.dot_ranges().map(move |run| (run, key)));
     let mut runs: Vec<(DotRange, &K)> = runs.collect();
     runs.sort_unstable_by_key(|(run, _)| (run.replica, run.first));
-    // The run that reaches furthest of those that began before.
+    // Of the current replica's ranges so far, the one that ends last.
     let mut furthest: Option<(DotRange, &K)> = None;
     for (run, key) in runs {
         let reaching = furthest.filter(|(before, _)| before.replica == run.replica);
@@ -570,11 +573,13 @@ pub(crate) fn dot_under_two_keys<'a, K: Ord + 'a, C: DotStore + 'a>(
     None
 }
 
-/// Most events that are looked at one by one to count them as known of every key. Of more the log names none, so that who
-/// lacks them needs a transfer; or they stay known of their key alone.
+/// The most events that one step adds individually to the base context and the event log.
+///
+/// A larger set either stays in the context of its key, or enters the base without being logged. A
+/// peer that lacks unlogged events needs a full state transfer.
 pub(crate) const MAX_NAMED: u64 = 1_000;
 
-/// Bottom is not kept.
+/// Returns `false` for an empty cell, which the map does not store.
 fn is_kept<C: Cell>(cell: &C) -> bool {
     !cell.is_bottom()
 }

@@ -1,4 +1,4 @@
-//! Writers that are closed: dead, with every event of theirs that exists known to all.
+//! Closed (sealed) writers: stopped incarnations whose surviving events all replicas have seen.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -99,7 +99,7 @@ impl Closed {
         of_closed.difference(&self.left)
     }
 
-    /// The events of `context` that are not lost for good.
+    /// Returns `context` without the lost events of closed writers.
     pub(crate) fn existing(&self, context: CausalContext) -> CausalContext {
         match self.is_empty() {
             true => context,
@@ -107,8 +107,7 @@ impl Closed {
         }
     }
 
-    /// The events of `context` without those that nobody has written: where all that a closed writer could have
-    /// written counts as known, only what is left.
+    /// Reduces each unbounded range of a closed writer in `context` to its surviving events.
     pub(crate) fn without_tails(&self, context: CausalContext) -> CausalContext {
         let is_cut = |range: &DotRange| is_tail(range) && self.contains(range.replica);
         if !context.ranges().any(|range| is_cut(&range)) {
@@ -122,7 +121,8 @@ impl Closed {
     }
 
     /// Computes [`without_tails`](Self::without_tails) in one pass and one copy, for the usual case
-    /// that `context` contains all possible events of every closed writer. Returns `None` otherwise.
+    /// that `context` contains all possible events of every closed writer. Returns `None`
+    /// otherwise.
     pub(crate) fn without_whole_tails(&self, context: &CausalContext) -> Option<CausalContext> {
         let mut writers = self.writers().peekable();
         let mut real = self.left.clone();
@@ -136,7 +136,7 @@ impl Closed {
     }
 }
 
-/// Whether a run of events has no end: only closing makes one.
+/// Returns `true` if `range` is unbounded. Only closing a writer creates such a range.
 const fn is_tail(range: &DotRange) -> bool {
     range.last == u64::MAX
 }

@@ -1,4 +1,4 @@
-//! Places between keys, and the intervals they bound.
+//! Key ranges and their bounds.
 
 use core::cmp::Ordering;
 use core::ops::Bound;

@@ -1,4 +1,4 @@
-//! How maps and what belongs to them read in logs.
+//! `Display` implementations for the map and its related types.
 
 use core::fmt::{self, Debug, Display};
 use core::hash::Hash;

@@ -1,4 +1,4 @@
-//! The container of a map: found by hash, listed in key order, shared with snapshots.
+//! The storage of a map's entries, with hash lookups, ordered iteration and cheap snapshots.
 
 mod keys;
 mod order;
@@ -19,24 +19,24 @@ use slab::Slab;
 /// Seed of the hash until another is [set](Entries::set_seed).
 const SEED: u64 = 0x9c6e_6877_736c_46e3;
 
-/// Removals leave free places behind, at most so many times the entries, and [`SPARE`].
+/// A removal compacts the slab if it has more free slots than this many per entry, plus [`SPARE`].
 const FREE_TIMES: usize = 3;
-/// Places that may be free however few entries there are.
+/// The number of free slots that never triggers a compaction.
 const SPARE: usize = 1024;
 
 /// Entries that are found by the hash of their key and listed in key order.
 ///
-/// An entry stands at a place of a [`Slab`], where it stays until it is removed. [`Order`] has the places in
-/// key order, and a hash table, which is never iterated, those of the hashes. So a look-up costs two cache
-/// misses before it is at the entry, where a search in key order costs one or two for each step.
+/// An entry's *place* is its slot index in a [`Slab`]. [`Order`] lists the places in key order, and
+/// a hash table, which is never iterated, maps key hashes to places. A hash lookup costs two cache
+/// misses before it reaches the entry, whereas an ordered search costs one or two per step.
 ///
-/// **Clones** share everything but the hash table: a clone has none, searches in key order, and makes one when
-/// it is given a new key. What it was cloned from keeps its own.
+/// **Clones** share everything except the hash table, which stays with the original. A clone uses
+/// ordered searches until its first insertion of a new key builds a table.
 ///
-/// **Cost.** A look-up is O(1). A new key costs a search, O(log n), unless keys come in ascending order; the
-/// hash table doubles now and then, without looking at keys. A clone is O(1); the first write after it copies
-/// a pointer for each 4 KiB of entries, and later ones the blocks that they touch. About 30 bytes for each entry
-/// beside it.
+/// **Cost.** A lookup takes O(1) time. A new key needs an O(log n) search, unless keys arrive in
+/// ascending order. The hash table grows without reading keys. A clone takes O(1) time. The first
+/// write after it copies one pointer per 4 KiB of entries, and each write copies the shared blocks
+/// that it modifies. The overhead is about 30 bytes per entry.
 pub(super) struct Entries<K, C, const MAX: usize = RUN> {
     slab: Slab<K, C>,
     order: Order<K, MAX>,
@@ -78,7 +78,8 @@ impl<K, C> DoubleEndedIterator for Iter<'_, K, C> {
 /// The hash of a key, and its place.
 type Indexed = (u32, u32);
 
-/// The hash that a table needs: its upper bits tell entries apart, and its lower ones say where they are.
+/// Repeats a 32-bit hash in both halves, because the table uses the upper bits as a tag and the
+/// lower bits to select a bucket.
 const fn spread(hash: u32) -> u64 {
     (hash as u64) << 32 | hash as u64
 }
@@ -148,19 +149,19 @@ impl<K: Ord, C, const MAX: usize> Entries<K, C, MAX> {
 }
 
 impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> Entries<K, C, MAX> {
-    /// Hashes keys with a seed that those who choose keys do not know. Linear in the entries.
+    /// Sets the hash seed and rebuilds the hash table, in linear time.
     pub(super) fn set_seed(&mut self, seed: u64) {
         self.hasher = FixedState::with_seed(seed);
         self.index = Some(self.make_index());
     }
 
-    /// Says how keys are ordered as bytes. Linear in the entries.
+    /// Sets the function that maps each key to bytes that sort like the key. Takes linear time.
     pub(super) fn set_bytes(&mut self, bytes: AsBytes<K>) {
         self.order.set_bytes(Some(bytes), &self.slab);
     }
 
-    /// Changes the cell of `key` in place. An absent key starts at the default, and a cell that is not to be
-    /// kept is removed.
+    /// Changes the cell of `key` in place. An absent key starts with the default cell. The entry is
+    /// removed if `is_kept` returns `false` afterwards.
     pub(super) fn alter<T>(
         &mut self,
         key: &K,
@@ -182,7 +183,8 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> Entries<K, C, MAX> {
         result
     }
 
-    /// The same for a key that is absent.
+    /// Applies `change` to a default cell, and inserts the cell if `is_kept` returns `true`. `key`
+    /// must be absent.
     pub(super) fn fill<T>(
         &mut self,
         key: &K,
@@ -273,7 +275,7 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> Entries<K, C, MAX> {
         }
     }
 
-    /// Moves all entries together, in key order. Linear; what made it needed was as much.
+    /// Rebuilds the slab in key order without gaps. The linear cost is amortised over the removals.
     fn compact(&mut self) {
         let mut compact = Self {
             hasher: self.hasher.clone(),
@@ -333,7 +335,7 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> FromIterator<(K, C)>
     }
 }
 
-/// By content, whatever the places.
+/// Compares the entries, regardless of their slots in the slab.
 impl<K: PartialEq, C: PartialEq, const MAX: usize> PartialEq for Entries<K, C, MAX> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())

@@ -42,12 +42,12 @@ pub struct EventLog<K> {
     len: usize,
 }
 
-/// Counters in a block: large enough that what holds the block is small beside it, small enough that an
-/// event far from the others costs little.
+/// The number of counters in a block. It is large enough to amortise a block's overhead, and small
+/// enough that an isolated event costs little.
 const BLOCK: u64 = 32;
 
-/// The keys of one writer's events, in blocks of counters. Counters mostly come one after the other, and a
-/// block that is filled in order has no room to spare, where a node of a tree is left half empty.
+/// The keys of one writer's events, in blocks of counters. Counters usually arrive in order, which
+/// fills a block completely but would leave B-tree nodes half empty.
 ///
 /// **Invariants.** No block is empty, counters ascend in a block, `len` is their number.
 #[derive(Debug, Clone)]
@@ -76,7 +76,7 @@ impl<K> Keys<K> {
         self.blocks.values().flatten()
     }
 
-    /// Puts a key in; true if the counter had none.
+    /// Sets the key of `counter`. Returns `true` if the counter is new.
     fn insert(&mut self, counter: u64, key: K) -> bool {
         let block = match self.blocks.last_entry() {
             Some(last) if *last.key() == counter / BLOCK => last.into_mut(),
@@ -106,7 +106,7 @@ impl<K> Keys<K> {
         at.is_err()
     }
 
-    /// Takes the counters of a range out.
+    /// Removes the counters in `first..=last`, and calls `see` for each removed counter.
     fn remove(&mut self, first: u64, last: u64, mut see: impl FnMut(u64)) {
         let mut emptied = Vec::new();
         for (id, block) in self.blocks.range_mut(first / BLOCK..=last / BLOCK) {
@@ -128,7 +128,7 @@ impl<K> Keys<K> {
         }
     }
 
-    /// Takes the lowest counters out, so many of them.
+    /// Removes the `count` lowest counters, and calls `see` for each.
     fn remove_lowest(&mut self, mut count: usize, mut see: impl FnMut(u64)) {
         while count > 0
             && let Some(mut block) = self.blocks.first_entry()
@@ -177,7 +177,7 @@ impl<K> EventLog<K> {
         })
     }
 
-    /// The events of a range, ascending, each with the key it touched if the log still names it.
+    /// Iterates over the dots in `range`, each with its key if the event is in the log.
     pub(crate) fn names(&self, range: DotRange) -> impl Iterator<Item = (Dot, Option<&K>)> + '_ {
         let keys = self.writers.get(&range.replica);
         (range.first..=range.last).map(move |counter| {

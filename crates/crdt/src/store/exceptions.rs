@@ -1,4 +1,4 @@
-//! Exceptions: what is known beyond the base, for intervals of keys.
+//! Exceptions: the causal context that key ranges have in addition to a map's base context.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -10,13 +10,15 @@ use crate::store::cut::{Cut, Interval};
 
 /// A step function from keys to contexts beyond the base; nearly always empty.
 ///
-/// An entry says what holds from its cut up to the next one; before the first entry nothing does.
-/// **Invariants.** No two neighbours are equal, the first is not empty, the last is empty or reaches
-/// to the end of the key space: so equal functions are equal maps.
+/// Each entry (a *step*) applies from its bound up to the next entry's bound. Keys before the first
+/// step have no additional context.
+///
+/// **Invariants.** Adjacent steps differ, and the first step is not empty. The last step is empty
+/// or extends to the end of the key space. Equal functions therefore have equal maps.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Exceptions<K> {
     steps: BTreeMap<Cut<K>, Arc<CausalContext>>,
-    /// All events that any step names: tells in one comparison that there is nothing to strip.
+    /// The union of all steps, which lets `strip` detect in one test that it has nothing to remove.
     named: CausalContext,
 }
 
@@ -39,7 +41,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         self.steps.values().filter(|c| !c.is_empty()).count()
     }
 
-    /// All events that are known of some key beyond the base.
+    /// Returns the union of the additional contexts of all keys.
     pub(crate) const fn named(&self) -> &CausalContext {
         &self.named
     }
@@ -52,7 +54,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         self.at(&Cut::Before(key.clone()))
     }
 
-    /// What holds in the step that starts at or reaches over `cut`.
+    /// Returns the context of the step that contains `cut`, unless that context is empty.
     fn at(&self, cut: &Cut<K>) -> Option<&CausalContext> {
         let (_, context) = self.steps.range(..=cut).next_back()?;
         (!context.is_empty()).then_some(&**context)
@@ -90,7 +92,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         out
     }
 
-    /// Adds `context` to what is known beyond the base in `interval`; true if anything was new.
+    /// Adds `context` to the additional context of `interval`. Returns `true` if anything was new.
     pub(crate) fn join(&mut self, interval: &Interval<K>, context: &Arc<CausalContext>) -> bool {
         if context.is_empty() || self.covers(interval, context) {
             return false;
@@ -109,8 +111,8 @@ impl<K: Ord + Clone> Exceptions<K> {
         true
     }
 
-    /// Removes from every exception what `base` holds. Linear in the exceptions, but only if there is
-    /// anything to remove.
+    /// Removes the events in `base` from every exception. Visits the exceptions only if there is an
+    /// event to remove.
     pub(crate) fn strip(&mut self, base: &CausalContext) {
         if !self.named.intersects(base) {
             return;
@@ -130,7 +132,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         self.unite_equal_neighbours(&Interval::all());
     }
 
-    /// The events known beyond the base of every key there is.
+    /// Returns the events that are in the additional context of every key, if there are any.
     pub(crate) fn meet(&self) -> Option<CausalContext> {
         // An interval without an exception, nearly always one at either end, makes the meet empty.
         let reaches_both_ends = self
@@ -150,13 +152,14 @@ impl<K: Ord + Clone> Exceptions<K> {
         (!meet.is_empty()).then_some(meet)
     }
 
-    /// Decoded exceptions, in order; [`is_normal`](Self::is_normal) then says whether they are in normal form.
+    /// Builds exceptions from sorted, decoded ranges. The caller must check the result with
+    /// [`is_normal`](Self::is_normal).
     #[cfg(feature = "serde")]
     pub(crate) fn of_steps(steps: Vec<(Interval<K>, CausalContext)>) -> Self {
         let contexts = steps.iter().map(|(_, context)| context);
         let mut exceptions = Self {
             steps: BTreeMap::new(),
-            // All at once: one by one, each could go through those before.
+            // Collect all ranges at once. Joining the contexts one by one could be quadratic.
             named: contexts.flat_map(CausalContext::ranges).collect(),
         };
         for (interval, context) in steps {
@@ -220,8 +223,8 @@ impl<K: Ord + Clone> Exceptions<K> {
     }
 }
 
-/// The events that each of some contexts holds. By halves: one after the other, a long first context would be gone
-/// through for each.
+/// Returns the intersection of `contexts`. It recurses on halves, because a fold would scan a large
+/// first context once for each other context.
 fn shared_by_all(contexts: &[&CausalContext]) -> CausalContext {
     let (first, rest) = match contexts {
         [] => return CausalContext::default(),

@@ -1,4 +1,4 @@
-//! Many writes to a map in one go.
+//! Writing several keys of a map in one call.
 
 use alloc::vec::Vec;
 use core::fmt::Debug;

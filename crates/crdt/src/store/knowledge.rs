@@ -1,4 +1,4 @@
-//! What a replica knows of a map: a base for all keys, and exceptions beyond it.
+//! A map's causal context: a base common to all keys, plus additional context for key ranges.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -197,7 +197,7 @@ impl<K: Ord + Clone> Knowledge<K> {
         extended
     }
 
-    /// Those of some events that are known of any key.
+    /// Returns the subset of `events` that is in the causal context of at least one key.
     pub(crate) fn known_of_any_key(&self, events: &CausalContext) -> CausalContext {
         let beyond = self.exceptions.named().intersection(events);
         self.base.intersection(events).joined(&beyond)
@@ -229,7 +229,7 @@ impl<K: Ord + Clone> Knowledge<K> {
         }
     }
 
-    /// Counts all events that `writer` could ever number as known for every key; true if that was news.
+    /// Adds every possible dot of `writer` to the base. Returns `true` if the base grew.
     pub(crate) fn close(&mut self, writer: ReplicaId) -> bool {
         let grew = self.base.insert_range(DotRange {
             replica: writer,
@@ -251,7 +251,8 @@ impl<K: Ord + Clone> Knowledge<K> {
         grew
     }
 
-    /// Adds what is known of the keys in `interval`.
+    /// Adds `context` to the context of every key in `interval`. Returns `true` if any of them
+    /// grew.
     pub(crate) fn join_within(&mut self, interval: &Interval<K>, context: &CausalContext) -> bool {
         if *interval == Interval::all() {
             return self.join_base(context);
@@ -267,8 +268,8 @@ impl<K: Ord + Clone> Knowledge<K> {
         grew
     }
 
-    /// Restores the invariants: the meet of all keys joins the base, and what the base holds leaves
-    /// the exceptions.
+    /// Restores the invariants: adds the events known for all keys to the base, and removes the
+    /// base's events from the exceptions.
     fn settle(&mut self) {
         if let Some(meet) = self.exceptions.meet() {
             self.base.join(&meet);

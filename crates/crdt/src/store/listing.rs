@@ -1,4 +1,4 @@
-//! Listings: the one message that changes the entries of a causal map.
+//! Listings: the deltas for one key or key range that the replicas of a causal map exchange.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,14 +12,15 @@ use crate::store::cut::Interval;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Claim {
-    /// No explicit context: the sender declares only the cell's live dots and the listing's covered
-    /// dots.
+    /// The delta carries no causal context. The sender declares only that it has seen the events in
+    /// the cell and those in `KeyListing::covered`.
     ///
     /// This is valid only for a non-empty cell whose writes are
     /// [totally ordered](Cell::PROVES_ITSELF). It keeps the delta's causal metadata at a few bytes
     /// regardless of cluster size.
     Itself,
-    /// The sender declares exactly these events for the key.
+    /// The delta carries this causal context for the key. The receiver removes each event of the
+    /// key that is in this context but not in the delta's cell.
     Context(Arc<CausalContext>),
 }
 
@@ -28,9 +29,9 @@ pub enum Claim {
 /// A listing is a small state of the same lattice as the map. Listings can therefore be duplicated,
 /// delayed, reordered or lost without corrupting the receiver.
 ///
-/// The cell is complete relative to the claim. A listing from
-/// [`edit_in_place`](crate::MapReplica::edit_in_place) claims only the events of one change, and
-/// has a precondition.
+/// A listing from [`edit_in_place`](crate::MapReplica::edit_in_place) is an exception: its cell and
+/// context contain only the events of one change. A replica may join it only after seeing every
+/// event of the key that the sender had seen before that change.
 ///
 /// **Invariants.** The [`Claim`] contains all live and covered dots. [`Claim::Itself`] is used only
 /// with a non-empty cell whose writes are totally ordered. The constructor and deserialisation

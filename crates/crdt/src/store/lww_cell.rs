@@ -63,12 +63,13 @@ impl<V: Ord> LwwEntry<V> {
 /// **Order and join.** The cell follows the rules of [`DotStore`], and a join keeps only the
 /// winning write.
 ///
-/// A difference is minimal: it omits the dots of writes that its winner beats, and it needs every
-/// dot that it contains. However, a unique smallest difference does not always exist. Suppose that
-/// one state has seen two losing writes and another state has seen neither. Their difference marks
-/// both writes as obsolete. A smaller state that holds either losing write and marks the other as
-/// obsolete would have the same effect, and nothing below both of those states would. No replica
-/// can construct them, because the values of losing writes are discarded.
+/// The delta that `Difference::difference` computes is minimal: it omits the dots of writes that
+/// lose to the write in the delta, and no other dot can be left out. It is not always the smallest
+/// state with the same effect. Suppose that a peer has seen neither of two losing writes, so the
+/// delta marks both as obsolete. A state that stores one of them and marks only the other as
+/// obsolete is smaller in the lattice order, and has the same effect. There are two such states,
+/// and no state below both has that effect. No replica can build either one, because the values of
+/// losing writes are discarded.
 ///
 /// **Invariants.** At most one write is live. Of two concurrent writes, the greater one by
 /// [`LwwEntry::event_order`] stays.
@@ -226,13 +227,13 @@ impl<V: Clone + Ord + core::fmt::Debug + core::hash::Hash> Edit<'_, LwwCell<V>> 
             writes.then_with(|| dot.cmp(&held.dot)).is_gt()
         };
         let (cell, delta, events) = self.parts();
-        // The dot of the next event decides the last tie; it is larger than any the writer has minted.
+        // The new write's dot is the final tie-breaker. Generate it only if the write wins.
         let next = events.next_dot();
         if cell.live.as_ref().is_some_and(|held| dot_wins(held, next)) {
             return false;
         }
         if let Some(held) = &cell.live {
-            // The winner makes the loser obsolete whether its author had seen it or not.
+            // The winner replaces the loser even if this change has not observed the loser.
             events.supersede(held.dot);
         }
         let dot = events.mint();

@@ -1,4 +1,4 @@
-//! One replica of a causal map: the map, and what a replica keeps beside it.
+//! One replica of a causal map, with its event log and tombstone index.
 
 mod answers;
 mod changes;
@@ -100,8 +100,8 @@ use crate::store::stability::Horizon;
 /// Sources: see [`CausalMap`]; for the log, Gonçalves et al., *DottedDB*, SRDS 2017.
 pub struct MapReplica<K, C> {
     id: ReplicaId,
-    /// Number of events minted under the identity. None above it is known of any key, unless the identity
-    /// is closed.
+    /// The number of dots generated under `id`. No key's context has a higher counter of `id`,
+    /// unless `id` is closed.
     minted: u64,
     map: CausalMap<K, C>,
     log: EventLog<K>,
@@ -204,11 +204,11 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.map.order_by_bytes(bytes);
     }
 
-    /// Replaces the stored key and cell of `key` with the equal ones that `copy` returns. Does nothing
-    /// if the key has no entry.
+    /// Replaces the stored key and cell of `key` with the equal ones that `copy` returns. Does
+    /// nothing if the key has no entry.
     ///
-    /// Use this to change only where an entry is in memory, for example so that its key and its value
-    /// share one allocation.
+    /// Use this to change only where an entry is in memory, for example so that its key and its
+    /// value share one allocation.
     ///
     /// # Panics
     /// If the copy differs from the entry. The replica is unchanged.
@@ -242,7 +242,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.map.knowledge()
     }
 
-    /// Returns the closed (sealed) writers and their surviving events.
+    /// Returns the writers that are closed (sealed) because they will never write again, with those
+    /// of their events that were not lost.
     pub const fn closed(&self) -> &Arc<Closed> {
         &self.closed
     }
@@ -308,8 +309,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         is_news
     }
 
-    /// Returns the causal context of `key`. For closed writers, it contains only the surviving
-    /// events.
+    /// Returns the causal context of `key`: the events that this replica has seen for that key.
+    ///
+    /// For a closed writer (one that will never write again), the result omits the lost events.
     pub fn events_of_key(&self, key: &K) -> CausalContext {
         self.events_of(self.knowledge().of_key(key))
     }
@@ -365,8 +367,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         free.into_iter().map(|(_, key)| key).collect()
     }
 
-    /// Checks invariants I1 and I4 and the consistency of internal indexes. Intended for tests and
-    /// simulations.
+    /// Checks the internal consistency of the replica. Intended for tests and simulations.
+    ///
+    /// Every live dot must be in its key's causal context (invariant I1), and every logged dot must
+    /// be in the base context (I4). The tombstone index and the key count must match the map.
     ///
     /// # Errors
     /// A description of the violated invariant.

@@ -1,4 +1,4 @@
-//! When a tombstone may go: owner views, promises, and the horizon they add up to.
+//! The membership views and watermarks that determine when a tombstone can be purged.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

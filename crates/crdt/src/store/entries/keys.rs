@@ -1,4 +1,4 @@
-//! The places of a run, with eight bytes of each key beside them.
+//! The slab indices of one run of keys, each with eight key bytes that speed up searches.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -6,10 +6,10 @@ use core::ops::Range;
 use super::order::AsBytes;
 use super::slab::Slab;
 
-/// Places in key order, and a hint for each: the eight bytes of its key behind those that all keys of the run
-/// have in common, as a number. Hints are ordered as the keys are, but keys with equal hints differ.
+/// Slab indices (places) in key order, each with a *hint*: the eight bytes of its key that follow
+/// the run's common prefix. Hints sort like their keys, but different keys can have equal hints.
 ///
-/// Where it is not known that keys are ordered as bytes all hints are zero.
+/// If the keys have no byte representation, all hints are zero.
 ///
 /// **Invariants.** As many hints as places; all keys have the first `skip` bytes in common.
 #[derive(Clone)]
@@ -32,14 +32,14 @@ fn hint(key: &[u8], skip: usize) -> u64 {
     }
 }
 
-/// How many bytes two keys start with in common.
+/// Returns the length of the common prefix of two keys.
 fn common(one: &[u8], other: &[u8]) -> usize {
     let pairs = one.iter().zip(other);
     pairs.take_while(|(a, b)| a == b).count()
 }
 
 impl Keys {
-    /// The keys at these places, which are in key order. Linear in them.
+    /// Computes the hints for `places`, which must be in key order. Takes linear time.
     pub(super) fn new<K, C>(
         mut places: Vec<u32>,
         slab: &Slab<K, C>,
@@ -67,11 +67,11 @@ impl Keys {
         &self.places
     }
 
-    /// The indices of the keys that cannot be told from `key` by their hints, or the empty range where it
-    /// belongs. `first` is the first key of the run, and `key` is not below it.
+    /// Returns the indices of the keys with the same hint as `key`, or an empty range at its
+    /// insertion point. `first` is the first key of the run, and must not be greater than `key`.
     pub(super) fn alike(&self, first: &[u8], key: &[u8]) -> Range<usize> {
         if common(first, key) < self.skip {
-            // It is above all keys that start as the first one does.
+            // `key` lacks the common prefix, so it sorts after every key of the run.
             return self.places.len()..self.places.len();
         }
         let hint = hint(key, self.skip);

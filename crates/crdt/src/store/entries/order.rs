@@ -1,4 +1,4 @@
-//! The places of entries in key order.
+//! The ordered index of a map: the slab indices (places) of its entries, in key order.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -11,27 +11,29 @@ use core::slice;
 use super::keys::Keys;
 use super::slab::Slab;
 
-/// Places in a run, at most: an insertion moves half of them.
+/// The maximum number of places in a run. An insertion moves half a run on average.
 pub(super) const RUN: usize = 256;
 
-/// The bytes of a key. Keys MUST be ordered as these are.
+/// A function that returns the bytes of a key. The bytes must sort exactly like the keys.
 pub(super) type AsBytes<K> = fn(&K) -> &[u8];
 
-/// The places of entries in the order of their keys, in runs that clones share until one of them writes.
+/// The places of the entries in key order, split into copy-on-write runs.
 ///
-/// Keys are in the [`Slab`], but for the first of each run: so a search among the runs stays within few
-/// cache lines. Where keys are ordered as bytes a run also has eight bytes of each, and a search within it
-/// seldom looks at a key.
+/// The keys are in the [`Slab`]. Each run has a copy of its first key, so finding a run touches few
+/// cache lines. If keys have a byte representation, a run also stores eight bytes of each key, so a
+/// search within the run rarely reads the slab.
 ///
-/// **Invariants.** Keys ascend strictly; no run is empty or longer than `MAX`; `first` is the key at the first
-/// place of its run. `MAX` is a parameter so that tests reach with few entries what many entries do.
+/// **Invariants.** Keys ascend strictly. No run is empty or longer than `MAX`. `first` is the first
+/// key of its run.
+///
+/// `MAX` is a parameter so that tests can split and merge runs with few entries.
 #[derive(Clone)]
 pub(super) struct Order<K, const MAX: usize = RUN> {
     runs: Arc<Vec<Run<K>>>,
     bytes: Option<AsBytes<K>>,
-    /// Just behind the last insertion.
+    /// The position directly after the last insertion.
     finger: Position,
-    /// Whether the last insertion was at the finger: keys come in ascending order.
+    /// Whether the last insertion was at `finger`, which suggests that keys arrive in order.
     is_ascending: bool,
 }
 
@@ -88,8 +90,7 @@ impl<K, const MAX: usize> Order<K, MAX> {
         found.map(|at| (run, at)).map_err(|at| (run, at))
     }
 
-    /// The same for a key of which the bytes are known: what stands beside the places spares most looks at
-    /// keys.
+    /// Searches like `find`, but uses the stored key bytes, if any, to avoid most key comparisons.
     pub(super) fn find_key<C>(&self, slab: &Slab<K, C>, key: &K) -> Result<Position, Position>
     where
         K: Ord,
@@ -109,8 +110,8 @@ impl<K, const MAX: usize> Order<K, MAX> {
         found.map(position).map_err(position)
     }
 
-    /// The position where a key belongs that is absent. O(1) where keys come in ascending order, else
-    /// O(log n).
+    /// Returns the insertion position of an absent key. Takes O(1) time if keys arrive in ascending
+    /// order, and O(log n) otherwise.
     pub(super) fn find_absent<C>(&self, slab: &Slab<K, C>, key: &K) -> Position
     where
         K: Ord,
@@ -185,7 +186,7 @@ impl<K, const MAX: usize> Order<K, MAX> {
 }
 
 impl<K: Clone, const MAX: usize> Order<K, MAX> {
-    /// Says how keys are ordered as bytes. Linear in the entries.
+    /// Sets the function that returns a key's bytes, and recomputes all hints in linear time.
     pub(super) fn set_bytes<C>(&mut self, bytes: Option<AsBytes<K>>, slab: &Slab<K, C>) {
         self.bytes = bytes;
         for run in Arc::make_mut(&mut self.runs) {
@@ -193,7 +194,7 @@ impl<K: Clone, const MAX: usize> Order<K, MAX> {
         }
     }
 
-    /// How keys are ordered as bytes, if that was said.
+    /// Returns the function that returns a key's bytes, if one is set.
     pub(super) const fn bytes(&self) -> Option<AsBytes<K>> {
         self.bytes
     }
@@ -209,7 +210,7 @@ impl<K: Clone, const MAX: usize> Order<K, MAX> {
         };
         let is_last = run + 1 >= runs.len();
         let held = match runs.get_mut(run) {
-            // Keys that come in ascending order leave full runs behind.
+            // Appending to a full last run starts a new one, so ascending insertions fill each run.
             Some(held) if !is_last || at < MAX => held,
             _ => {
                 runs.push(new(vec![place]));
@@ -236,7 +237,7 @@ impl<K: Clone, const MAX: usize> Order<K, MAX> {
         runs.insert(run + 1, new(behind));
     }
 
-    /// Removes what is at a position. The slab still holds all keys.
+    /// Removes the place at a position. The slab must still hold all keys.
     pub(super) fn remove<C>(&mut self, (run, at): Position, slab: &Slab<K, C>) {
         self.is_ascending = false;
         let bytes = self.bytes;
@@ -251,7 +252,7 @@ impl<K: Clone, const MAX: usize> Order<K, MAX> {
         if at == 0 {
             held.first = slab.get(*first).0.clone();
         }
-        // Runs that have become small are united.
+        // Merge this run with the next if together they fill at most half a run.
         let len = |i: usize| runs.get(i).map_or(MAX, |run| run.keys.places().len());
         if len(run) + len(run + 1) <= MAX / 2 {
             let next = runs.remove(run + 1);

@@ -1,4 +1,4 @@
-//! Where entries stand: places that stay the same until the entry is removed.
+//! A slab of entries. An entry keeps its slot index (its *place*) until it is removed.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,14 +7,13 @@ use alloc::vec::Vec;
 /// quarter. The first write to a block after a snapshot copies it.
 const BLOCK_BYTES: usize = 4096;
 
-/// No place: the end of the list of free ones.
+/// The end marker of the free list.
 const NONE: u32 = u32::MAX;
 
-/// Entries at places that do not change while others come and go. Blocks are shared with clones until one
-/// of them writes.
+/// Entries with stable indices, stored in copy-on-write blocks.
 ///
-/// **Invariants.** The free places form one list that starts at `free`; all places below
-/// `blocks.len() * BLOCK` are held or in it.
+/// **Invariants.** The free places form one list that starts at `free`. Every place below
+/// `blocks.len() * BLOCK` is either occupied or in that list.
 #[derive(Clone)]
 pub(super) struct Slab<K, C> {
     blocks: Arc<Vec<Block<K, C>>>,
@@ -55,7 +54,7 @@ impl<K, C> Slab<K, C> {
         self.blocks.len() * Self::BLOCK
     }
 
-    /// The entry at a place that is held.
+    /// Returns the entry at an occupied place.
     pub(super) fn get(&self, place: u32) -> (&K, &C) {
         let (block, at) = Self::split(place);
         match &self.blocks[block][at] {
@@ -71,7 +70,7 @@ impl<K: Clone, C: Clone> Slab<K, C> {
         &mut Arc::make_mut(&mut Arc::make_mut(&mut self.blocks)[block])[at]
     }
 
-    /// The cell at a place that is held, to be changed.
+    /// Returns the cell at an occupied place mutably.
     pub(super) fn get_mut(&mut self, place: u32) -> &mut C {
         match self.slot(place) {
             Slot::Held(_, cell) => cell,
@@ -79,7 +78,7 @@ impl<K: Clone, C: Clone> Slab<K, C> {
         }
     }
 
-    /// Replaces the entry at a place that is held.
+    /// Replaces the entry at an occupied place.
     pub(super) fn replace(&mut self, place: u32, key: K, cell: C) {
         *self.slot(place) = Slot::Held(key, cell);
     }
@@ -102,7 +101,7 @@ impl<K: Clone, C: Clone> Slab<K, C> {
         place
     }
 
-    /// Takes an entry out; its place is free.
+    /// Drops an entry and frees its place.
     pub(super) fn remove(&mut self, place: u32) {
         let free = self.free;
         let held = core::mem::replace(self.slot(place), Slot::Free(free));
@@ -110,7 +109,7 @@ impl<K: Clone, C: Clone> Slab<K, C> {
         self.free = place;
     }
 
-    /// Makes places, which are filled in ascending order.
+    /// Adds a block of free places, linked in ascending order.
     fn grow(&mut self) {
         let first = self.places();
         let end = u32::try_from(first + Self::BLOCK).expect("a map has fewer than 2^32 entries");

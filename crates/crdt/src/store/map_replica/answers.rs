@@ -1,4 +1,4 @@
-//! What a replica of a map answers a peer that lacks something.
+//! Anti-entropy replies and full state transfers.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -108,7 +108,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         weigh: impl Fn(&K, &C) -> usize,
     ) -> Result<Delta<K, C>, Truncated> {
         let missing = self.knowledge().base().difference(remote.base());
-        // Of a closed writer a peer can lack no more than what is left.
+        // The lost events of closed writers do not count as missing.
         let missing = self.closed.existing(missing);
         let all: u64 = missing.event_count();
         let mut by_key: BTreeMap<&K, (Option<&C>, SmallVec<[Dot; 1]>)> = BTreeMap::new();
@@ -129,7 +129,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             }
         }
         let all_named = events as u64 == all;
-        // Few answers need it: most cells prove themselves.
+        // Computed lazily, because most cells can be merged without a causal context.
         let shared = OnceCell::new();
         let shared = || shared.get_or_init(|| self.knowledge().base().intersection(remote.base()));
         let mut listings: Vec<_> = by_key
@@ -183,8 +183,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         TransferChunk { listings, next }
     }
 
-    /// Listings of the intervals in which `remote` lacks what is known here beyond the base; true if
-    /// all of them fitted into the budget.
+    /// Appends deltas for the key ranges whose additional context `remote` lacks. Returns `true` if
+    /// all of them fit into the budget.
     fn list_exceptions(
         &self,
         remote: &Knowledge<K>,
@@ -212,8 +212,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         true
     }
 
-    /// The first part of `interval` whose cells fit into the budget, at least one, and where the rest
-    /// starts if there is one.
+    /// Splits `interval` after the key that exhausts the budget. Returns the first part, and the
+    /// start of the remainder if there is one.
     fn cut(
         &self,
         interval: Interval<K>,
@@ -246,10 +246,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Listing::Interval(IntervalListing::of_valid_map(interval, cells, known))
     }
 
-    /// A claim that holds the same events of the key as `known`, and of other keys only what the peer
-    /// has shown (`shared`): the peer then needs no exception for it. `dots` are the missing and the live
-    /// events of the key; the live ones are among the others unless a peer has lied about which key an
-    /// event touched.
+    /// Builds the causal context for one key's delta from `shared`, `dots` and the key's additional
+    /// context.
+    ///
+    /// `shared` is the intersection of both replicas' base contexts. Omitting the rest of the local
+    /// base saves the peer from storing it as additional context for this key. `dots` are the key's
+    /// missing and live events. The live events are redundant unless a peer has reported the wrong
+    /// key for an event.
     fn claim_beyond(
         &self,
         known: Known<'_>,

@@ -1,4 +1,4 @@
-//! What changes a replica of a map: own writes, and listings of others.
+//! Local writes to a map replica, and joins of deltas from other replicas.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -33,7 +33,7 @@ pub struct Written<K, C> {
     pub listing: Listing<K, C>,
 }
 
-/// What was under a key before a local change.
+/// The live dots and the tombstone timestamp of a key before a local change.
 struct Before {
     live: LiveBefore,
     tombstone: Option<Timestamp>,
@@ -80,7 +80,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let counter = self.minted.checked_add(1);
         let dot = Dot::new(self.id, counter.expect("the event counter overflowed u64"));
         let (before, cell) = self.map.change(&key, |cell| {
-            // A copy is changed, so that a panic leaves the map as it was.
+            // Change a copy, so that a panic leaves the map unchanged.
             let (before, mut changed) = (Before::of(cell), cell.clone());
             change(&mut changed, dot);
             before.live.check_minted(&changed, dot.into());
@@ -120,7 +120,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let mut events = Events::new(self.id, last, seen);
         let mut delta = C::default();
         let (before, cell) = self.map.change(&key, |cell| {
-            // A copy is changed, so that neither a panic nor a change that is given up leaves a trace.
+            // Change a copy, so that a panic or a discarded change leaves the map unchanged.
             let (before, mut changed) = (Before::of(cell), cell.clone());
             let is_kept = change(&mut Edit::new(&mut changed, &mut delta, &mut events));
             before.live.check_minted(&changed, events.minted());
@@ -140,8 +140,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Some(Written { dot, listing })
     }
 
-    /// Changes the cell of `key` like [`edit`](Self::edit), in time proportional to the change, and
-    /// returns a listing with the change alone.
+    /// Changes the cell of `key` like [`edit`](Self::edit), but returns a delta (listing) that
+    /// contains only the change instead of the whole cell. Takes time proportional to the change.
     ///
     /// A replica may join the listing only if it has seen every event of `key` that this replica
     /// had seen before the change. Otherwise it could mark a removed event as seen without having
@@ -162,11 +162,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.edit_with_backup(key, seen, &mut None, change)
     }
 
-    /// Changes the cell of `key` like [`edit_in_place`](Self::edit_in_place), but can undo the change.
+    /// Changes the cell of `key` like [`edit_in_place`](Self::edit_in_place), and restores the cell
+    /// from `backup` if the change fails.
     ///
-    /// `backup` must equal the cell, or be `None`. If `change` panics, or returns `false` after a
-    /// modification, the backup moves into the map and the replica is unchanged. To use one backup
-    /// for many changes, join each returned delta into it.
+    /// `backup` must be a copy of the current cell, or `None` to disable the rollback. If `change`
+    /// panics, or returns `false` after a modification, the copy replaces the cell and `backup`
+    /// becomes `None`. The replica is then unchanged. To use one backup for many changes, join each
+    /// returned delta into it.
     ///
     /// # Panics
     /// If `change` stores a dot that it did not generate.
@@ -220,8 +222,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         })
     }
 
-    /// Takes note of new events of this replica that have changed a key, and makes the listing that tells
-    /// others: `before` is what was there, and `cell` what is there now.
+    /// Records the new local `events` of `key` in the causal context, the log and the tombstone
+    /// index, and returns their delta. `cell` is the key's cell after the change.
     fn tell(
         &mut self,
         key: K,
@@ -232,8 +234,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let counters = events.start().counter..=events.end().counter;
         let dots = counters.map(|counter| Dot::new(self.id, counter));
         let mut dots: SmallVec<[Dot; 1]> = dots.collect();
-        // Events that are gone now and were known of this key alone: they touched no other. Should their writer die,
-        // and be closed, nobody could tell from the key that they were replaced.
+        // Removed events that were known for this key alone enter the base, as they affected no
+        // other key. If their writer were closed later, the cell would no longer show that they
+        // were replaced rather than lost.
         if let Some(beyond) = self.knowledge().of_key(&key).beyond() {
             let gone = before.live.gone(&cell, beyond);
             if gone.event_count() <= MAX_NAMED {

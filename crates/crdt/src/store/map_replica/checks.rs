@@ -1,5 +1,4 @@
-//! What a replica of a map refuses: events of its own identity that it has not minted, and dots that name
-//! two events.
+//! Detects reused replica IDs, and dots that identify two different events.
 
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -16,10 +15,11 @@ use crate::store::map_replica::MapReplica;
 /// Up to this number of runs, looking through them is faster than making a context.
 const FEW: usize = 4;
 
-/// Up to this number of events, asking the log for each is taken to be faster than looking at every entry.
+/// Up to this number of events, log lookups are assumed to be faster than scanning all entries.
 const FEW_EVENTS: u64 = 1_000;
 
-/// What is live in a cell before it is changed, to tell which events the change has made live.
+/// The live dots of a cell before a change, for finding the events that the change added or
+/// removed.
 pub(super) struct LiveBefore(SmallVec<[DotRange; FEW]>);
 
 impl LiveBefore {
@@ -27,7 +27,7 @@ impl LiveBefore {
         Self(cell.dot_ranges().collect())
     }
 
-    /// What is live no more, of some events.
+    /// Returns the events in `of` that were live before the change and are no longer in `cell`.
     pub(super) fn gone(&self, cell: &impl DotStore, of: &CausalContext) -> CausalContext {
         let before: CausalContext = self.0.iter().copied().collect();
         before
@@ -35,11 +35,11 @@ impl LiveBefore {
             .difference(&cell.dot_ranges().collect())
     }
 
-    /// I1: checks that what is live now was live before, or is among the events just minted; and I5: that no
-    /// winner went without another. Linear in the live events of the cell.
+    /// Checks a changed cell, in time linear in its live events.
     ///
     /// # Panics
-    /// If it is not so.
+    /// If a live dot is neither in `minted` nor was live before (I1), or if the change emptied a
+    /// cell that discards losing writes (I5).
     pub(super) fn check_minted<C: DotStore>(&self, cell: &C, minted: DotRange) {
         assert!(
             !C::FORGETS_LOSERS || !cell.is_bottom() || self.0.is_empty(),
@@ -50,7 +50,7 @@ impl LiveBefore {
         if is_few && cell.dot_ranges().all(is_plain) {
             return;
         }
-        // A run may have been split, or united with another.
+        // The change may have split or merged ranges.
         let mut allowed: CausalContext = self.0.iter().copied().collect();
         allowed.insert_range(minted);
         let strange = cell.dot_ranges().find(|run| !allowed.contains_range(*run));
@@ -78,7 +78,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
                     let own = live.chain(covered).filter(|run| run.replica == self.id);
                     own.map(|run| run.last).max().unwrap_or(0)
                 }
-                // What is live and what is covered is inside the claim.
+                // The context includes all live and covered dots.
                 Claim::Context(known) => known.last_counter(self.id),
             },
             Listing::Interval(listing) => listing.known().last_counter(self.id),
@@ -105,7 +105,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         }
     }
 
-    /// A dot that the listing names for another event than this replica does, or twice.
+    /// Returns a dot that `listing` uses under two keys, or for a different event than this
+    /// replica.
     fn conflict(&self, listing: &Listing<K, C>) -> Option<Dot> {
         let mut unnamed = Vec::new();
         let found = match listing {
@@ -123,9 +124,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         found.or_else(|| self.live_of(&unnamed.into_iter().collect()))
     }
 
-    /// The same of one key with the cell that is listed for it, and other events of the key. Events that are known here
-    /// and not live under the key are added to `unnamed` where the log does not say that they are of the key: none of
-    /// them may be live here.
+    /// Returns a conflicting dot among the listed `cell` of `key` and its covered dots, `of_key`.
+    ///
+    /// Some events are known here, are not live under `key`, and are not checked against the log.
+    /// These are added to `unnamed`, and the caller must check that none is live under another key.
     fn conflict_under(
         &self,
         key: &K,
@@ -154,7 +156,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         })
     }
 
-    /// One of some events that is live under any key.
+    /// Returns a dot in `events` that is live under any key, by scanning the entries.
     fn live_of(&self, events: &CausalContext) -> Option<Dot> {
         if events.is_empty() {
             return None;

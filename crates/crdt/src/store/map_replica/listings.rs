@@ -1,4 +1,4 @@
-//! What a replica of a map tells others of one key.
+//! Builds the delta for one key of a map replica.
 
 use alloc::sync::Arc;
 use core::fmt::Debug;
@@ -41,7 +41,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         is_held.then(|| self.listing(key, [dot], |known| Arc::new(self.events_of(known))))
     }
 
-    /// The listing of one key; `claim` builds the context where the cell does not prove itself.
+    /// Builds the delta for `key`. Calls `claim` only if the cell needs a causal context to be
+    /// merged.
     fn listing(
         &self,
         key: K,
@@ -52,7 +53,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.list(key, cell, covered, claim)
     }
 
-    /// The listing of one key that holds `cell`.
+    /// Builds the delta for `key` from its current `cell`.
     pub(super) fn list(
         &self,
         key: K,
@@ -69,8 +70,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Listing::Key(listing.expect("a listing of a valid map is valid"))
     }
 
-    /// What a listing says to know. Who told this replica what closed writers have left may have been wrong: what is
-    /// listed is left.
+    /// Returns the causal context to send with `cell`. If any writer is closed, this adds the live
+    /// and covered dots, because a peer's record of the surviving events may wrongly omit them.
     fn claim(&self, mut known: Arc<CausalContext>, cell: &C, covered: &[Dot]) -> Claim {
         if !self.closed.is_empty() {
             let known = Arc::make_mut(&mut known);
