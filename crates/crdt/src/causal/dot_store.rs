@@ -171,8 +171,8 @@ pub(crate) fn count_digest(store: &impl DotStore) -> u128 {
 
 #[inline]
 pub(crate) fn digest_of_range(range: DotRange) -> u128 {
-    // The finaliser of MurmurHash3 (Appleby), several times with different inputs: no linear relation
-    // between the parts of a range survives it.
+    // Applies the finaliser of MurmurHash3 (Appleby) several times with different inputs, so that
+    // no linear relation between the fields of a range survives.
     const fn mix(mut x: u64) -> u64 {
         x ^= x >> 33;
         x = x.wrapping_mul(0xff51_afd7_ed55_8ccd);
