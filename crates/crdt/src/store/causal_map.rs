@@ -53,8 +53,8 @@ use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 /// takes time proportional to its contents.
 ///
 /// A snapshot (`clone`) takes constant time and shares memory with the map. While a snapshot
-/// exists, the first change copies one pointer per 32 keys, and each change copies the block that
-/// it modifies. A snapshot has no hash index, so its lookups take logarithmic time.
+/// exists, the first change copies one pointer per 4 KiB of entries, and each change copies the
+/// block that it modifies. A snapshot has no hash index, so its lookups take logarithmic time.
 ///
 /// Each live key uses memory for the key, the cell and its dot, plus about 30 bytes. A deleted key
 /// uses no memory once its tombstone is purged. Multi-value maps have no tombstones and free a
