@@ -1,6 +1,7 @@
 //! Pipelined writes that read their key first, such as DEL and SREM.
 
 use super::*;
+use crate::model::store::Steps;
 use proptest::prelude::*;
 
 /// Sends a pipeline, and returns the requests that the node gets in each round trip.
@@ -216,6 +217,63 @@ const COMMANDS: [&str; 16] = [
     "NONSENSE",
 ];
 
+/// Removes the reads of a string. An `INCR` checks the key's type in the request that writes, or in
+/// an earlier one if it waits behind another write.
+fn without_reads(steps: &Steps) -> Steps {
+    let mut steps = steps.clone();
+    if let Steps::String(steps) = &mut steps {
+        steps.retain(|step| !step.is_read());
+    }
+    steps
+}
+
+/// Asserts that `commands` have the same replies and writes in a pipeline as one at a time.
+fn check_pipeline(commands: &str, forwards: bool, mode: ClusterMode) {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
+    let runtime = runtime.expect("a runtime");
+    let [pipelined, serial] = [4096, 1].map(|max_pipeline| {
+        let fake = Arc::new(Fake::new(Limits {
+            max_pipeline,
+            ..Limits::default()
+        }));
+        fake.state().forwards = forwards;
+        fake.state().mode = mode;
+        let replies = runtime.block_on(converse(&fake, commands));
+        let state = fake.state();
+        let writes = state
+            .submitted
+            .iter()
+            .filter(|request| request.operation.is_write());
+        // A node that forwards may reorder the writes of different keys.
+        let writes: Vec<_> = writes.filter(|_| !forwards).cloned().collect();
+        let steps = state
+            .submitted_steps
+            .iter()
+            .filter(|it| it.steps.is_write() && !forwards);
+        let steps: Vec<_> = steps
+            .map(|it| (it.key.clone(), without_reads(&it.steps)))
+            .collect();
+        let order = (!forwards).then(|| state.written_keys.clone());
+        (
+            replies,
+            writes,
+            steps,
+            order,
+            state.values.clone(),
+            state.records.clone(),
+        )
+    });
+    assert_eq!(pipelined, serial);
+}
+
+#[test]
+fn increment_behind_a_waiting_write_of_another_key_writes_like_one_at_a_time() {
+    let commands = "SET b v\nSREM b x\nSREM a x\nINCR b\n";
+    check_pipeline(commands, false, Upgraded);
+}
+
 proptest! {
     #[test]
     fn a_pipeline_replies_and_writes_like_its_commands_one_at_a_time(
@@ -223,24 +281,7 @@ proptest! {
         forwards: bool,
         mode in prop_oneof![3 => Just(Upgraded), 1 => Just(Legacy)],
     ) {
-        let lines = commands.iter().map(|(n, key)| COMMANDS[*n].replace('#', key));
-        let lines: Vec<String> = lines.collect();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.expect("a runtime");
-        let [pipelined, serial] = [4096, 1].map(|max_pipeline| {
-            let fake = Arc::new(Fake::new(Limits { max_pipeline, ..Limits::default() }));
-            fake.state().forwards = forwards;
-            fake.state().mode = mode;
-            let replies = runtime.block_on(converse(&fake, &(lines.join("\n") + "\n")));
-            let state = fake.state();
-            let writes = state.submitted.iter().filter(|request| request.operation.is_write());
-            // A node that forwards may reorder the writes of different keys.
-            let writes: Vec<_> = writes.filter(|_| !forwards).cloned().collect();
-            let steps = state.submitted_steps.iter().filter(|it| it.steps.is_write() && !forwards);
-            let steps: Vec<_> = steps.map(|it| (it.key.clone(), it.steps.clone())).collect();
-            let order = (!forwards).then(|| state.written_keys.clone());
-            (replies, writes, steps, order, state.values.clone(), state.records.clone())
-        });
-        prop_assert_eq!(pipelined, serial);
+        let lines = commands.iter().map(|(n, key)| COMMANDS[*n].replace('#', key) + "\n");
+        check_pipeline(&lines.collect::<String>(), forwards, mode);
     }
 }
