@@ -48,8 +48,9 @@ pub use native::{Client, Error, SharedDocument, Token};
 /// - `texts` is optional. It names the `Text`, `RichText` and `Json` fields that get `splice`,
 ///   cursors and editors. Write `header.title` for a field of a nested struct.
 /// - An edit gets an [`Edit`](crdt::Edit), and then arguments that implement `Deserialize`. It can
-///   use `?` on any error that implements `Display`. The changes before an error stay, so check
-///   first. An edit must not panic, because that makes the module unusable.
+///   use `?` on any error that implements `Display`. An error does not undo the changes that the
+///   edit has already made, so validate the arguments before you change anything. An edit must not
+///   panic, because that makes the module unusable.
 ///
 /// If the struct is in another module, import its derived trait too, here `CardEdit`.
 ///

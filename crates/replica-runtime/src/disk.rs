@@ -7,11 +7,16 @@
 //!
 //! # Start-up state
 //!
-//! The store records its owner and how its last run ended, in the same transactions as the data.
-//! From this record, [`Store::standing`] decides whether the node keeps its incarnation, needs a
-//! new incarnation and uses the data only to shorten recovery, or has no data. It detects a
-//! restored snapshot, and a shutdown that may have lost acknowledged writes, regardless of the
-//! current configuration.
+//! The store records which node it belongs to and how that node last stopped, in the same
+//! transactions as the data. From this record, [`Store::standing`] tells three cases apart:
+//!
+//! - The data is complete. The node keeps its incarnation, and so its replica ID.
+//! - The data may lack writes. The node starts a new incarnation, and uses the data only to shorten
+//!   its recovery.
+//! - The store has no data.
+//!
+//! The second case covers a restored snapshot, and a shutdown that may have lost acknowledged
+//! writes. The store detects both from its record, regardless of the current configuration.
 //!
 //! # Corruption
 //!

@@ -24,8 +24,8 @@ const MIN_CELL_BYTES: usize = 256 << 10;
 /// `#[derive(Crdt)]`. It needs the feature `documents`.
 ///
 /// The cost of a write depends on the size of the change, a struct can gain fields, and documents
-/// can have different types. With the feature `websocket`, `Node::sync_server` lets devices edit
-/// them too, also offline.
+/// can have different types. With the feature `websocket`, `Node::sync_server` lets devices, such
+/// as browsers, edit the documents too, also offline.
 ///
 /// ```
 /// use crdt::{Counter, Crdt, Text}; // with the feature `derive`
@@ -49,17 +49,18 @@ const MIN_CELL_BYTES: usize = 256 << 10;
 /// ```
 ///
 /// A document's key is its name, so [`Node::subscribe`] and [`Node::local_keys`] report names.
-/// [`max_value_bytes`](replica::Config::max_value_bytes) limits its encoded size, and the node
-/// raises `max_cell_bytes` to at least 16 times that. Reads and writes use
-/// [`Level::Quorum`](crate::Level::Quorum), so a gossip cluster refuses them.
+/// [`max_value_bytes`](replica::Config::max_value_bytes) limits a document's encoded size. The key
+/// holds the document's changes until they are compacted, so the node raises `max_cell_bytes` to at
+/// least 16 times that limit. Reads and writes use [`Level::Quorum`](crate::Level::Quorum), so a
+/// gossip cluster refuses them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Documents;
 
 /// One document of a cluster, for server code. See [`Documents`].
 ///
-/// The node keeps the decoded document for 10 to 20 seconds after a call. The closures run while it
-/// is locked, so keep them short.
+/// The node keeps the decoded document for 10 to 20 seconds after a call. The closures that you
+/// pass to this handle's methods run while the document is locked, so keep them short.
 #[derive(Debug, Clone)]
 pub struct DocumentHandle<T> {
     node: Node<Documents>,

@@ -3,13 +3,16 @@
 //! The Redis server `replicad` uses this module to run two keyspaces with its own wire format. Most
 //! applications do not need it.
 //!
-//! - A [`Machine`] wraps one or two sans-IO [`replica::Node`]s.
-//! - An [`Actor`] drives a machine. It commits the machine's changes to a [`Disk`] before it releases
-//!   messages and replies. Other tasks reach it through a [`Mailbox`] and a [`Control`].
+//! - A [`Machine`] is the node's state machine. It wraps one sans-IO [`replica::Node`] for each of
+//!   its one or two keyspaces.
+//! - An [`Actor`] is the node's event loop. It passes a batch of inputs to the state machine,
+//!   commits the resulting changes to a [`Disk`], and only then sends the resulting messages and
+//!   replies. Other tasks reach the event loop through a [`Mailbox`] and a [`Control`].
 //! - A [`Host`] connects an actor to a [`Transport`]. It bootstraps or joins the cluster, loads the
-//!   node from its [`Home`], follows the members of the layout, detects failed peers and shuts the
-//!   node down.
-//! - A [`Service`] gives a host the parts that depend on the machine's type.
+//!   node from its [`Home`] (its durable state), updates the transport's peers when the members
+//!   change, detects failed peers and shuts the node down.
+//! - A [`Service`] gives a host the code that depends on the type of the state machine: loading it,
+//!   and encoding and decoding its messages.
 
 mod actor;
 mod admission;
@@ -66,8 +69,9 @@ const MAX_EVENTS: usize = 1 << 10;
 
 /// The parts of a node that depend on its [`Machine`] and its wire format.
 pub trait Service: Send + Sync + 'static {
-    /// Loads the machine from `home` and spawns its actor. Returns the actor's control and the store's
-    /// [reader](Disk::reader). The host calls this once, on a thread that may block.
+    /// Loads the node's state machine from `home`, and spawns the event loop ([`Actor`]) that
+    /// drives it. Returns the event loop's [`Control`] and the store's [reader](Disk::reader). The
+    /// [`Host`] calls this once, on a thread that may block.
     ///
     /// # Errors
     /// Fails if the store cannot be used.
@@ -78,8 +82,9 @@ pub trait Service: Send + Sync + 'static {
         home: &mut dyn Home,
     ) -> Result<(Control, Option<StoreReader>), BeginError>;
 
-    /// Decodes a peer's frame, and passes it to the actor or to [`Host::handle_standing`]. It MUST NOT
-    /// block.
+    /// Decodes a peer's frame, and passes the message on: a peer's bootstrap state to
+    /// [`Host::handle_standing`], and a protocol message to the node's [`Actor`]. This method MUST
+    /// NOT block.
     ///
     /// # Errors
     /// Fails if the frame is not a message. The host counts such frames.
@@ -103,14 +108,16 @@ pub trait Service: Send + Sync + 'static {
         let _ = home;
     }
 
-    /// Returns whether the node joins a cluster that the transport reports through
-    /// [`Handler::cluster`]. That is safe only if the transport has compared all cluster-wide settings.
+    /// Returns whether a node without a cluster may join a peer's cluster as soon as the transport
+    /// reports that cluster through [`Handler::cluster`]. Returning `true` is safe only if the
+    /// transport's handshake compares all cluster-wide settings of the two nodes.
     fn trusts_handshake(&self) -> bool {
         false
     }
 }
 
-/// One node of a cluster of processes: its connections, its membership and its actor.
+/// One node of a cluster of processes: its connections, its membership and its event loop
+/// ([`Actor`]).
 ///
 /// Create a host, give its [`handler`](Self::handler) to a transport, and then call
 /// [`connect`](Self::connect) and [`start`](Self::start).
@@ -190,12 +197,14 @@ impl Host {
         &self.peers
     }
 
-    /// Returns the node's cluster, once its actor runs.
+    /// Returns the ID of the node's cluster, or `None` until [`start`](Self::start) has started the
+    /// node's event loop.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.running.get().map(|(cluster, _)| *cluster)
     }
 
-    /// Returns the handle that signals the actor and reads its health, or `None` before it runs.
+    /// Returns the handle that sends signals to the node's event loop and reads its health, or
+    /// `None` before the event loop has started.
     pub fn control(&self) -> Option<&Control> {
         self.running.get().map(|(_, control)| control)
     }
@@ -210,7 +219,8 @@ impl Host {
         }
     }
 
-    /// Returns a reader of the store while the actor runs on a [`Store`](crate::disk::Store).
+    /// Returns a reader of the node's store. Returns `None` unless the node is running and keeps
+    /// its data in a [`Store`](crate::disk::Store).
     pub fn store(&self) -> Option<StoreReader> {
         lock(&self.store).clone()
     }
@@ -276,7 +286,8 @@ impl Host {
         }
     }
 
-    /// Tells a peer which cluster this node belongs to. Does nothing before the actor runs.
+    /// Tells a peer which cluster this node belongs to. Does nothing before the node's event loop
+    /// has started.
     pub fn announce_cluster(&self, to: NodeId) {
         if let Some(cluster) = self.cluster() {
             self.send(
@@ -287,8 +298,9 @@ impl Host {
         }
     }
 
-    /// Asks this node to propose a new cluster. The channel gets the cluster's ID once the actor runs.
-    /// It is closed instead if the node is already joining a cluster.
+    /// Asks this node to propose a new cluster. The returned channel gets the cluster's ID once the
+    /// node's event loop has started. The channel is closed instead if the node is already joining
+    /// a cluster.
     pub fn bootstrap(&self) -> oneshot::Receiver<ClusterId> {
         let (done, cluster) = oneshot::channel();
         let _closed = self.events.try_send(Event::Bootstrap(done));

@@ -44,17 +44,20 @@ pub trait Transport: Send + Sync + 'static {
         let _ = peers;
     }
 
-    /// Replaces the peers that a gossip node has learned besides those that it lists. Each address is
-    /// from another node's [`address_of`](Self::address_of). It MUST NOT block.
+    /// Replaces the list of *learned* peers: the nodes that a gossip node has heard of from its
+    /// peers, in addition to those in its configuration. Each address comes from
+    /// [`address_of`](Self::address_of) on another node. This method MUST NOT block.
     ///
-    /// The node uses a learned peer once that is [reachable](Handler::reachable). The default does
-    /// nothing, which suits a transport that reports all nodes by itself.
+    /// The node gossips with a learned peer once the transport reports the peer as
+    /// [reachable](Handler::reachable). The default does nothing, which suits a transport that
+    /// reports all nodes by itself.
     fn set_learned_peers(&self, peers: &[(NodeId, Option<String>)]) {
         let _ = peers;
     }
 
-    /// Returns the address at which `node` can be reached, which may be this node. Plans record
-    /// these addresses in the layout. The default is `None`, for a transport without addresses.
+    /// Returns the address at which `node` can be reached. `node` may be this node's own ID. A
+    /// layout change records these addresses in the new layout. The default is `None`, for a
+    /// transport without addresses.
     fn address_of(&self, node: NodeId) -> Option<String> {
         let _ = node;
         None
@@ -98,8 +101,9 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (peer, versions);
     }
 
-    /// Reports the cluster of the peer `from` to a node that was started without one
-    /// ([`TransportOptions::cluster`](tcp::TransportOptions::cluster)). The default does nothing.
+    /// Reports which cluster the peer `from` belongs to, if this node was started without a cluster
+    /// ID ([`TransportOptions::cluster`](tcp::TransportOptions::cluster)). The default does
+    /// nothing.
     ///
     /// It may be called more than once. A node that joins the cluster stores the ID and then calls
     /// [`set_cluster`](tcp::TcpTransport::set_cluster).
@@ -113,7 +117,8 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (from, cluster);
     }
 
-    /// Replies to `node`, which asks to [join](tcp::join) and has the data of `cluster`, if any.
+    /// Returns an invitation for `node`, which has asked to [join](tcp::join) this node's cluster.
+    /// If `node` already has data, `cluster` is the cluster that its data belongs to.
     ///
     /// # Errors
     /// Fails if the node may not join now. The default always fails.

@@ -83,19 +83,20 @@ impl<V: Value> Node<V> {
 
     /// Waits until this node serves requests and reaches a quorum of nodes.
     ///
-    /// A request waits for that too, but only until its timeout. Use this method where the other nodes
-    /// may start much later.
+    /// A request waits for the same conditions, but only until its timeout. Use this method where
+    /// the other nodes may start much later.
     ///
     /// # Errors
     /// Fails if the node has stopped or failed, or cannot join its peers because of a [`Mismatch`].
-    /// Also fails if the node has to recover, but is [outdated](Error::Outdated).
+    /// Also fails if the node has to recover its data, but [cannot decode](Error::Outdated) what
+    /// its peers send.
     pub async fn ready(&self) -> Result<(), Error> {
         self.engine.ready().await
     }
 
     /// Returns a snapshot of this node's state, without contacting its peers.
     ///
-    /// While any key has a deadline, this takes time linear in the number of keys.
+    /// While any key is set to expire, this takes time linear in the number of keys.
     pub fn status(&self) -> Status {
         Status::of(&self.engine)
     }
@@ -169,9 +170,9 @@ impl<V: Value> Node<V> {
     /// they are too few to guarantee that it has every write. Acknowledged writes that only the
     /// missing replicas held are lost.
     ///
-    /// A node that has lost its data recovers by itself. This is needed only after a majority of the
-    /// nodes has lost its data at once, or was restored from [snapshots](Self::snapshot). Call it on
-    /// those nodes, and only on an operator's decision.
+    /// A node that has lost its data recovers by itself. This method is needed only if a majority
+    /// of the nodes have lost their data at once, or were restored from
+    /// [snapshots](Self::snapshot). Call it on those nodes, and only on an operator's decision.
     ///
     /// # Errors
     /// Fails if the node is not running.

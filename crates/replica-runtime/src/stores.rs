@@ -29,7 +29,8 @@ use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 #[non_exhaustive]
 pub struct Majority;
 
-/// The timestamped store: strings with the caller's timestamps, and requests at level `Sloppy`.
+/// The timestamped store: strings with timestamps that the caller supplies. Requests run at level
+/// `Sloppy`, at which other nodes stand in for unreachable replicas.
 ///
 /// Each key is on K = (N + 1) / 2 of the N founding nodes, unless you set the
 /// [replication factor](Builder::replication_factor). A write needs (K + 1) / 2 nodes.
@@ -49,10 +50,11 @@ pub struct Causal;
 
 /// The sibling store: all concurrent values with their vector clocks, and requests at level `One`.
 ///
-/// Entry `i` of a clock belongs to the node with the ID `i + 1`. A value's clock is the join of the
-/// clocks that it replaced, with the writing node's entry set to that node's update counter. The
-/// store has one partition unless you shard it; a node then has one update counter for each
-/// partition. Under gossip, a node counts from 1 again after each restart.
+/// Entry `i` of a clock belongs to the node with the ID `i + 1`. Each node counts its writes in an
+/// update counter. A new value's clock is the entry-wise maximum of the clocks of the values that
+/// it replaced, with the writing node's entry set to that node's update counter. The store has one
+/// partition unless you shard it; a node then has one update counter for each partition. Under
+/// gossip, a node counts from 1 again after each restart.
 ///
 /// Replicas detect concurrency by the unique ID (dot) of each write, and not by these clocks. They
 /// therefore also keep concurrent values whose clocks look ordered, for example because a node lost

@@ -59,7 +59,7 @@ const MAX_UNAUTHORISED_BUFFERS: usize = 32;
 pub enum Access {
     /// The device may not open the document.
     Denied,
-    /// The device may read the document and show its presence.
+    /// The device may read the document, and publish presence data such as its cursor.
     Read,
     /// The device may also create the document, and change or erase any part of it.
     Write,
@@ -98,7 +98,8 @@ struct Served {
 }
 
 impl Node<Documents> {
-    /// Returns a server for devices. Name its types with [`Server::documents`].
+    /// Returns a WebSocket server through which devices edit this node's documents. Register the
+    /// document types that it serves with [`Server::documents`].
     ///
     /// The server calls `authorise` whenever a device opens a document, and again at the interval
     /// [`Limits::reauthorise`]. If the answer changes, the device opens the document again with a
@@ -144,7 +145,7 @@ impl Server {
         self
     }
 
-    /// Returns a router that accepts devices at `/`, to nest in your own.
+    /// Returns a router that accepts devices at `/`, to nest in your own axum router.
     ///
     /// Set `TCP_NODELAY` on your listener with axum's `tap_io`, or an edit can wait for 40 ms.
     pub fn routes<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
@@ -154,7 +155,7 @@ impl Server {
     }
 
     /// Accepts devices at `ws://ADDRESS/` until the future is dropped. When the node stops, its
-    /// devices move to another one.
+    /// devices reconnect to another node.
     ///
     /// On a public network, put a proxy in front. It must provide TLS, and time out connections
     /// that never finish their HTTP request.

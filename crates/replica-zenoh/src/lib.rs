@@ -53,7 +53,8 @@ impl Network {
         Ok(Self { session, keys })
     }
 
-    /// Returns the builder of the node `id`, which lists the nodes with the IDs in `peers`.
+    /// Returns a builder for the node `id` that uses this zenoh network as its transport. `peers`
+    /// holds the IDs of the other nodes, as in [`Builder::transport`].
     pub fn node(&self, id: u32, peers: impl IntoIterator<Item = u32>) -> Builder {
         let network = self.clone();
         let start = move |handler| network.transport(NodeId(id), handler);
@@ -86,7 +87,8 @@ impl Network {
 
     /// Asks the running members of a quorum cluster to invite the node `id`. Changes nothing.
     ///
-    /// Pass the result to [`Builder::invitation`]. The node stores it, so it needs none to restart.
+    /// Pass the result to [`Builder::invitation`]. The node stores the invitation with its data, so
+    /// it does not need a new one to restart.
     ///
     /// # Errors
     /// Fails if no member replies, or if a member reports that the ID is in use or was removed.

@@ -43,9 +43,10 @@ pub trait Backend: Send + Sync + 'static {
     /// forwards to a replica may overtake each other.
     fn submit(&self, request: StoreRequest) -> PendingAnswer;
 
-    /// Submits a request for a string like [`submit`](Self::submit), and reports to `probe` if the
-    /// key holds no counter, set or hash. That report saves the caller a second read. The default
-    /// implementation never reports.
+    /// Submits a request for a string like [`submit`](Self::submit), and also checks whether the
+    /// key holds a counter, set or hash. If it holds none, the node records that in `probe`, so the
+    /// caller need not read the other keyspace. The default implementation leaves `probe`
+    /// unchanged.
     fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
         let _ = probe;
         self.submit(request)
@@ -55,8 +56,9 @@ pub trait Backend: Send + Sync + 'static {
     /// in the queue when this method returns.
     ///
     /// Steps and the requests of [`submit`](Self::submit) share one queue. A replica of the key
-    /// executes its lists of steps in the order of the calls. A request of `submit` can overtake
-    /// steps that are still reading, and a read can see steps that were submitted after it.
+    /// executes its lists of steps in the order of the calls. The order has two exceptions. A
+    /// request of `submit` can overtake earlier steps that are still reading the key from other
+    /// replicas, and a read can see the effect of steps that were submitted after it.
     ///
     /// Steps fail until the cluster [is upgraded](Self::is_upgraded).
     fn submit_steps(&self, request: StepRequest) -> PendingSteps {
@@ -73,7 +75,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Checks that the cluster [is upgraded](Self::is_upgraded).
     ///
     /// # Errors
-    /// Names the nodes that are old, or whose version is unknown.
+    /// Fails if a node may still run version 0.1.0. The error names the nodes that do, and those
+    /// whose version is unknown.
     fn check_upgraded(&self) -> Result<(), NotUpgraded> {
         Err(NotUpgraded::default())
     }
@@ -177,9 +180,9 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async { page.await.map(KeyPage::from) })
     }
 
-    /// Returns a page like [`scan_kinds`](Self::scan_kinds) of the whole cluster, from as many
-    /// replicas of each partition as a read at `level` needs. A key on which those replicas disagree
-    /// has empty [`Kinds`], and only a read can tell whether it exists.
+    /// Returns a page of keys like [`scan_kinds`](Self::scan_kinds), but for the whole cluster. For
+    /// each partition, it asks as many replicas as a read at `level` needs. A key on which those
+    /// replicas disagree has empty [`Kinds`], and only a read can tell whether it exists.
     ///
     /// # Errors
     /// If the page would not cover every partition.
@@ -313,7 +316,8 @@ pub struct HorizonReport {
     pub horizon: Timestamp,
     /// The nodes that confirmed the horizon.
     pub raised: Vec<NodeId>,
-    /// The nodes that did not confirm. No tombstone is purged until they have the horizon too.
+    /// The nodes that did not confirm the horizon. No tombstone is purged until these nodes have
+    /// raised their horizon too.
     pub silent: Vec<NodeId>,
 }
 

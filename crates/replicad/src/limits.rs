@@ -33,9 +33,10 @@ pub struct Limits {
     pub max_connections_per_address: usize,
     /// The number of password attempts from one IP address that may be in progress together.
     ///
-    /// The node accepts a password that it has already verified without the slow hash, so a client
-    /// can rule out this many guesses quickly. Further attempts from that address wait, even those
-    /// with the right password.
+    /// Once a client has sent the right password, the node recognises it at once, without the slow
+    /// Argon2 hash. An attacker can therefore tell that a guess is wrong as soon as the reply is
+    /// delayed, and this setting limits how many guesses can be tested that way at a time. Further
+    /// attempts from that address wait, even those with the right password.
     pub max_guesses_per_address: usize,
     /// The timeout for the TLS handshake. A client then has the same time to authenticate.
     pub handshake_timeout: Duration,
@@ -47,15 +48,17 @@ pub struct Limits {
     /// idle connections.
     pub idle_timeout: Option<Duration>,
     /// The maximum number of commands in flight on one connection. At the limit, the node stops
-    /// reading from the connection. This number also bounds the keys in flight of multi-key
-    /// commands.
+    /// reading from the connection. For commands with several keys, this number also limits how
+    /// many of their keys are in flight.
     pub max_pipeline: usize,
-    /// The most bytes of commands in flight on one connection, including replies that need no
-    /// request. At the limit, the node stops reading from the connection.
+    /// The most bytes of commands in flight on one connection, including the replies that the front
+    /// end produces without a request to the store. At the limit, the node stops reading from the
+    /// connection.
     ///
-    /// Read results that wait behind earlier replies have a separate budget of the same size. The
-    /// node drops a result that does not fit, and repeats the read when its reply is due. A single
-    /// command or result may exceed the limit.
+    /// Replies are sent in order, so the result of a read may have to wait for earlier replies.
+    /// Such results have a separate budget of the same size. The node drops a result that does not
+    /// fit, and repeats the read once the earlier replies have been sent. A single command or
+    /// result may exceed the limit.
     pub max_pipeline_bytes: usize,
     /// The most bytes of large commands (64 KiB or more) in flight on all connections together.
     /// Further large commands wait, so that they do not queue up in front of small ones. The node
@@ -71,9 +74,10 @@ pub struct Limits {
     pub max_unfinished_bytes: usize,
     /// The most bytes of unread replies on all connections together.
     ///
-    /// Above the limit, a connection with at least 64 KiB unread buffers no more read results: the
-    /// node repeats each read when its reply is due. The node closes such a connection if its
-    /// client reads nothing for two seconds. No client waits for another client to read.
+    /// Above the limit, the node stops buffering read results for each connection that has at least
+    /// 64 KiB of unread replies. It drops such a result, and repeats the read once the earlier
+    /// replies have been sent. The node closes such a connection if its client reads nothing for
+    /// two seconds. No client waits for another client to read.
     pub max_unread_bytes: usize,
     /// The size of a connection's output buffer, in bytes. The node encodes no more replies while
     /// the buffer is full.

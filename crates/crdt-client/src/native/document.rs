@@ -22,7 +22,8 @@ use super::{Client, Error};
 /// | the contents, the status or the presence change | [`changed`](Self::changed) |
 ///
 /// The handle is cheap to clone. After the last one is dropped, the client still uploads the edits.
-/// A closure runs while the document is locked, so it must not call this document or its client.
+/// A closure that you pass to a method runs while the document is locked, so it must not call this
+/// document or its client.
 #[derive(Clone)]
 pub struct SharedDocument<T> {
     client: Client,
@@ -56,8 +57,9 @@ impl<T: DocumentType> SharedDocument<T> {
 
     /// Gives access to the [`Document`], for example for undo, `try_change` or `fill_template`.
     ///
-    /// To import a saved file, replace the document with the opened file. Its contents merge with
-    /// the cluster's. That discards the edits of the replaced copy that no node has received.
+    /// To import a saved file, open it as a [`Document`] and assign that to the closure's argument.
+    /// The imported contents then merge with the cluster's. Edits of the replaced local copy are
+    /// lost if no node has received them yet.
     pub fn update<R>(&self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
         self.input(|it| it.update(update))
     }
@@ -95,8 +97,9 @@ impl<T: DocumentType> SharedDocument<T> {
         self.slot.with(|it| it.others().iter().map(copy).collect())
     }
 
-    /// Waits until the document is online. It then has all changes that were stored before it was
-    /// opened, and later ones arrive as they happen. While offline, this waits indefinitely.
+    /// Waits until the document is online. The local copy then has all changes that the cluster
+    /// stored before the document was opened, and later ones arrive as they happen. While offline,
+    /// this waits indefinitely.
     ///
     /// # Errors
     /// [`Error::Sync`] if the cluster does not serve the document, and [`Error::Closed`].
@@ -117,8 +120,8 @@ impl<T: DocumentType> SharedDocument<T> {
     /// Waits until the edits so far are on this device's disk.
     ///
     /// # Errors
-    /// Fails if the client has no directory or is closed, or if its last attempt to save failed. It
-    /// tries again every second.
+    /// Fails if the client has no directory or is closed, or if its last attempt to save failed.
+    /// The client retries a failed save every second.
     pub async fn saved_locally(&self) -> Result<(), Error> {
         let keeper = &self.client.keeper;
         keeper.directory.as_ref().ok_or(Error::InMemory)?;

@@ -13,8 +13,9 @@ pub struct Token(Box<dyn FnMut() -> BoxFuture<'static, Result<String, String>> +
 impl Token {
     /// Creates a token source from a function that returns a valid token.
     ///
-    /// The client calls it before it opens documents, and when a token has expired, so let it cache
-    /// its result. If it fails or takes 10 seconds, the client backs off and tries again.
+    /// The client calls `fetch` before it opens documents, and when a token has expired. These
+    /// calls can be frequent, so `fetch` should cache its token. If `fetch` fails or takes 10
+    /// seconds, the client backs off and tries again.
     pub fn from_fn<F, E>(mut fetch: impl FnMut() -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<String, E>> + Send + 'static,

@@ -17,11 +17,13 @@ pub struct Invitation {
     pub cluster: ClusterId,
     /// The settings with which the cluster was created. Later layout changes do not alter them.
     pub terms: StoreTerms,
-    /// The value type of a cluster of [`Node`](crate::Node)s. The Redis server has none.
+    /// The name of the value type that the cluster's [`Node`](crate::Node)s replicate, or `None` in
+    /// a cluster of the Redis server.
     pub value_type: Option<String>,
-    /// The version of the member's layout. The node is not ready until it has this version.
+    /// The layout version of the member that issued the invitation. The joining node is not ready
+    /// until it has learned this version.
     pub layout_version: u32,
-    /// The nodes in the member's layout, and their addresses if they are known.
+    /// The nodes in the inviting member's layout, and their addresses if they are known.
     pub members: Vec<(NodeId, Option<String>)>,
 }
 

@@ -107,8 +107,9 @@ impl StoreTerms {
 
     /// Checks that this node can use data that was written under the terms `theirs`.
     ///
-    /// The quorums are not compared. They may change while all nodes are stopped, unless reads
-    /// [would then miss writes](Self::misses_writes_under).
+    /// The quorums are not compared, because an operator may change them while all nodes are
+    /// stopped. [`misses_writes_under`](Self::misses_writes_under) detects a change after which
+    /// reads could miss existing writes.
     ///
     /// # Errors
     /// Returns the first setting that differs.
@@ -126,8 +127,8 @@ impl StoreTerms {
 
     /// Returns whether reads could miss a write that was acknowledged under the `earlier` terms.
     ///
-    /// This is the case if the read quorum has shrunk, and overlaps the current write quorum but
-    /// not the earlier one.
+    /// This is the case if the read quorum `R` has shrunk so far that `R + W > K` holds for the
+    /// current write quorum `W`, but not for the earlier one. `K` is the replication factor.
     pub const fn misses_writes_under(&self, earlier: &Self) -> bool {
         let unasked = self.replication_factor.saturating_sub(self.read_quorum);
         self.read_quorum < earlier.read_quorum

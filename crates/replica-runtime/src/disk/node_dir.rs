@@ -183,13 +183,14 @@ impl NodeDir {
             .map(|manifest| manifest.owner.cluster)
     }
 
-    /// Returns the invitation with which the node has joined, unless it is a founding member.
+    /// Returns the invitation with which the node has joined its cluster, or `None` for a founding
+    /// member.
     pub fn invitation(&self) -> Option<&Invitation> {
         self.manifest.as_ref()?.invitation.as_ref()
     }
 
     /// Durably records the cluster, the terms and the members of an invitation, so that the node
-    /// can restart without asking again.
+    /// can restart without asking a member for a new invitation.
     ///
     /// # Errors
     /// Fails if the directory belongs to another cluster, if the cluster has another value type, or
@@ -229,8 +230,8 @@ impl NodeDir {
 
     /// Returns whether the node has ever started in its cluster.
     ///
-    /// Such a node must not be bootstrapped even if its store is empty, because it has lost its
-    /// data.
+    /// If such a node has an empty store, it has lost its data. It must then recover from its
+    /// peers, and must not be bootstrapped as if the cluster were new.
     pub fn has_started(&self) -> bool {
         self.manifest
             .as_ref()
@@ -254,8 +255,9 @@ impl NodeDir {
 
     /// Returns whether the node may start empty as a founding member of its cluster.
     ///
-    /// This is the case if the node accepted the cluster's offer while it had no data, and has not
-    /// started since. It has then never held any of the cluster's data.
+    /// This is the case if the node accepted the proposal to create the cluster (its [`Offer`])
+    /// while it had no data, and has not started since. It has then never held any of the cluster's
+    /// data.
     pub fn may_bootstrap(&self) -> bool {
         let agreed = self.offer.map(|offer| offer.cluster);
         agreed.is_some() && agreed == self.cluster() && !self.has_started()

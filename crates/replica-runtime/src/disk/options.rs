@@ -55,11 +55,13 @@ pub struct StoreOptions {
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes, in addition to the operating system's page cache.
     pub cache_bytes: usize,
-    /// The size of the [log](super::Store::start_log) in bytes, between 64 KiB and 8 GiB. A checkpoint
-    /// reads a quarter to a half of it into memory.
+    /// The size of the [write-ahead log](super::Store::start_log) in bytes, between 64 KiB and 8
+    /// GiB. A checkpoint, which applies logged commits to the tables, reads a quarter to a half of
+    /// the log into memory.
     ///
-    /// Under [`SyncPolicy::Interval`], it also limits the commits that wait for a sync. Above the
-    /// limit, a commit waits until all of them are on disk.
+    /// Under [`SyncPolicy::Interval`], this size also limits the bytes of commits that are buffered
+    /// in memory until the next sync. Above the limit, a new commit waits until all buffered
+    /// commits are on disk.
     pub waiting_bytes: usize,
     /// The free disk space in bytes that [`Store::has_room`](super::Store::has_room) requires.
     pub reserve_bytes: u64,
@@ -92,7 +94,8 @@ pub struct StoreSettings {
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes.
     pub cache_bytes: usize,
-    /// The size of the log, and the bytes of commits that may wait in memory for a sync.
+    /// The size of the write-ahead log in bytes. It also limits the bytes of commits that are
+    /// buffered in memory until the next sync.
     pub waiting_bytes: usize,
     /// The free disk space in bytes below which the node rejects writes.
     pub reserve_bytes: u64,

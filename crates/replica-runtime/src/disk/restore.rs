@@ -59,13 +59,15 @@ pub enum RestoreError {
 
 /// Restores a snapshot into a new data directory.
 ///
-/// The directory belongs to the snapshot's node, unless `owner` names another node or a node of a
-/// new cluster. The store gets its final name once it is complete, and the manifest is written
+/// By default, the new directory belongs to the node from which the snapshot was taken. Pass
+/// `owner` to restore it for another node, or for a node of a new cluster. The store file is copied
+/// under a temporary name and renamed once it is complete. The directory's manifest is written
 /// last.
 ///
-/// The layout in the snapshot may be out of date too, and the node gets the current one from its
-/// peers. The restored node starts a new incarnation, because the old one may have sent peers writes that
-/// the snapshot lacks. The snapshot shortens recovery, and the other nodes supply the rest:
+/// The snapshot's data and its cluster layout may both be out of date. The node gets the current
+/// layout from its peers. It starts a new incarnation, because its previous incarnation may have
+/// sent peers writes that the snapshot lacks. The snapshot shortens recovery, and the other nodes
+/// supply the rest:
 ///
 /// - **Enough other nodes are running.** The restored node catches up and then serves. No write is
 ///   lost and no deleted key reappears, however old the snapshot is.
@@ -74,7 +76,7 @@ pub enum RestoreError {
 ///   snapshot. The cluster then holds the data of all snapshots, except values that one of them
 ///   records as deleted or overwritten. Writes made after the snapshots are lost. A write that `W`
 ///   replicas acknowledged survives if `K - W + 1` of its key's `K` replicas began their snapshots
-///   afterwards.
+///   after the acknowledgement.
 /// - **The nodes form a new cluster.** This works like the previous case, but the new cluster ID
 ///   makes the nodes reject members of the old cluster. If every node holds every key, one snapshot
 ///   can be restored for all nodes. The new cluster has the members of the snapshots' layout.

@@ -34,8 +34,9 @@ pub enum Standing {
 /// The reason why a node cannot keep its incarnation although its store has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadStart {
-    /// The last run had a weak sync policy and did not shut down cleanly, or corruption has
-    /// destroyed the layout or a part of the log.
+    /// The node did not shut down cleanly while its sync policy was not `Always`. This reason also
+    /// applies if corruption has destroyed the stored cluster layout or a part of the write-ahead
+    /// log.
     UncleanStop,
     /// The store was restored from a snapshot.
     Restored,

@@ -44,7 +44,7 @@ pub struct Store {
 impl Store {
     /// Opens the store at `path` and checks every page, or creates an empty store if there is none.
     ///
-    /// Opening changes neither the data nor the record of the last run.
+    /// Opening changes neither the data nor the store's record of how the node last stopped.
     ///
     /// # Errors
     /// Fails if the file is in use, is corrupt, has an unsupported format or has another owner, or
@@ -155,8 +155,9 @@ impl Store {
     /// `batches` must hold the initial changes of *all* partitions of both keyspaces.
     ///
     /// The transaction is synced under every policy, and also records that a run has begun. A crash
-    /// before it completes leaves the start-up state unchanged. Afterwards, a restart may continue
-    /// under the replica IDs in `batches`, if the [start-up state](Self::standing) allows that.
+    /// before the transaction completes leaves the start-up state unchanged. Once it has completed,
+    /// a restarted node may keep the replica IDs that `batches` stored, if the
+    /// [start-up state](Self::standing) allows the node to keep its incarnation.
     ///
     /// # Errors
     /// Fails if the state could not be made durable.
@@ -181,12 +182,14 @@ impl Store {
 
     /// Sends the later commits of this run to a write-ahead log, the file with the suffix `.log`.
     ///
-    /// A commit is then one append, and a background thread updates the tables. Without the log, each
-    /// commit is a transaction of the database. [`close`](Self::close) removes the log.
-    /// Until then, later runs continue the log, and version 0.1.0 refuses to open the store. So does
-    /// version 0.1.1 if a later one has created the store.
+    /// A commit is then one append, and a background thread updates the tables. Without the log,
+    /// each commit is a transaction of the database. [`close`](Self::close) removes the log. If the
+    /// log is left behind, for example by a crash, the next run continues it. While the log exists,
+    /// version 0.1.0 refuses to open the store. Version 0.1.1 refuses too if a later version
+    /// created the store.
     ///
-    /// Does nothing if the log is already in use, or if the store has no place for one.
+    /// Does nothing if the log is already in use, or if the store was opened with
+    /// [`open_medium`](Self::open_medium), which provides no backend for a log.
     ///
     /// # Errors
     /// Fails if the run was not started, or if the log cannot be created. In the second case, the store
@@ -247,8 +250,8 @@ impl Store {
     /// Commits changes, and starts to sync all commits in the background.
     ///
     /// The store accepts further commits during the sync. No new sync starts while an earlier one
-    /// is running, and the call waits for one that has run for 10 s. If the sync fails, the
-    /// next commit returns the error.
+    /// is running, and if the earlier sync has already run for 10 s, this call waits for it to
+    /// finish. If the sync fails, the next commit returns the error.
     ///
     /// # Errors
     /// Fails if an earlier sync has failed, or if the changes had to wait for the disk and could
@@ -289,8 +292,9 @@ impl Store {
 
     /// Returns a description of any corruption found since the store was opened.
     ///
-    /// A read error can come from the disk, the store or the caller's visitor. Use this method to
-    /// decide whether the store must be quarantined.
+    /// A failed read does not always mean corruption: the error can also come from the disk, or
+    /// from the callback that the caller passed to a scan. Use this method to decide whether the
+    /// store must be quarantined.
     pub fn damage(&self) -> Option<&str> {
         self.engine.damage()
     }

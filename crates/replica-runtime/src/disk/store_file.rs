@@ -44,8 +44,9 @@ pub struct PutAside {
     pub path: PathBuf,
     /// A description of the corruption.
     pub cause: String,
-    /// The partitions that were copied to the new store. All others have lost their data. If the
-    /// log was corrupt, the copies lack the commits from the corruption on.
+    /// The partitions that were copied to the new store. All other partitions have lost their data.
+    /// If the write-ahead log was corrupt, the copied partitions lack the first corrupt commit and
+    /// all later ones.
     pub saved: BTreeSet<(Space, PartitionId)>,
 }
 
@@ -98,8 +99,8 @@ impl StoreFile {
     /// Quarantines a corrupt store and salvages its intact partitions.
     ///
     /// Call this if opening the store or [`Store::damage`] reports corruption, and drop the store
-    /// first. The new store holds every intact partition and the same record of the last run. If
-    /// nothing is intact, no store is left.
+    /// first. The new store holds every intact partition and the old store's record of how the node
+    /// last stopped. If nothing is intact, no store is left.
     ///
     /// A crash during this call leaves either the corrupt store in place or no store.
     ///

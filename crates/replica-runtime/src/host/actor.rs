@@ -54,7 +54,11 @@ const IDLE_MS: u64 = 1_000;
 /// Sends a message to a peer, or drops it. It MUST NOT block.
 pub type Router<T> = Box<dyn FnMut(NodeId, T) + Send>;
 
-/// Drives a [`Machine`]: feeds it inputs, commits its changes and then releases its outputs.
+/// The event loop of a node, which drives the node's state machine ([`Machine`]).
+///
+/// Each iteration passes one batch of inputs, such as requests and peers' messages, to the state
+/// machine. It commits the resulting changes to the store, and only then sends the resulting
+/// messages and replies.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Actor<M: Machine> {
     node: NodeId,
@@ -96,13 +100,14 @@ struct Batch<M: Machine> {
 }
 
 impl<M: Machine> Actor<M> {
-    /// Creates an actor and its mailbox. `disk` MUST already hold the machine's initial state.
+    /// Creates the event loop for `machine`, and the [`Mailbox`] through which other tasks send it
+    /// inputs. `disk` MUST already hold the initial state of `machine`.
     ///
-    /// The machine's clock starts now, so the time that loading took does not count against its
-    /// timeouts.
+    /// The clock that `machine` sees starts with this call, so the time spent loading its data does
+    /// not count against its timeouts.
     ///
     /// # Panics
-    /// Panics if the machine has no keyspace, or if `limits.inputs` is out of range.
+    /// Panics if `machine` has no keyspace, or if `limits.inputs` is out of range.
     pub fn new(
         machine: M,
         disk: Box<dyn Disk>,
@@ -158,12 +163,12 @@ impl<M: Machine> Actor<M> {
         (actor, mailbox)
     }
 
-    /// Starts the actor: on its own thread if every commit waits for the disk, and otherwise as a task
-    /// of the current tokio runtime.
+    /// Starts the event loop: on its own thread if every commit waits for the disk, and otherwise
+    /// as a task of the current tokio runtime.
     ///
-    /// As a task, the actor receives requests without a thread switch, and one batch takes everything
-    /// that the other tasks have produced. That costs more than it saves if the actor must leave the
-    /// runtime for each commit.
+    /// A task receives requests without a thread switch, and handles everything that the other
+    /// tasks have queued in one batch. But a task must hand its worker thread over whenever it
+    /// blocks on the disk. If every commit blocks, those handovers cost more than the task saves.
     ///
     /// # Errors
     /// Fails if the operating system cannot start a thread.
@@ -176,7 +181,7 @@ impl<M: Machine> Actor<M> {
         Ok(())
     }
 
-    /// Starts the actor on its own thread.
+    /// Starts the event loop on its own thread.
     ///
     /// # Errors
     /// Fails if the operating system cannot start a thread.
@@ -191,8 +196,8 @@ impl<M: Machine> Actor<M> {
         })
     }
 
-    /// Runs one batch of the inputs that have already arrived. Tests can use this instead of spawning
-    /// the actor.
+    /// Runs one batch of the inputs that have already arrived. Tests can use this instead of
+    /// spawning the event loop.
     pub fn step(&mut self) {
         self.run_batch(None);
     }

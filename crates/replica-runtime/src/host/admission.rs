@@ -36,8 +36,11 @@ const RESERVE_PART_FOR_CATCHING_UP: u64 = 32;
 /// The most that a deadline adds to the weight of a cell.
 const DEADLINE_BYTES: usize = 64;
 
-/// Passes one request or message to a node, unless it has timed out or the disk has no space for
-/// it. The actor gives one to its [`Machine`](super::Machine) with each input.
+/// Admission control for one input: a client's request or a peer's message.
+///
+/// Its methods pass the input to a [`Node`], unless the request has timed out in the queue or the
+/// disk has no space for the input. The [event loop](super::Actor) gives its
+/// [`Machine`](super::Machine) an `Admission` with each input.
 #[derive(Debug, Clone, Copy)]
 pub struct Admission {
     now: Now,
@@ -58,7 +61,7 @@ impl Admission {
         }
     }
 
-    /// Returns the time of the input.
+    /// Returns the time at which the node processes the input.
     pub const fn now(&self) -> Now {
         self.now
     }
@@ -67,10 +70,11 @@ impl Admission {
         Self { waited_ms, ..self }
     }
 
-    /// Starts a request on `node`. The time that it waited in the inbox counts against its timeout.
+    /// Starts a request on `node`. The time that the request has waited in the node's input queue
+    /// counts against its timeout.
     ///
     /// # Errors
-    /// Fails if the request has expired, or is a write for which the disk has no space.
+    /// Fails if the request has already timed out, or is a write for which the disk has no space.
     pub fn request<P: Policy>(
         self,
         node: &mut Node<P>,

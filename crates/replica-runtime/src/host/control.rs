@@ -16,7 +16,8 @@ use super::{LayoutError, Machine};
 /// How often a leaving node repeats its announcement while peers still wait for its replies.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// An input that the actor never drops, even when its inbox is full.
+/// A command or notification for a node's [event loop](super::Actor). Unlike a request or a peer's
+/// message, a signal is never dropped, even when the node's input queue is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Signal {
@@ -32,7 +33,8 @@ pub enum Signal {
     Save,
     /// Ask the peers to forward their requests to other nodes.
     Leave,
-    /// Process the inputs that are already in the inbox, close the store and end.
+    /// Process the requests and messages that are already queued, close the store and end the event
+    /// loop.
     Stop,
     /// No node runs version 0.1.0 any more. See [`replica::Node::handle_upgraded`].
     Upgraded,
@@ -70,7 +72,11 @@ pub(super) enum Command {
     Status(LayoutReply<LayoutStatus>),
 }
 
-/// Signals a running actor and reads its health. No method waits for the actor's lock.
+/// A handle that sends [`Signal`]s to a node's [event loop](super::Actor), and reads the node's
+/// health.
+///
+/// No method takes the lock on the node's state machine, so the health can be read while the event
+/// loop is busy.
 #[derive(Debug, Clone)]
 pub struct Control {
     signals: mpsc::UnboundedSender<Command>,
@@ -125,21 +131,23 @@ impl Control {
         (Self { signals, health }, receiver)
     }
 
-    /// Sends a signal without waiting for its effects. A stopped actor ignores it.
+    /// Sends a signal without waiting for its effects. A stopped node ignores the signal.
     pub fn send(&self, signal: Signal) {
         let _stopped = self.signals.send(Command::Signal(signal, None));
     }
 
-    /// Sends a signal and waits until its effects are committed. Returns `false` if the actor has
-    /// stopped first.
+    /// Sends a signal and waits until its effects are committed. Returns `false` if the node stops
+    /// first.
     pub async fn apply(&self, signal: Signal) -> bool {
         let (done, applied) = oneshot::channel();
         let command = Command::Signal(signal, Some(done));
         self.signals.send(command).is_ok() && applied.await.is_ok()
     }
 
-    /// Returns the layout as of the inputs that the actor has last committed, or `None` if the
-    /// machine has a fixed layout.
+    /// Returns the node's layout, or `None` if the layout is fixed and cannot be changed.
+    ///
+    /// The node publishes its layout after each commit to its store, so a new layout appears here
+    /// only once it has been committed.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         self.health.layout.borrow().clone()
     }
@@ -148,7 +156,7 @@ impl Control {
     /// follow each other quickly may be skipped.
     ///
     /// # Errors
-    /// Fails if the layout is fixed, or if the actor stops first.
+    /// Fails if the layout is fixed, or if the node stops first.
     pub async fn layout_when(
         &self,
         mut is_wanted: impl FnMut(&Layout) -> bool,
@@ -170,7 +178,7 @@ impl Control {
     /// Returns the progress of the running layout change, as far as this node has heard of it.
     ///
     /// # Errors
-    /// Fails if the layout is fixed, or if the actor has failed or stopped.
+    /// Fails if the layout is fixed, or if the node has failed or stopped.
     pub async fn layout_status(&self) -> Result<LayoutStatus, LayoutError> {
         let (reply, status) = oneshot::channel();
         let _stopped = self.signals.send(Command::Status(reply));
@@ -181,7 +189,7 @@ impl Control {
     /// then still running.
     ///
     /// # Errors
-    /// Fails if the plan is refused, the nodes do not agree in time, or the actor fails or stops.
+    /// Fails if the plan is refused, the nodes do not agree in time, or this node fails or stops.
     pub async fn apply_plan(&self, plan: Plan) -> Result<u32, LayoutError> {
         let (reply, version) = oneshot::channel();
         let sent = self.signals.send(Command::Apply(Box::new(plan), reply));
@@ -193,19 +201,21 @@ impl Control {
         self.health.is_upgraded.load(Relaxed)
     }
 
-    /// Asks the peers to use other nodes, and waits until no peer expects a reply from this one.
+    /// Prepares a shutdown: asks the peers to forward their requests to other nodes, and waits
+    /// until no peer expects a reply from this node.
     pub async fn leave(&self) {
         while self.apply(Signal::Leave).await && self.health.is_awaited.load(Relaxed) {
             time::sleep(LEAVE_INTERVAL).await;
         }
     }
 
-    /// Completes when the actor has ended and its store is closed.
+    /// Waits until the node's event loop has ended and its store is closed.
     pub async fn ended(&self) {
         self.signals.closed().await;
     }
 
-    /// Returns the node's state as of the inputs that the actor has last committed.
+    /// Returns the node's lifecycle state. The node updates it after it has processed and committed
+    /// each batch of inputs.
     pub fn state(&self) -> NodeState {
         if self.signals.is_closed() {
             NodeState::Stopped
@@ -233,8 +243,9 @@ impl Control {
         self.health.is_disk_full.load(Relaxed)
     }
 
-    /// Returns the error with which requests fail, while a disk operation has been running for
-    /// longer than the request timeout.
+    /// Returns the error with which requests fail if the disk has stalled, and otherwise `None`.
+    /// The disk counts as stalled while one operation has been running for longer than the request
+    /// timeout.
     pub fn disk_stall(&self) -> Option<RequestError> {
         let is_stalled = self.health.is_disk_stalled.load(Relaxed);
         is_stalled.then(|| super::watchdog::timed_out(false))

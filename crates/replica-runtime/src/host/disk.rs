@@ -6,9 +6,10 @@ use std::time::Duration;
 use super::Batches;
 use crate::disk::{Room, Store, StoreReader};
 
-/// The store of a running node, as its actor uses it.
+/// The storage to which a node's [event loop](super::Actor) commits its changes.
 ///
-/// The provided methods describe a store that syncs every commit and never fills up.
+/// The default implementations of the methods suit a store that syncs every commit and never fills
+/// up.
 pub trait Disk: Send {
     /// Applies the changes in one transaction, as durably as the store's sync policy says.
     ///
@@ -16,8 +17,8 @@ pub trait Disk: Send {
     /// Fails if the changes were not applied, or may not have been. The node stops serving.
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError>;
 
-    /// Reports that all nodes are upgraded, so the store may use formats that version 0.1.0 cannot
-    /// read. The actor calls this once.
+    /// Tells the store that no node runs version 0.1.0 any more, so the store may use formats which
+    /// that version cannot read. The event loop calls this once.
     ///
     /// # Errors
     /// Fails if the store cannot change its format. The node stops serving.
@@ -25,7 +26,8 @@ pub trait Disk: Send {
         Ok(())
     }
 
-    /// Reports that the node is up, so it has recovered from any loss. The actor calls this once.
+    /// Tells the store that the node has started to serve requests, and has therefore recovered any
+    /// data that it had lost. The event loop calls this once.
     fn handle_up(&mut self) {}
 
     /// Returns whether the next commit may block.

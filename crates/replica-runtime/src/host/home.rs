@@ -47,7 +47,8 @@ pub trait Home: Send {
     /// Returns the bootstrap proposal that the node has accepted.
     fn offer(&self) -> Option<Offer>;
 
-    /// Returns the cluster-wide settings. Without them, the node invites no other nodes.
+    /// Returns the cluster-wide settings. If this returns `None`, the node issues no
+    /// [`Invitation`], so no other node can join through it.
     fn terms(&self) -> Option<StoreTerms> {
         None
     }
@@ -90,8 +91,9 @@ pub trait Home: Send {
 
     /// Opens the store, calls `build` on its data, and commits the changes that `build` returns.
     ///
-    /// The origin may be [`Origin::Bootstrap`] only if the node accepted the proposal for its cluster
-    /// and has never opened its store since.
+    /// The [`Source`](super::Source) that is passed to `build` may have the origin
+    /// [`Origin::Bootstrap`], which starts the node empty, only if the node accepted the proposal
+    /// for its cluster and has never opened its store since.
     ///
     /// # Errors
     /// Fails if the store cannot be used.
@@ -107,7 +109,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Creates the home of a node with the given keyspaces.
+    /// Creates a [`Home`] that keeps the given keyspaces of a node in a data directory.
     pub const fn new(
         dir: NodeDir,
         settings: StoreSettings,

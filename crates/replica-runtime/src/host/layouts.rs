@@ -58,15 +58,15 @@ impl Membership {
 impl Host {
     /// Returns the node's layout.
     ///
-    /// Returns `None` if the layout is fixed, before the actor runs, and until a joining node has
-    /// learned the layout of its invitation.
+    /// Returns `None` if the layout is fixed, or if the node has not started yet. A joining node
+    /// also returns `None` until it has learned the layout version that its invitation names.
     pub fn layout(&self) -> Option<Arc<Layout>> {
         let layout = self.control()?.layout()?;
         (layout.version() >= self.membership.invited_at).then_some(layout)
     }
 
     /// Returns the other members of the current layout, or the [initial peers](Self::peers) while
-    /// the node has none.
+    /// the node has no layout.
     pub fn current_peers(&self) -> Arc<[NodeId]> {
         lock(&self.links).peers()
     }
@@ -77,8 +77,8 @@ impl Host {
         self.transport.get()?.address_of(node)
     }
 
-    /// Returns whether the node has a [layout](Self::layout), and reaches as many members as the
-    /// largest quorum has. The node counts too if it is a member.
+    /// Returns whether the node has a [layout](Self::layout), and reaches enough members for the
+    /// largest read or write quorum of any partition. The node counts itself if it is a member.
     pub fn reaches_quorum(&self) -> bool {
         self.layout().is_some_and(|layout| {
             let quorums = layout.partitions().filter_map(|id| layout.quorums_of(id));
@@ -88,8 +88,10 @@ impl Host {
         })
     }
 
-    /// Plans `change` from the node's layout, and adds the known address of each member that has
-    /// none. Changes nothing.
+    /// Returns a plan that applies `change` to the node's current layout. Changes nothing.
+    ///
+    /// If a member has no address in the layout and this node knows one, the plan records that
+    /// address.
     ///
     /// # Errors
     /// Fails if the node has no current layout, if the change is impossible or unsafe, or if the
@@ -140,8 +142,8 @@ impl Host {
     /// node already has. Changes nothing.
     ///
     /// # Errors
-    /// Fails if this node is not running or not upgraded, if the clusters differ, or if the ID is
-    /// invalid, was removed or belongs to a running node.
+    /// Fails if this node is not running, if a member may still run version 0.1.0, if the clusters
+    /// differ, or if the ID is invalid, was removed or belongs to a running node.
     pub fn invite(
         &self,
         node: NodeId,

@@ -18,7 +18,7 @@ const MAX_NAMED: usize = 64;
 pub enum Origin {
     /// The cluster has never held data, so the node starts empty.
     Bootstrap,
-    /// The store has every write that the node acknowledged.
+    /// The node resumes from its own store, which has every write that the node acknowledged.
     Store,
     /// The node recovers from the other nodes. Its stored data shortens the recovery.
     Others,
@@ -70,7 +70,8 @@ impl<'a> Source<'a> {
         self
     }
 
-    /// Starts the protocol for the keyspace that manages the layout.
+    /// Creates the [`replica::Node`] of the first keyspace from the stored data. This keyspace
+    /// manages the cluster's layout.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.
@@ -84,7 +85,8 @@ impl<'a> Source<'a> {
         Node::open(config, start, stored, random(), self.now)
     }
 
-    /// Starts the protocol for a second keyspace, which uses the layout of `leader`.
+    /// Creates the [`replica::Node`] of a second keyspace from the stored data. It uses the layout
+    /// of `leader`, the first keyspace.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.
@@ -131,14 +133,16 @@ impl fmt::Debug for Source<'_> {
     }
 }
 
-/// Builds a machine with `build`, from the store that `open` opens. The machine's initial state is
-/// durable when this returns.
+/// Loads a node's state machine ([`Machine`]) from its store.
+///
+/// `open` opens the store, and `build` creates the state machine from the stored data. The initial
+/// state is durable when this function returns.
 ///
 /// # Errors
 /// The error of `open`.
 ///
 /// # Panics
-/// Panics if `open` succeeds without calling its argument.
+/// Panics if `open` succeeds without calling the [`Build`] callback that it receives.
 pub fn load<M: Machine, E>(
     open: impl FnOnce(&mut Build<'_>) -> Result<Box<dyn Disk>, E>,
     build: impl Fn(&Source<'_>) -> Result<M, StorageError>,

@@ -17,10 +17,12 @@ pub type Batches = Vec<(Space, PartitionId, WriteBatch)>;
 /// A resource that a request holds, such as a share of a memory budget. Dropping it releases it.
 pub type Permit = Box<dyn Send>;
 
-/// One or two [`replica::Node`]s that share a store and a transport.
+/// The state machine of a node process: one [`replica::Node`] for each of its one or two keyspaces,
+/// which share a store and a transport.
 ///
-/// A machine performs no I/O. It routes requests and messages to its keyspaces, and converts their
-/// outputs. The [`Actor`](super::Actor) makes its changes durable before it releases its outputs.
+/// The state machine performs no I/O. It routes requests and messages to its keyspaces, and
+/// converts their results to [`Output`]s. The event loop ([`Actor`](super::Actor)) makes the state
+/// machine's changes durable before it sends those outputs.
 pub trait Machine: Send + Sync + Sized + 'static {
     /// A client request.
     type Request: Send;
@@ -41,7 +43,7 @@ pub trait Machine: Send + Sync + Sized + 'static {
     /// Passes a request to its keyspace through [`Admission::request`].
     ///
     /// # Errors
-    /// The error of [`Admission::request`]. The actor sends it to the client.
+    /// The error of [`Admission::request`]. The event loop sends it to the client.
     fn handle_request(
         &mut self,
         id: RequestId,
@@ -52,15 +54,17 @@ pub trait Machine: Send + Sync + Sized + 'static {
     /// Passes a message to its keyspace through [`Admission::message`].
     fn handle_message(&mut self, from: NodeId, message: Self::Message, admission: Admission);
 
-    /// Returns whether a message may overtake the inbox. This should hold for
-    /// [`NodeMessage::Layout`](replica::NodeMessage::Layout), so that load cannot stall a change.
+    /// Returns whether a message may be processed ahead of the requests and messages that are
+    /// already queued. Return `true` for [`NodeMessage::Layout`](replica::NodeMessage::Layout), so
+    /// that heavy load cannot stall a layout change.
     fn is_urgent(message: &Self::Message) -> bool {
         let _ = message;
         false
     }
 
-    /// Passes the first keyspace's layout to the second with [`replica::Node::lead`]. The actor calls
-    /// this after every input. The default suits a machine with one keyspace.
+    /// Passes the first keyspace's layout to the second with [`replica::Node::lead`]. The event
+    /// loop calls this after every input. The default does nothing, which suits a node with one
+    /// keyspace.
     fn lead(&mut self, now: Now) {
         let _ = now;
     }
@@ -81,8 +85,9 @@ pub trait Machine: Send + Sync + Sized + 'static {
 
     /// Sends the result of the request `id` on `node` to its client.
     ///
-    /// The actor keeps a returned permit until the disk has caught up with the buffered commits. If
-    /// clients need permits to write, that slows down the busiest ones.
+    /// To apply backpressure, return the [`Permit`] that the request holds. The event loop then
+    /// keeps the permit until the disk has caught up with the buffered commits. If each write needs
+    /// a permit, the clients that write the most have to wait while the disk is behind.
     fn reply(
         client: Self::Client,
         node: NodeId,
@@ -96,7 +101,8 @@ pub trait Machine: Send + Sync + Sized + 'static {
     }
 }
 
-/// A message or a reply that the actor releases once the preceding changes are durable.
+/// A message or a reply that a [`Machine`] has produced. The [event loop](super::Actor) sends it
+/// once the preceding changes are durable.
 pub enum Output<M: Machine> {
     /// A message to a peer.
     Send(NodeId, M::Message),
@@ -118,8 +124,8 @@ impl<M: Machine> std::fmt::Debug for Output<M> {
 pub enum Flush {
     /// All changes.
     All,
-    /// The machine may keep changes for a later call, because the next sync is not due yet. A key
-    /// that changes several times until then is encoded only once.
+    /// The next sync to disk is not due yet, so the [`Machine`] may hold changes back for a later
+    /// call. A key that changes several times before that call is then encoded only once.
     Optional,
 }
 
@@ -128,7 +134,8 @@ pub trait Keyspace {
     /// Returns the node's configuration.
     fn config(&self) -> &Config;
 
-    /// Applies a signal. Signals that concern only the actor have no effect.
+    /// Applies a signal. [`Signal::Save`] and [`Signal::Stop`] concern only the event loop, and
+    /// have no effect here.
     fn handle_signal(&mut self, signal: Signal, now: Now);
 
     /// Returns when the next timer is due, on the clock of [`Now::elapsed_ms`].
@@ -137,8 +144,10 @@ pub trait Keyspace {
     /// Runs the timers that are due.
     fn handle_timeout(&mut self, now: Now);
 
-    /// Returns the worst state of the node's partitions. A node without partitions is up, and so is
-    /// one whose requests wait for a moment because a partition switches to new replicas.
+    /// Returns the state of the partition that is furthest from serving requests.
+    ///
+    /// A node without partitions counts as up. A partition that is switching to new replicas is
+    /// ignored, because it delays requests only briefly.
     fn state(&self) -> State;
 
     /// Returns whether a peer still waits for a reply from this node, which is leaving.
@@ -147,7 +156,7 @@ pub trait Keyspace {
     /// Returns the number of keys that hold a value.
     fn key_count(&self) -> usize;
 
-    /// Returns the number of changed keys that the next batches would encode.
+    /// Returns the number of keys whose changes have not been passed to the store yet.
     fn unsaved_keys(&self) -> usize {
         0
     }
@@ -155,10 +164,11 @@ pub trait Keyspace {
     /// Returns the sum of the partitions' counters.
     fn counters(&self) -> replica::Counters;
 
-    /// Returns the nodes whose clocks are too far ahead, and their leads in milliseconds.
+    /// Returns the nodes whose clocks are too far ahead, and by how many milliseconds.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, u64>;
 
-    /// Returns whether all nodes are known to be upgraded. See [`replica::Node::is_upgraded`].
+    /// Returns whether this node knows that no node runs version 0.1.0. See
+    /// [`replica::Node::is_upgraded`].
     fn is_upgraded(&self) -> bool {
         false
     }
@@ -179,7 +189,8 @@ pub trait Keyspace {
         let _ = (id, plan, now);
     }
 
-    /// Takes the results of plans. See [`replica::Node::take_applied`].
+    /// Removes and returns the results of the plans that were passed to
+    /// [`handle_plan`](Self::handle_plan). See [`replica::Node::take_applied`].
     fn take_applied(&mut self) -> Vec<(RequestId, Result<u32, ApplyError>)> {
         Vec::new()
     }
@@ -285,8 +296,10 @@ pub(super) fn worst(states: impl Iterator<Item = State>) -> State {
     lasting.max_by_key(severity).unwrap_or(State::Up)
 }
 
-/// Stops every partition of `node` because a commit failed. The node replaces its replies to
-/// forwarded requests in `unsent` with errors.
+/// Stops every partition of `node` because a commit failed.
+///
+/// `unsent` holds the messages that were waiting for that commit. If one of them is a reply to a
+/// forwarded request, the node sends an error instead.
 pub fn fail<P: Policy>(
     node: &mut replica::Node<P>,
     error: &StorageError,

@@ -13,16 +13,19 @@ use super::{Control, Machine};
 /// The capacity of the queue for [urgent](Machine::is_urgent) messages. Further ones use the inbox.
 pub(super) const URGENT_MESSAGES: usize = 256;
 
-/// The capacity of a node's inbox.
+/// The capacity of a node's inbox: the queue of client requests and peer messages that wait for its
+/// event loop.
 ///
-/// A full inbox rejects clients as overloaded. It drops the messages of peers, which send them
-/// again, so that two full inboxes never wait for each other.
+/// When the inbox is full, the node rejects client requests as overloaded, and drops peer messages,
+/// which the peers send again. It does not wait for space, because two nodes with full inboxes
+/// could then block each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InboxLimits {
-    /// The number of requests and messages. The maximum is 2^29.
+    /// The maximum number of queued requests and messages. It can be set to at most 2^29.
     pub inputs: usize,
-    /// The bytes of the requests' values, plus the [memory](super::wire::memory_bytes) of the
-    /// messages. An empty inbox accepts one larger value.
+    /// The maximum number of queued bytes. A request counts with the size of its values, and a
+    /// message with its [size in memory](super::wire::memory_bytes). An empty inbox accepts one
+    /// input that exceeds this limit.
     pub bytes: usize,
 }
 
@@ -52,7 +55,8 @@ pub(super) enum Input<M: Machine> {
 /// An input and the bytes of its values.
 pub(super) type Weighed<M> = (Box<Input<M>>, usize);
 
-/// Sends requests and messages to an [`Actor`](super::Actor).
+/// A handle that queues client requests and peer messages in the *inbox* of a node's event loop
+/// ([`Actor`](super::Actor)).
 pub struct Mailbox<M: Machine> {
     pub(super) node: NodeId,
     pub(super) inbox: mpsc::Sender<Weighed<M>>,
@@ -102,15 +106,15 @@ impl<M> Shared<M> {
 }
 
 impl<M: Machine> Mailbox<M> {
-    /// Returns the actor's signal channel and health.
+    /// Returns the handle that sends signals to the event loop and reads the node's health.
     pub const fn control(&self) -> &Control {
         &self.control
     }
 
-    /// Queues a request whose values have `bytes` bytes. The actor starts requests in queue order.
+    /// Queues a request whose values have `bytes` bytes. The node starts requests in queue order.
     ///
     /// # Errors
-    /// Fails if the inbox is full or the actor has stopped. The request is not executed.
+    /// Fails if the inbox is full or the node has stopped. The request is not executed.
     pub fn submit(
         &self,
         request: M::Request,
@@ -129,7 +133,7 @@ impl<M: Machine> Mailbox<M> {
     }
 
     /// Queues a peer's message whose values have `bytes` bytes, or drops it if the inbox is full.
-    /// An [urgent](Machine::is_urgent) message overtakes the inbox.
+    /// An [urgent](Machine::is_urgent) message is processed ahead of the queued inputs.
     pub fn deliver(&self, from: NodeId, message: M::Message, bytes: usize) {
         if M::is_urgent(&message)
             && let Ok(slot) = self.urgent.try_reserve()
@@ -141,8 +145,9 @@ impl<M: Machine> Mailbox<M> {
         }
     }
 
-    /// Calls `read` on the actor's thread once all earlier inputs are committed. Returns `None` if the
-    /// actor has stopped, or if its [disk has stalled](Control::disk_stall).
+    /// Calls `read` with the node's state machine, on the event loop's thread, once the changes of
+    /// all earlier inputs are committed. Returns `None` if the node has stopped, or if its
+    /// [disk has stalled](Control::disk_stall).
     ///
     /// Waits while the inbox is full, so that a busy node is not mistaken for a failed one.
     pub async fn inspect<T: Send + 'static>(
@@ -160,17 +165,19 @@ impl<M: Machine> Mailbox<M> {
         result.await.ok()
     }
 
-    /// Locks the machine for reading. The machine may hold changes that are not durable yet.
+    /// Locks the node's state machine for reading. It may hold changes that are not durable yet.
     ///
-    /// The actor is blocked until the guard is dropped.
+    /// The node's event loop is blocked until the guard is dropped.
     pub fn read(&self) -> RwLockReadGuard<'_, M> {
         self.shared.read()
     }
 
-    /// Locks the machine for reading if that needs no waiting, all its state is durable, and the actor
-    /// is running.
+    /// Locks the node's state machine for reading, without waiting. Returns `None` unless the lock
+    /// is available, all of the state is durable, and the node is running.
     ///
-    /// One durable key would not be enough: the causal context of a read includes writes to other keys.
+    /// All of the state must be durable even to read one key. A read returns a causal context,
+    /// which also covers writes to other keys, and a crash must not lose a write that a client has
+    /// seen there.
     pub fn read_durable(&self) -> Option<RwLockReadGuard<'_, M>> {
         let machine = self.shared.machine.try_read().ok()?;
         let is_current = self.shared.is_durable.load(Ordering::Acquire) && !self.inbox.is_closed();

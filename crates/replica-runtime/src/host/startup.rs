@@ -31,14 +31,14 @@ pub(super) struct Startup {
 }
 
 impl Host {
-    /// Joins the cluster, loads the store and starts the actor. Call this once, after
+    /// Joins the cluster, loads the store and starts the node's event loop. Call this once, after
     /// [`connect`](Self::connect).
     ///
-    /// A node whose home has no cluster waits until a peer reports one, or until all nodes have agreed
-    /// to create one. With `proposes`, this node proposes that.
+    /// A node that belongs to no cluster yet waits until a peer reports its cluster, or until all
+    /// nodes have agreed to create one. If `proposes` is true, this node proposes the new cluster.
     ///
     /// # Errors
-    /// Fails if the home cannot be used, or the host is stopped first.
+    /// Fails if the node's stored state cannot be used, or the host is stopped first.
     pub async fn start(self: Arc<Self>, proposes: bool) -> Result<(), BeginError> {
         let stopped = || BeginError::Interrupted("the node was stopped".into());
         let mut guard = Arc::clone(&self.startup).lock_owned().await;

@@ -36,7 +36,8 @@ pub enum InvalidMessage {
     Rest(usize),
 }
 
-/// A message that may contain a protocol message with large values.
+/// A message type that nodes exchange. It may wrap a message of the replication protocol, and its
+/// methods let [`encode`] and [`decode`] find large values and avoid copying them.
 pub trait WireFormat: Serialize + DeserializeOwned {
     /// Returns the approximate bytes of the message's entries. See [`weight`].
     fn weight(&self) -> usize;
@@ -68,7 +69,8 @@ pub fn encode_pieces(message: &impl WireFormat, min_bytes: usize) -> Frame {
     )
 }
 
-/// Decodes a received frame. A value that fills most of a large frame becomes a slice of it.
+/// Decodes a received frame. If the frame has at least 64 KiB and one value fills more than half of
+/// it, that value shares the frame's buffer instead of being copied.
 ///
 /// # Errors
 /// Fails if the frame is not exactly one message.
@@ -77,8 +79,11 @@ pub fn decode<T: WireFormat>(frame: &Bytes) -> Result<T, InvalidMessage> {
     sliced.flatten().map_or_else(|| decode_copied(frame), Ok)
 }
 
-/// Decodes a frame of any size, and makes a value that fills most of it a slice. Returns `None` if the
-/// frame needs [`decode_copied`].
+/// Decodes a frame of any size. A value that fills more than half of the frame shares the frame's
+/// buffer instead of being copied.
+///
+/// Returns `None` if the frame is invalid or cannot be decoded this way. Then call
+/// [`decode_copied`], which also reports any error.
 pub fn decode_sliced<T: WireFormat>(frame: &Bytes) -> Option<T> {
     slices::decode(frame)
 }
@@ -95,12 +100,14 @@ pub fn decode_copied<T: DeserializeOwned>(frame: &[u8]) -> Result<T, InvalidMess
     }
 }
 
-/// Remembers the last frame. Most messages go to several peers in a row, and are then encoded once.
+/// A cache of the most recently encoded message and its frame. Most messages go to several peers in
+/// a row, and with this cache they are encoded only once.
 #[derive(Debug)]
 pub struct LastFrame<T>(Option<(T, Frame)>);
 
 impl<T: WireFormat> LastFrame<T> {
-    /// Encodes `message`, or returns the last frame if `is_same` holds for the last message.
+    /// Encodes `message`. If `is_same` finds it equal to the previous message, returns the cached
+    /// frame instead.
     pub fn encode(&mut self, message: T, is_same: impl FnOnce(&T, &T) -> bool) -> Frame {
         match &self.0 {
             Some((last, frame)) if is_same(last, &message) => frame.clone(),
@@ -119,7 +126,8 @@ impl<T> Default for LastFrame<T> {
     }
 }
 
-/// Returns whether two messages are equal replication messages. Only those go to several peers.
+/// Returns whether two messages are equal replication messages. Other kinds of message never count
+/// as equal, because only replication messages go to several peers.
 pub fn is_same<C: crdt::Cell, W>(a: &NodeMessage<C, W>, b: &NodeMessage<C, W>) -> bool {
     let header = |message: &NodeMessage<C, W>| match message {
         NodeMessage::Replication { header, .. } => Some(*header),

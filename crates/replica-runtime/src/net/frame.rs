@@ -4,7 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 /// The size from which a part of a message should be a separate piece of its [`Frame`].
 ///
-/// Smaller parts are copied together when they are written, which is cheaper than one slice each.
+/// Smaller parts are copied together when they are written, which is cheaper than passing each to
+/// the operating system as a separate buffer.
 pub const LEAST_PIECE_BYTES: usize = 4 * 1024;
 
 /// The bytes of one message, as a sequence of pieces.

@@ -9,13 +9,14 @@
 //!
 //! A node dials each peer twice. It sends messages only on the connections that it dialled, and
 //! receives them only on those that it accepted. The nodes therefore never have to choose between
-//! duplicate connections, and the sender repairs each direction.
+//! duplicate connections, and when a connection breaks, the node that sends on it redials.
 //!
 //! The two connections are called *lanes*. Frames below [`TransportLimits::large_frame_bytes`] use
 //! the small lane, and all others use the large lane, so a 1 MiB value never delays a small
-//! message. The tasks of the large lane yield after each read or write. There is no order between
-//! lanes. A peer is *reachable* while both sides have connected both lanes, because its replies
-//! arrive on the lanes that it dialled.
+//! message. The tasks of the large lane yield to other tasks after each read or write. Messages on
+//! different lanes can overtake each other. A peer is *reachable* while all four connections are
+//! up: the two lanes that this node dialled carry its messages, and the two that the peer dialled
+//! carry the replies.
 //!
 //! # Frames
 //!
@@ -31,9 +32,9 @@
 //!
 //! # Membership
 //!
-//! [`Transport::set_peers`] changes the list of peers while the transport runs. A peer is dialled at
-//! its listed address, its configured address and the address that it has
-//! [announced](TcpTransport::start_open), until one of them works. A node outside the list is a
+//! [`Transport::set_peers`] changes the list of peers while the transport runs. A peer is dialled
+//! at its address in that list, its address in [`TransportOptions::peers`] and the address that it
+//! has [announced](TcpTransport::start_open), until one of them works. A node outside the list is a
 //! *guest*, and is dialled back for as long as it stays connected. A new node learns the members
 //! with [`join`].
 //!
@@ -137,12 +138,13 @@ impl TcpTransport {
     }
 
     /// Starts a transport like [`start_on`](Self::start_on) that also accepts nodes which are not
-    /// in its list of peers, and follows peers that move.
+    /// in its list of peers, and redials a peer at its new address if that address changes.
     ///
-    /// Both sides must be started this way. Each node announces its `address` in the handshake. If
-    /// the host is `0.0.0.0` or `[::]`, the receiver uses the IP address that the connection came
-    /// from. Version 0.1.0 knows no addresses, so a node announces its own only once its
-    /// [minimum version](Self::require_version) is 6.
+    /// Both ends of a connection must be started with this function. Each node announces its
+    /// `address` in the handshake. If the host is `0.0.0.0` or `[::]`, the receiver uses the IP
+    /// address that the connection came from. The handshake of release 0.1.0 has no address, so a
+    /// node announces its address only once its [minimum wire version](Self::require_version) is 6,
+    /// which excludes that release.
     ///
     /// # Errors
     /// Fails in the same cases as [`start_on`](Self::start_on).
@@ -252,8 +254,9 @@ impl TcpTransport {
     /// Returns the wire version that was negotiated when `node` last connected.
     ///
     /// For an unknown node, or before the first connection, this is the oldest version that this
-    /// node supports. If an older program replaces the peer while a frame is queued, the frame is
-    /// dropped with its connection, or the peer counts it as malformed.
+    /// node supports. The peer may restart with an older release after the caller has encoded a
+    /// frame for this version. That frame is then dropped with the old connection, or the peer
+    /// counts it as malformed.
     pub fn version(&self, node: NodeId) -> u16 {
         let earliest = self.shared.options.versions.min;
         self.shared.peers.get(node).map_or(earliest, Peer::version)
@@ -261,8 +264,8 @@ impl TcpTransport {
 
     /// Returns the versions that `node` offered in its latest handshake.
     ///
-    /// Returns `None` unless the node is connected in at least one direction, because another
-    /// program may have replaced it since.
+    /// Returns `None` if `node` is connected in neither direction, because it may have restarted
+    /// with another release since that handshake.
     pub fn offered_versions(&self, node: NodeId) -> Option<Versions> {
         self.shared.peers.get(node).and_then(Peer::offered)
     }

@@ -79,8 +79,9 @@ impl Builder {
     /// Sets the IDs and the `host:port` addresses of the other founding nodes. Without peers, node 1
     /// founds a cluster alone.
     ///
-    /// The list may include this node, so that all nodes can use the same list. Keep the same IDs
-    /// in it when the members change later.
+    /// The list may include this node, so that all nodes can use the same list. The list describes
+    /// the cluster as it was founded, so keep the same IDs in it even after nodes are added or
+    /// removed.
     pub fn peers(mut self, peers: impl IntoIterator<Item = (u32, impl ToString)>) -> Self {
         self.peers = peers
             .into_iter()
@@ -99,7 +100,8 @@ impl Builder {
     /// The node stores what it has learned with its data, so it restarts even if `seed` is gone.
     ///
     /// `start` tries to join for up to the request timeout, and then fails with `StartError::Join`.
-    /// A member serves up to 64 nodes that are not in the layout.
+    /// Each member accepts connections from up to 64 nodes that have not been added to the layout
+    /// or were removed from it.
     pub fn join(mut self, seed: impl fmt::Display) -> Self {
         self.join = Some(Join::Ask(seed.to_string()));
         self
@@ -115,7 +117,8 @@ impl Builder {
     /// Sets the `host:port` address at which the other nodes can reach this one.
     ///
     /// The default is this node's address in [`peers`](Self::peers), or else the address that it
-    /// listens on. The other nodes replace the host `0.0.0.0` with the source of its connections.
+    /// listens on. If the host is `0.0.0.0`, the other nodes use the IP address that this node's
+    /// connections come from.
     ///
     /// A node tries a peer's address in the layout, its address in `peers` and its advertised
     /// address, until one works.
@@ -156,8 +159,9 @@ impl Builder {
     /// `replica::storage::conformance`.
     ///
     /// The node reads the whole backend at start-up, and briefly holds the data twice in memory. It
-    /// cannot tell whether the backend was restored from a backup, so after each start it writes
-    /// under a new replica ID. Once it has used 512 IDs, it keeps the last one.
+    /// cannot tell whether the backend was restored from a backup, in which case its old replica ID
+    /// could give two writes the same ID. The node therefore takes a new replica ID at each start.
+    /// After 512 replica IDs, it keeps the last one across restarts.
     pub fn storage(mut self, storage: impl Storage + 'static) -> Self {
         self.place = Place::Storage(Box::new(storage));
         self
@@ -191,7 +195,8 @@ impl Builder {
         self.peers(peers.into_iter().map(|id| (id, "")))
     }
 
-    /// Shards the data, and stores each key on this many nodes. Quorums are majorities of them.
+    /// Shards the data, and stores each key on this many nodes. The read and write quorums are
+    /// majorities of a key's replicas.
     pub const fn replication_factor(mut self, replicas: u32) -> Self {
         self.replication_factor = Some(replicas);
         self
@@ -200,8 +205,9 @@ impl Builder {
     /// Splits the keys into this many partitions, for the life of the cluster. A partition is the
     /// unit that moves between nodes, so choose a few for each node that the cluster may grow to.
     ///
-    /// The default is 4 per node if three or more founding nodes [shard](Self::replication_factor)
-    /// the data. Otherwise it is 16 for a new cluster, and an existing cluster keeps its number.
+    /// The default is 4 partitions per founding node if the data is
+    /// [sharded](Self::replication_factor) and there are at least three founding nodes. Otherwise a
+    /// new cluster gets 16 partitions, and an existing cluster keeps the number that it has.
     pub const fn partitions(mut self, partitions: u32) -> Self {
         self.partitions = Some(partitions);
         self
@@ -228,11 +234,13 @@ impl Builder {
         self
     }
 
-    /// Lets `update`, `update_as` and `edit` drop the stored fields that the value type does not
-    /// write back. Call this if you have removed a field, or made serde skip it.
+    /// Lets `update`, `update_as` and `edit` discard fields that a stored value has, but that are
+    /// lost when the value is deserialised into the value type and serialised again. Call this if
+    /// you have removed a field, or made serde skip it.
     ///
-    /// By default such a call fails with [`Error::Decode`](crate::Error::Decode), because the field
-    /// may come from a newer version of the type.
+    /// By default, an update that would discard a field fails with
+    /// [`Error::Decode`](crate::Error::Decode), because the field may come from a newer version of
+    /// the type.
     pub const fn drop_unknown_fields(mut self) -> Self {
         self.drops_unknown_fields = true;
         self

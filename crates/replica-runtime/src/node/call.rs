@@ -53,7 +53,8 @@ struct Options<'a> {
     idempotency_key: Option<&'a mut IdempotencyKey>,
 }
 
-/// Makes one write execute at most once, however often and through whichever node it is retried.
+/// An ID that makes one write execute at most once, however often and through whichever node it is
+/// retried.
 ///
 /// Use one key for all attempts of one write, and never for another write. Gossip clusters and
 /// [`Level::Sloppy`] do not support idempotency keys. Neither do `expire`, `persist` and the atomic
@@ -76,9 +77,9 @@ impl IdempotencyKey {
         Self { id, is_used: false }
     }
 
-    /// Returns the key with the given ID, for a write that may have been attempted elsewhere or before
-    /// a restart. If there was no earlier attempt, the write needs all of its replicas to be
-    /// reachable.
+    /// Returns the key with the given ID, for a write that may have been attempted elsewhere or
+    /// before a restart. The write is treated as a retry. If there was in fact no earlier attempt,
+    /// all replicas of the key must be reachable to confirm that.
     pub const fn resume(id: u128) -> Self {
         Self {
             id: OperationId::new(id),
@@ -148,7 +149,8 @@ impl<'a, T: 'a> Call<'a, T> {
         self
     }
 
-    /// Runs the request in a [session](super::Node::session), and records its result there.
+    /// Runs the request in a [session](super::Node::session), and records in the session which
+    /// writes the request has seen or made.
     pub const fn session(mut self, session: &'a mut Session) -> Self {
         self.options.session = Some(session);
         self

@@ -16,9 +16,10 @@ use crate::net::tls::TlsError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The replication protocol rejected the request or could not complete it, or the request
-    /// timed out. If it was still waiting for this node, or for the node that it was forwarded to,
-    /// [`RequestError::Deadline`] has `answered: 0` and `needed: 1`, whatever the quorum is.
+    /// The replication protocol rejected the request or could not complete it, or the request timed
+    /// out. If a request times out while it is still waiting for this node, or for the node that it
+    /// was forwarded to, the error is [`RequestError::Deadline`] with `answered: 0` and
+    /// `needed: 1`, whatever the quorum is.
     #[error(fmt = describe_request)]
     Request(RequestError),
     /// The node has not joined a cluster. A new cluster forms once all of its nodes are connected.
@@ -66,10 +67,12 @@ pub enum Error {
     /// may have taken effect.
     #[error("a replica sent a reply that does not fit the request; a write may still take effect")]
     InvalidReply,
-    /// The session token is over its size limit, because its writes have not reached all replicas.
+    /// The session token is over its size limit. A token keeps track of writes until all replicas
+    /// have them, and too many have not reached all replicas yet.
     #[error(transparent)]
     Session(#[from] TokenTooLarge),
-    /// The request did not complete, and this node could not decode a recent message of a peer.
+    /// The request did not complete, and this node could not decode a recent message from a peer.
+    /// The peer probably runs another version of the value type.
     #[error(
         "this node cannot decode a message from {peer}, which probably has another value type; \
          upgrade this node or that peer, whichever is older{}",

@@ -88,8 +88,8 @@ impl<V: Value> Node<V> {
         self.layout_control().await?.layout_status().await
     }
 
-    /// Waits until this node knows of no running layout change, and returns the layout. The nodes that
-    /// it lists as [removed](Layout::removed) can be shut down.
+    /// Waits until this node knows of no running layout change, and returns the layout. The nodes
+    /// that the layout lists as [removed](Layout::removed) can be shut down.
     ///
     /// Call this on the node that applied the plan, because another node may not have heard of the
     /// change yet. There is no timeout: a change waits for as long as a node that it needs is down.

@@ -26,17 +26,19 @@ pub enum SnapshotError {
 impl<V: Value> Node<V> {
     /// Copies this node's data to the new directory `path`, while the node serves requests.
     ///
-    /// A snapshot of each node is a backup of every write that was acknowledged before the first
-    /// one began. To restore the cluster:
+    /// To back up the cluster, take a snapshot of each node. Together, the snapshots hold every
+    /// write that was acknowledged before the first snapshot began. To restore the cluster:
     ///
     /// 1. Create each node's data directory with [`restore_snapshot`](crate::disk::restore_snapshot).
     /// 2. Start all nodes with their usual settings.
-    /// 3. Call [`accept_data_loss`](Self::accept_data_loss) on each, which gives up the later writes.
+    /// 3. Call [`accept_data_loss`](Self::accept_data_loss) on each node, to accept the loss of the
+    ///    writes that the snapshots lack.
     ///
     /// # Errors
     /// Fails if the node is not running or has no data directory, if `path` exists, or if the copy
-    /// fails. No partial snapshot is left at `path`. Also fails if the disk does not respond. The
-    /// copy may then still complete, and [`shutdown`](Self::shutdown) waits for it as for any other.
+    /// fails. No partial snapshot is left at `path`. Also fails if the disk does not respond. In
+    /// that case the copy may still complete in the background. [`shutdown`](Self::shutdown) waits
+    /// for every copy in progress, including such a one.
     #[doc(alias = "backup")]
     pub async fn snapshot(
         &self,

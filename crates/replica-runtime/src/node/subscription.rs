@@ -24,20 +24,21 @@ type Item = Result<Bytes, SubscriptionError>;
 
 /// A [`Stream`] of the keys that change, whichever node they were written through.
 ///
-/// A notification has only the key. If the node replicates the key, a later read through it returns
-/// that change or a newer one. Any other key is reported once for each replica that gets the change.
+/// A notification has only the key. If this node is a replica of the key, a later read through this
+/// node returns the reported change or a newer one. If this node is not a replica of the key, the
+/// stream reports the change once for each replica that receives it.
 ///
 /// A key may be reported although its value is unchanged. A node that recovers or gains a partition
 /// reports the keys that it fetched. A key that expires is reported when its value is removed, shortly
 /// after its deadline.
 ///
-/// Writers never wait for a subscriber. The stream reports every gap as an error and continues. It
-/// ends when the node stops.
+/// Writers never wait for a subscriber. Whenever the stream may have missed changes, it yields an
+/// error and then continues. It ends when the node stops.
 ///
 /// | Error | Cause | Remedy |
 /// |---|---|---|
 /// | [`Lagged`](SubscriptionError::Lagged) | The subscriber is 4,096 notifications behind. | Read the keys again. |
-/// | [`Missed`](SubscriptionError::Missed) | Each replica of some keys has restarted, is too far ahead or is silent, or this node has given up a partition. | Read the keys again. |
+/// | [`Missed`](SubscriptionError::Missed) | For some keys, no replica could report all changes: each has restarted, has already discarded changes that this node had not fetched, or does not reply. Or this node has stopped being a replica of a partition. | Read the keys again. |
 /// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. The error repeats every 3 seconds until one does. | Start or upgrade the node that the error names. |
 #[derive(Debug)]
 pub struct Subscription {

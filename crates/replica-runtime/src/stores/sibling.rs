@@ -30,8 +30,9 @@ pub(super) fn preset(builder: Builder) -> Builder {
 impl Node<Sibling> {
     /// Reads all concurrent values of a key, with their vector clocks.
     ///
-    /// The clocks have equal lengths. They cover the founding nodes, unless the cluster uses gossip,
-    /// and all nodes up to the highest ID with a non-zero entry.
+    /// All returned clocks have the same length. They have an entry for every node up to the
+    /// highest ID with a non-zero entry. In a cluster that does not use gossip, they also have an
+    /// entry for every founding node.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Vec<(Bytes, Vec<usize>)>> {
         let config = &self.engine.config;
         let founders = config.gossip.as_ref().map_or(config.nodes, |_| 0);

@@ -31,8 +31,9 @@ pub struct Limits {
     /// disconnected, and catches up when it reconnects. The default is 8 MiB; keep it above four
     /// times the size limit of a document.
     pub queued_bytes: usize,
-    /// The time between two heartbeats. Both ends drop a connection after three times that much
-    /// silence. The authorisation hook has that long to answer, too. The default is 10 seconds.
+    /// The time between two heartbeats. Both ends drop a connection that has been silent for three
+    /// heartbeat intervals. The authorisation hook also times out after three intervals. The
+    /// default is 10 seconds.
     pub heartbeat: Duration,
     /// The time between two calls of the authorisation hook for an open document. The default is
     /// 60 seconds.

@@ -1,4 +1,5 @@
-//! The conformance suite for a [`Transport`] that detects when a peer starts or stops.
+//! A conformance suite for implementations of [`Transport`]. It applies to transports that detect
+//! when a peer starts or stops.
 //!
 //! A transport may lose frames, so the checks resend a frame until it arrives.
 

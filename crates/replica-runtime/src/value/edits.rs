@@ -9,13 +9,14 @@ use std::time::Duration;
 use super::expire_after;
 use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 
-/// Stores a causal CRDT under each key, which the operations of type `W` change. Values can expire.
+/// Stores a causal CRDT under each key. Clients change it by sending operations of type `W`. Values
+/// can expire.
 ///
-/// `W` is your [`CausalWrite`]. An operation runs on a replica of the key, and a large value then
-/// replicates and is stored as a delta. The cost of a write therefore depends on the size of the
-/// change, unlike an [`edit`](Node::edit) of a [`Causal`](crdt::Causal) value. In return,
-/// operations and values use a compact encoding without field names, so the stored type cannot gain
-/// fields.
+/// `W` is your [`CausalWrite`]. An operation runs on a replica of the key. If the value is large,
+/// only the change (a delta) is sent to the other replicas and written to disk. The cost of a write
+/// therefore depends on the size of the change, unlike an [`edit`](Node::edit) of a
+/// [`Causal`](crdt::Causal) value. In return, operations and values use a compact encoding without
+/// field names, so the stored type cannot gain fields.
 ///
 /// [`Expiring`](replica::policies::expiring::Expiring) has the rules for concurrent deadlines and
 /// for clock skew.
@@ -76,8 +77,8 @@ impl<W: CausalWrite<Store: Clear>> Node<Edits<W>> {
         })
     }
 
-    /// Applies an operation to the value that a read at the call's level finds. The key keeps its
-    /// deadline.
+    /// Reads the key at the call's consistency level, and applies an operation to the value. The
+    /// key keeps its expiry deadline.
     pub fn apply<'a>(&self, key: impl AsRef<[u8]>, operation: W) -> Call<'a, ()> {
         self.write_steps(key, vec![Step::Apply(operation)])
     }
@@ -85,7 +86,8 @@ impl<W: CausalWrite<Store: Clear>> Node<Edits<W>> {
     /// Applies an operation like [`apply`](Self::apply). If the key has no deadline, the same atomic
     /// write makes it expire after `ttl`.
     ///
-    /// A key that has a deadline keeps it, as the window of a rate limiter needs.
+    /// A key that already has a deadline keeps it. In a rate limiter, for example, the first
+    /// operation starts the time window, and later operations do not extend it.
     pub fn apply_with_ttl<'a>(
         &self,
         key: impl AsRef<[u8]>,

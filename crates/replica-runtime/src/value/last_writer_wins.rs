@@ -73,8 +73,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
 
     /// Makes the value of a key expire after `ttl`. Returns `false` if the key has no value.
     ///
-    /// A concurrent put wins, with its own deadline. To renew a lease, use
-    /// [`compare_and_set`](Self::compare_and_set), which checks the holder.
+    /// A concurrent put wins over this call: the key then has the put's value and the put's
+    /// deadline, if any. To renew a lease, use [`compare_and_set`](Self::compare_and_set), which
+    /// can check that the value still names the lease's holder.
     pub fn expire<'a>(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Call<'a, bool> {
         let step = Step::expire(Expiry::After(ttl_ms(ttl)));
         self.step(key, step, |result| Ok(result.applied))

@@ -38,11 +38,11 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
 
     /// Changes the value of a key, and returns the result of `change`.
     ///
-    /// The node reads the key at the call's level, passes the value to `change`, and writes the whole
-    /// new value at that level. An absent key starts as `L::default()`. Concurrent updates through
-    /// other nodes are joined. The updates of one key through one node run one at a time. Those
-    /// that wait together share one read and one write, unless their levels differ or they have a
-    /// session or an idempotency key.
+    /// The node reads the key at the call's level, passes the value to `change`, and writes the
+    /// whole new value at that level. An absent key starts as `L::default()`. Concurrent updates
+    /// through other nodes are joined. The updates of one key through one node run one at a time.
+    /// If several of them are waiting, the node combines them into one read and one write. It
+    /// combines only updates that have the same level, no session and no idempotency key.
     ///
     /// `change` may only move the value up in the lattice order. Otherwise the call fails with
     /// [`Error::NotMonotonic`]. If it changes nothing, the call creates no key and notifies no
@@ -73,8 +73,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// deleted, the node restarts, or a layout change moves the key to or from the node. A node
     /// that is not a replica of the key also takes a new ID after a failed update.
     ///
-    /// Each ID is random, so an increment after a delete or a restore always counts. Each ID adds
-    /// an entry to a counter, and about 32 bytes to the key, until the key is deleted.
+    /// Each new ID is random. After a delete or a restore from a backup, an increment therefore
+    /// cannot be hidden by an older, higher count under the same ID. Each ID adds an entry to a
+    /// counter, and about 32 bytes to the key, until the key is deleted.
     pub fn update_as<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,
@@ -87,8 +88,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
 
     /// Deletes the value that a read at the call's level finds.
     ///
-    /// A concurrent update that changes the value wins, and keeps the whole value that it was based
-    /// on. Once no such update is left, the key takes no space.
+    /// A concurrent update that changes the value wins over the delete. An update writes the whole
+    /// value, so the key then also keeps everything that the update had read. If no concurrent
+    /// update survives, the deleted key takes no space.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
         self.modify(key, false, |read| {
             read.delete();

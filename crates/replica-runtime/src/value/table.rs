@@ -20,8 +20,8 @@ use crate::node::{Call, Error, Node, Value, key as to_key};
 /// Stores values of any serde type `T` under two-part keys.
 ///
 /// The *partition key* decides which nodes store an entry. The *sort key*, of type `K`, orders the
-/// entries of one partition key bytewise. A [`Batch`] changes one partition key atomically, and a
-/// [`Scan`] reads a range of it.
+/// entries that share a partition key, bytewise. A [`Batch`] changes several entries of one
+/// partition key atomically, and a [`Scan`] reads a range of its entries.
 ///
 /// Of two concurrent puts of one entry, the later wins. A put wins over a concurrent delete. Tables
 /// do not offer [`Level::Linearizable`](crate::Level::Linearizable). A partition key holds up to

@@ -45,8 +45,8 @@ pub struct StoreRequest {
     /// The causal dependencies: writes in the operation's keyspace that the request must observe.
     pub floor: Floor,
     /// The causal context of the client's earlier read. A write replaces or removes only the values
-    /// in this context, or with `None` all that the coordinator holds. Last-writer-wins strings
-    /// ignore the context.
+    /// that this context covers. With `None`, it replaces or removes all values that the
+    /// coordinator holds. Last-writer-wins strings ignore the context.
     pub context: Option<CausalContext>,
     /// The timeout in milliseconds, if it is shorter than the store's own.
     pub timeout_ms: Option<u64>,

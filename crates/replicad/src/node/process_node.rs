@@ -89,7 +89,8 @@ impl<S: StringPolicy> ProcessNode<S> {
     ///
     /// The node advertises its own entry in `transport.peers` to its peers, or else
     /// `transport.listen`. If `dir` has [accepted an invitation](NodeDir::accept), the invitation
-    /// replaces the other entries, the number of nodes, the quorums and the number of partitions.
+    /// replaces the other entries of `transport.peers`, as well as the configured number of nodes,
+    /// the quorums and the number of partitions.
     ///
     /// # Errors
     /// Fails if the peer address cannot be bound, or if the options contradict each other or the

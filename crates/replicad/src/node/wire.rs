@@ -83,7 +83,8 @@ pub enum KeyspaceMessage<S: StringPolicy> {
     /// A message about counters, sets and hashes.
     Records(MessageOf<Records>),
     /// A message about a string that also carries a [`RecordProbe`](crate::store::RecordProbe). In
-    /// a query, it asks whether the key has no record. In a reply, it confirms that.
+    /// a query, it asks whether the key also has a counter, set or hash. In a reply, it states that
+    /// the key has none.
     Probed(MessageOf<S>),
 }
 

@@ -41,14 +41,17 @@ enum Reply {
 /// Asks the member at the address `seed` for an invitation to its cluster. Changes nothing.
 ///
 /// The request uses the node ID, the cluster name and ID, the TLS settings and the timeouts of
-/// `options`. With TLS, the node needs a certificate for its ID, and the member one for any ID.
+/// `options`. With TLS, the joining node needs a certificate for its own ID. The member may present
+/// the certificate of any node of the cluster.
 ///
-/// A new node tries for up to `timeout` while the error may pass. A node that has joined before
-/// passes its `stored` invitation. It asks once, and keeps that invitation if it gets no new one.
+/// A new node passes `None` as `stored`, and the call retries transient errors for up to `timeout`.
+/// A node that has joined before passes its `stored` invitation. The call then asks only once, and
+/// returns the stored invitation if it gets no new one.
 ///
 /// # Errors
 /// Fails if the member is unreachable or declines. With a `stored` invitation, fails only if the
-/// node was removed, or if the seed belongs to another cluster and the invitation does not list it.
+/// node was removed, or if the seed belongs to another cluster and the stored invitation does not
+/// list the seed as a member.
 pub async fn join(
     seed: &str,
     options: &TransportOptions,

@@ -53,11 +53,12 @@ pub struct TransportLimits {
     /// The maximum number of frames that are queued or being written, per lane and peer.
     pub queue_frames: usize,
     /// The maximum bytes that are queued or being written, per lane and peer. An empty queue
-    /// accepts one frame that is larger.
+    /// accepts one frame that exceeds this limit.
     pub queue_bytes: usize,
     /// The maximum number of concurrent handshakes. At least two per peer are always allowed.
     ///
-    /// At the limit, a new connection evicts the oldest one from the address that has the most.
+    /// At the limit, a new connection evicts the oldest handshake of the IP address that has the
+    /// most handshakes in progress.
     pub max_handshakes: usize,
 }
 

@@ -5,8 +5,9 @@ use std::fmt;
 
 /// The wire protocol versions that this program supports.
 ///
-/// A version covers the messages and all layers below them. Versions before 4 were never released.
-/// Release 0.1.0 supports versions 4 and 5, and release 0.1.1 adds version 6.
+/// One version number covers the format of the messages, the framing and the handshake. Versions
+/// before 4 were never released. Release 0.1.0 supports versions 4 and 5, and release 0.1.1 adds
+/// version 6.
 pub const VERSIONS: Versions = Versions { min: 4, max: 7 };
 
 /// The first version with layouts. Earlier versions get no address in a handshake, and cannot join.

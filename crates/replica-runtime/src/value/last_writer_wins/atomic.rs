@@ -17,12 +17,12 @@ use crate::value::{decode, encode, encode_checked, ttl_ms};
 /// # Atomic operations
 ///
 /// These methods read and write a key in one linearizable step, without a leader. They need a write
-/// quorum at every level, and an expired value counts as absent.
+/// quorum whatever the call's consistency level is, and an expired value counts as absent.
 ///
 /// They do not take an [idempotency key](Call::idempotent), and a node never executes one twice.
-/// After an error that [may take effect](Error::may_take_effect), the outcome is unknown. Store a
-/// value that identifies the caller, and read it at level
-/// [`Linearizable`](crate::Level::Linearizable) to see whether the write has taken effect.
+/// After an error that [may take effect](Error::may_take_effect), the outcome is unknown. To be
+/// able to find it out, write a value that identifies the caller. After such an error, read the key
+/// at level [`Linearizable`](crate::Level::Linearizable) to see whether the write has taken effect.
 impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
     /// Writes a value if the key has none. Returns whether it did.
     ///
@@ -94,8 +94,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
     /// deadline. If another write comes between the read and the compare-and-set, `change` runs again
     /// on the newer value, until the call's timeout. Only its last run takes effect.
     ///
-    /// Updates of one key that wait together at one node share one compare-and-set, unless their
-    /// levels differ or they have a session.
+    /// If several updates of one key are waiting at the same node, the node combines them into one
+    /// compare-and-set. It combines only updates that have the same consistency level and no
+    /// session.
     ///
     /// ```
     /// # use replica_runtime::{LastWriterWins, testing::Cluster};

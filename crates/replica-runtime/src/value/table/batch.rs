@@ -62,8 +62,8 @@ impl<K: SortKey, T: Serialize + DeserializeOwned> Batch<K, T> {
         self.push(Step::Key(KeyStep::Delete))
     }
 
-    /// Makes the partition key expire after `ttl`. Add this change after the puts, because a
-    /// partition key without entries takes no deadline.
+    /// Makes the partition key expire after `ttl`. Add this change after the puts, because it has
+    /// no effect on a partition key that has no entries yet.
     pub fn expire(&mut self, ttl: Duration) -> &mut Self {
         self.push(Step::Key(expire_after(ttl, Condition::Always)))
     }

@@ -13,9 +13,9 @@ use crate::value::decode;
 
 /// A range of sort keys to read from a [`Table`], with its direction and its page size.
 ///
-/// A page has up to 1,000 entries by default, and up to about 1 MiB. Each page shows the partition key
-/// at one moment. A sequence of pages returns every entry exactly once, if the entry exists during
-/// the whole scan.
+/// A page has up to 1,000 entries by default, and up to about 1 MiB. Each page is a consistent view
+/// of its entries at one moment, but writes can happen between pages. A sequence of pages returns
+/// every entry exactly once, if the entry exists during the whole scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "a scan does nothing until it is passed to `scan` or `pages`"]
 pub struct Scan(table::Scan);

@@ -24,8 +24,8 @@ pub type StoredRecord = (Counter, Members);
 #[deprecated(note = "use `Records`, which reads the same states and writes")]
 pub type Types = CausalValue<MadeWrite>;
 
-/// The most bytes of members in one set until the cluster is upgraded from version 0.1.0. Each member
-/// counts with [`MEMBER_BYTES`]. Concurrent additions can exceed the limit.
+/// The most bytes of members in one set until the cluster is upgraded from version 0.1.0. Each
+/// member counts as its length plus [`MEMBER_BYTES`]. Concurrent additions can exceed the limit.
 pub const MAX_SET_BYTES: usize = 1 << 20;
 
 /// A write to the counter or the set of a key.

@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 
 use crate::backpressure::Aside;
 
-/// Asks, along with a request for a string, whether the key has no record (counter, set or hash).
+/// A check that travels with a request for a string, and finds out whether the same key has a
+/// *record*: a counter, set or hash.
 ///
-/// The replicas report this in the messages that they send anyway. A command that finds no string
-/// therefore needs no second read. Keep a clone of the probe, and call [`absence`](Self::absence)
-/// once the request has succeeded.
+/// A replica that has no record says so in its reply to the request for the string. A command that
+/// finds no string then needs no second read in the keyspace of records. Keep a clone of the probe,
+/// and call [`absence`](Self::absence) once the request has succeeded.
 ///
 /// | Request | An absence means |
 /// |---|---|
@@ -25,8 +26,8 @@ struct Probe {
     absence: OnceLock<Absence>,
 }
 
-/// The finding that a key has no record. A session notes it like a read in
-/// [`Space::Types`](super::Space::Types).
+/// The result of a [`RecordProbe`] which found that a key has no counter, set or hash. A session
+/// records it like the result of a read in [`Space::Types`](super::Space::Types).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Absence {

@@ -44,8 +44,9 @@ pub enum ScanError {
         /// The replicas that the consistency level requires.
         needed: usize,
     },
-    /// The backend stores only some keys. It does not implement scans of the cluster, or the
-    /// reachable replicas of a partition all run version 0.1.1 or older.
+    /// This node stores only some of the keys, and cannot list the others. Either the backend does
+    /// not implement scans of the cluster, or all reachable replicas of some partition run version
+    /// 0.1.1 or older, which cannot list keys for a peer.
     #[error("this node stores only some keys and cannot list the others; use SCAN on every node")]
     LocalOnly,
 }

@@ -10,7 +10,7 @@ use super::{Allowance, ConflictPolicy, RecordProbe, Refusal, SHORT_BYTES, Share,
 use crate::model::BoxFuture;
 use crate::model::policies::{RecordResult, RecordStep};
 
-/// A list of steps for one key in one keyspace.
+/// A list of operations (*steps*) on one key in one keyspace.
 ///
 /// The key's coordinator executes the steps in order, as one atomic write. Each step has one
 /// result. A step that fails changes nothing, and the later steps still run.
@@ -45,7 +45,8 @@ pub struct StepRequest {
     pub share: Share,
     /// The budget for replies that wait to be sent to the client. See [`StepResults::Later`].
     pub allowance: Allowance,
-    /// Asks whether the key has no record. Only steps on a string use the probe.
+    /// A probe that also checks whether the key has a counter, set or hash. Only steps on a string
+    /// use the probe.
     pub probe: Option<RecordProbe>,
     /// Whether `floor` comes from a read of the key's record at `level`. A replica then executes
     /// steps on the record without reading it again, and so in the order of their arrival.
@@ -76,8 +77,9 @@ pub enum StepResults {
     String(Vec<register::StepResult>),
     /// The results of [`Steps::Record`].
     Record(Vec<RecordResult>),
-    /// The request's [`Allowance`] was spent. Hold the refusal, and submit the steps again when it
-    /// is their turn to be sent. Steps that [may write](Steps::is_write) never get this reply.
+    /// The results were dropped, because the request's memory budget ([`Allowance`]) was exhausted.
+    /// Submit the steps again once the earlier replies have been sent to the client, and keep the
+    /// [`Refusal`] until then. Steps that [may write](Steps::is_write) never get this reply.
     Later(Refusal),
 }
 

@@ -7,10 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::store::Kinds;
 
-/// One step on a key's record. The documentation of each variant names its [`RecordReply`].
+/// One operation on a key's *record*: its counter, set or hash. In the documentation of each
+/// variant, the name after the colon is the variant of [`RecordReply`] that the step returns.
 ///
-/// A step for one kind of value fails with [`RecordError::WrongKind`] if the record shows
-/// another kind. An absent or expired key counts as an empty value of every kind.
+/// A step for one kind of value fails with [`RecordError::WrongKind`] if the key holds another
+/// kind. If concurrent writes have left several kinds, a counter hides a set, and both hide a hash.
+/// An absent or expired key counts as an empty value of every kind.
 ///
 /// The order of the variants is part of the wire format.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -28,7 +30,10 @@ pub enum RecordStep {
         /// The condition on the previous deadline.
         condition: DeadlineCondition,
     },
-    /// Reads the counter: `Counter`. If two of these in a row fail, so does a write right after them.
+    /// Reads the counter: `Counter`.
+    ///
+    /// Two `CounterGet` steps in a row also guard the next step: if that step writes, and the key
+    /// holds a set or hash instead of a counter, it fails with [`RecordError::WrongKind`].
     CounterGet,
     /// Adds to the counter, which starts at zero: `Integer`, the new value.
     CounterAdd(i64),
@@ -139,7 +144,8 @@ pub struct RecordSummary {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// The record holds these kinds of value, and the first of them is another kind.
+    /// The step is for another kind of value than the key holds. The field lists all kinds that the
+    /// key holds. Only the first counts, in the order counter, set, hash.
     #[error("the key holds another kind of value")]
     WrongKind(Kinds),
     /// The result of an increment does not fit in 64 bits.
@@ -168,8 +174,8 @@ impl RecordStep {
 
     /// Returns what the coordinator must know about the key before it executes this step.
     ///
-    /// An increment of a field reads first. Otherwise it could add to a value that an acknowledged
-    /// write has replaced, and would be lost with that value.
+    /// An increment of a hash field first reads the key from other replicas. Otherwise it could add
+    /// to a value that an acknowledged write has replaced, and would be lost with that value.
     pub const fn mode(&self) -> Mode {
         match self {
             Self::CounterAdd(_) | Self::SetAdd(_) => Mode::Blind,
@@ -184,7 +190,8 @@ impl RecordStep {
         }
     }
 
-    /// Returns the mode of a list of steps. A list that mixes reads and writes reads first.
+    /// Returns the mode of a list of steps. For a list that mixes reads and writes, the coordinator
+    /// reads the key before it executes the steps.
     pub fn mode_of(steps: &[Self]) -> Mode {
         let modes = steps.iter().map(Self::mode);
         let common = modes.reduce(|a, b| if a == b { a } else { Mode::AfterRead });
