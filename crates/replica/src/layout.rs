@@ -202,7 +202,8 @@ impl Layout {
         self.dead.contains(&node)
     }
 
-    /// Iterates over the former members. They hold no data and may be switched off.
+    /// Iterates over the nodes that have been removed from the cluster. They hold no data and may
+    /// be switched off.
     pub fn removed(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.removed.iter().copied()
     }

@@ -15,9 +15,9 @@
 //! [`Shipped`] simulates a [`System`] or a [`Feature`], with or without layout changes, on nodes
 //! that run as they are deployed. [`Simulation::shipped`] gives you such nodes for a test of your own.
 //!
-//! The other entry points cover a rolling upgrade from version 0.1.0. The nodes of [`run_seed`] are
+//! The simulator also covers a rolling upgrade from version 0.1.0. The nodes of [`run_seed`] are
 //! not [upgraded](crate::Node::handle_upgraded). [`Feature::record_seed`] and
-//! [`record_layout_seed`] upgrade theirs at the start or during the run.
+//! [`record_layout_seed`] upgrade their nodes at the start or during the run.
 //!
 //! ```
 //! use replica::sim::{SimConfig, Simulation};

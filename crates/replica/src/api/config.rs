@@ -82,9 +82,9 @@ pub struct Config {
     /// The limit applies to policies that keep or merge concurrent writes. A single value of
     /// `max_value_bytes` is always allowed, even if it exceeds this limit.
     ///
-    /// With the value type `Edits`, `replica-runtime` lowers `max_value_bytes` so that one value
-    /// fits in `max_cell_bytes`. If `max_value_bytes` is set above its default, the runtime leaves
-    /// it unchanged, and a key can grow to the larger of the two limits.
+    /// When its value type is `Edits`, the crate `replica-runtime` lowers `max_value_bytes` so that
+    /// one value fits in `max_cell_bytes`. If `max_value_bytes` is set above its default, the
+    /// runtime leaves it unchanged, and a key can grow to the larger of the two limits.
     ///
     /// The default [weight](crate::CausalWrite::weight) of a causal value is its encoded size, and
     /// at least 32 bytes for each range of dots.

@@ -17,8 +17,9 @@ use crate::api::Level;
 /// | [`Atomic`](Self::Atomic) | the latest value, which cannot change before the write | 2 |
 ///
 /// A coordinator executes the operations on one key in the order of their arrival. Operations that
-/// wait together share their rounds. The exception is an operation in mode `Read`, which may also
-/// see an operation that arrives before the read completes.
+/// wait at the same time share their rounds of messages to the replicas. There is one exception to
+/// the order: an operation in mode `Read` may also see the effect of a later operation that arrives
+/// before the read completes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Mode {
@@ -28,9 +29,12 @@ pub enum Mode {
     Blind,
     /// Reads the key, and then writes it. Another coordinator may write the key in between.
     ///
-    /// An operation that has no effect takes only the first round, unless it finds a causal value
-    /// that too few replicas hold. An operation that an atomic one has skipped is repeated
-    /// atomically, and keeps its first reply.
+    /// An operation that changes nothing needs only the read round. It still takes the write round
+    /// if it finds a causal CRDT value that too few replicas hold.
+    ///
+    /// A concurrent [atomic](Self::Atomic) operation may overwrite this operation's write without
+    /// having seen it. The coordinator then executes this operation again, atomically. The client
+    /// gets the reply of the first execution.
     AfterRead,
     /// Reads and writes the key in one linearizable step, without a leader.
     ///

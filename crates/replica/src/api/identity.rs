@@ -51,8 +51,9 @@ pub fn incarnation(node: NodeId, number: u16, random: u16) -> ReplicaId {
 
 /// Extracts the node ID from the replica ID of one of its incarnations.
 ///
-/// A node ID has 10 bits. If a [layout change](crate::layout) has made the node a replica, the 22
-/// bits above them hold the version of that layout.
+/// The node ID is the lowest 10 bits of the replica ID's upper half. If a [layout
+/// change](crate::layout) has made the node a replica, the other 22 bits of that half hold the
+/// version of that layout.
 pub fn node_of(replica: ReplicaId) -> NodeId {
     node_at(position_of(replica))
 }

@@ -46,24 +46,27 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// Whether a cell can expire at a [deadline](Self::deadline), or keep metadata after its
     /// deletion (its [remains](Self::has_remains)).
     ///
-    /// A last-writer-wins policy that sets this constant may *amend* an entry: replace it with one
-    /// that has the same [timestamp](Self::time_of), in [`Mode::AfterRead`](crate::Mode::AfterRead)
-    /// or in [`expire`](Self::expire). Replicas therefore keep a tombstone until all of them have
-    /// seen it.
+    /// A last-writer-wins policy that sets this constant may *amend* an entry, for example to
+    /// change its deadline. To amend is to replace the entry with one that has the same
+    /// [timestamp](Self::time_of). An operation in [`Mode::AfterRead`](crate::Mode::AfterRead) may
+    /// do so, and so may [`expire`](Self::expire). Because an entry can change without a new
+    /// timestamp, replicas keep a tombstone until all of them have seen it.
     const EXPIRES: bool = false;
 
     /// Whether the policy supports [`Mode::Atomic`](crate::Mode::Atomic).
     ///
     /// The policy must be last-writer-wins, and implement [`rewrite`](Self::rewrite). The
     /// coordinator may [`execute`](Self::execute) several writes in one [`Edit`] with one
-    /// timestamp. Each must replace the entry of the previous one.
+    /// timestamp. Each of these writes must replace the entry that the previous write stored,
+    /// although their timestamps are equal.
     const OFFERS_ATOMIC: bool = false;
 
     /// Whether the policy never panics, and [`execute`](Self::execute) returns `false` only if it
     /// has not modified the cell.
     ///
-    /// For any other policy, a replica catches panics and undoes such writes. That needs a second
-    /// copy of each value of 1 KiB or more that the replica writes.
+    /// If this is `false`, a replica catches panics. It undoes a write that panics, or that
+    /// modifies the cell and returns `false`. Undoing needs a second copy of each value of 1 KiB or
+    /// more that the replica writes.
     const IS_TRUSTED: bool = false;
 
     /// Whether `max_value_bytes` limits the size of a write. A write that carries a whole merged
@@ -125,8 +128,9 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// deadline. The change replicates like a write. It must not remove a later write.
     fn expire(edit: &mut Edit<'_, Self::Cell>, execution: &Execution) {}
 
-    /// Returns whether the cell has no value, but holds events that are needed only until
-    /// concurrent writes have arrived. The totals of a deleted counter are an example.
+    /// Returns whether the cell has *remains*: it has no value, but still holds events. These
+    /// events are needed only until all concurrent writes have arrived. The totals of a deleted
+    /// counter are an example.
     ///
     /// The method must take constant time for a cell that has a value.
     fn has_remains(cell: &Self::Cell) -> bool {
@@ -136,7 +140,7 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// Removes the [remains](Self::has_remains) of a deleted key.
     ///
     /// A replica calls this method once every replica has seen the cell's events, and this replica
-    /// has every write that was issued without knowledge of them. The change replicates like a
+    /// has every write whose coordinator had not seen those events. The change replicates like a
     /// write, so it may be concurrent with writes that have seen the remains.
     fn forget(edit: &mut Edit<'_, Self::Cell>) {}
 
@@ -146,7 +150,8 @@ pub trait Policy: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns a write that gives an empty key the contents and timestamp of `cell`.
+    /// Returns a write that reproduces the contents and timestamp of `cell` when it is applied to
+    /// an empty key.
     ///
     /// A replica uses this method in hinted handoff, to apply a write that another node has kept
     /// for it. With the default, which returns `None`, only replicas count for a write at

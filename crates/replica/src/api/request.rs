@@ -75,8 +75,8 @@ pub enum Level {
     /// Quorum-Acknowledged Broadcasts*, 1997 (the multi-writer register).
     #[doc(alias = "strong consistency")]
     Linearizable,
-    /// A sloppy quorum with hinted handoff. Requests succeed while at least one replica of the key
-    /// is reachable, and for a write at least `W` nodes in all.
+    /// A sloppy quorum with hinted handoff. Every request needs at least one reachable replica of
+    /// the key. A write also needs `W` reachable nodes in total, which need not all be replicas.
     ///
     /// A write is acknowledged once `W` nodes hold it or a newer write. If too few replicas reply,
     /// other nodes [stand in](crate::StandIn) for them. A stand-in keeps the write in memory and
@@ -86,8 +86,9 @@ pub enum Level {
     /// replica is unreachable or late. It does not fail because of a missing quorum, so it can miss
     /// a write that only unreachable nodes hold.
     ///
-    /// A stand-in never counts for another level. Until the handoff, a read at `Quorum` can
-    /// therefore miss a write that was acknowledged at this level.
+    /// Requests at other levels ignore stand-ins. Until a stand-in has handed a write to the
+    /// replicas, a read at `Quorum` can therefore miss that write, although it was acknowledged at
+    /// `Sloppy`.
     ///
     /// This level requires [`ClockKind::Caller`](crate::ClockKind::Caller). The timestamp makes
     /// each write idempotent, so the request must not have an idempotency key. In a cluster of
@@ -137,7 +138,7 @@ pub enum Command<W = LwwWrite> {
         key: Bytes,
         /// The operation.
         write: W,
-        /// What the operation must see, and whether it may change the key.
+        /// Whether the operation reads the key, writes it or does both, and whether it is atomic.
         mode: Mode,
     },
 }

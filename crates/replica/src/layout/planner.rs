@@ -22,9 +22,10 @@ pub(super) const MAX_TEXT_BYTES: usize = 300;
 impl Layout {
     /// Checks `change` and chooses the replicas of each partition. Changes nothing.
     ///
-    /// A node that the change adds, or gives another weight or zone, gets its share of the copies
-    /// by weight. The other nodes make up the difference, and do not exchange copies among
-    /// themselves. An [empty change](Change::new) gives every node its share.
+    /// If the change adds a node, or changes a node's weight or zone, that node gets a share of the
+    /// partition copies in proportion to its weight. The other nodes give copies to that node or
+    /// take copies from it, but do not exchange copies among themselves. An [empty
+    /// change](Change::new) gives every node its share.
     ///
     /// No zone gets more than `ceil(K / zones)` replicas of a partition, unless the other zones
     /// have too few nodes. This rule takes precedence over the weights.

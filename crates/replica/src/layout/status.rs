@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::api::{NodeId, PartitionId};
 
-/// The progress of the running change, as far as one node has heard of it.
+/// The progress of the running layout change, according to the reports that one node has received.
 ///
 /// The counts cover the partitions that hold keys. The partition that stores the layout appears
 /// only in `waits`.
@@ -45,10 +45,10 @@ pub struct Wait {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum WaitReason {
-    /// The node has sent no report for this long. Start it, cancel the change, or
-    /// [declare it dead](super::Change::dead).
+    /// The node has stopped reporting its progress. Start the node, cancel the change, or [declare
+    /// it dead](super::Change::dead).
     Silent {
-        /// The time since its last report, or since the change began, in milliseconds.
+        /// The time since the node's last report, or since the change began, in milliseconds.
         for_ms: u64,
     },
     /// The node is fetching the data.

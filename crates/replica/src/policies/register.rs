@@ -41,7 +41,8 @@ pub use write::RegisterWrite;
 /// A deadline change *amends* the entry: it keeps the timestamp and the value, and raises the
 /// entry's revision. It can therefore neither overwrite a newer value nor restore a deleted one. A
 /// change wins over the changes that it has seen. Between concurrent changes, the higher revision
-/// wins, and then the later deadline. Their revisions are equal if both saw the same entry.
+/// wins, and then the later deadline. Two concurrent changes have equal revisions if both started
+/// from the same entry.
 ///
 /// **Clock skew.** The coordinator of a write converts a time to live into a deadline with its own
 /// clock, and every node compares the deadline with its own clock. If clocks differ by `d`, a key

@@ -79,8 +79,10 @@ pub enum Message<C = StoredCell> {
         /// The sender's current state of one key, as a delta.
         listing: Arc<StoreListing<C>>,
     },
-    /// Acknowledges a [`Message::Write`]. The replica stores either that write, or a later write by
-    /// the same coordinator that replaced it, or knows of an atomic operation that has seen it.
+    /// Acknowledges a [`Message::Write`].
+    ///
+    /// The replica stores that write, or a later write by the same coordinator that replaced it. A
+    /// replica also acknowledges a write if it knows that an atomic operation has read the write.
     Acknowledged {
         /// The dot of the acknowledged write.
         dot: Dot,
@@ -200,15 +202,17 @@ pub enum Message<C = StoredCell> {
         /// The lower bound of the next chunk, or `None` if this chunk is the last.
         next: Option<Cut<Bytes>>,
         /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
-        /// writes have reached every replica. The deltas may treat all their dots as seen.
+        /// writes have reached every replica. The causal contexts of the deltas may include every
+        /// possible dot of these incarnations.
         closed: Arc<Closed>,
     },
     /// A message to or from a stand-in. Only requests at [`Level::Sloppy`](crate::Level::Sloppy)
     /// cause these messages.
     Hint(HintMessage<C>),
-    /// Replicates a write to a large value, without the rest of the value. A replica that has seen
-    /// the required events treats it like a [`Message::Write`]. Any other replica replies with
-    /// [`Message::DeltaRefused`].
+    /// Replicates a write to a large value by sending only the changes, not the whole value.
+    ///
+    /// A replica that has seen the events in `requires` treats the message like a
+    /// [`Message::Write`]. Any other replica replies with [`Message::DeltaRefused`].
     ///
     /// This variant and all later ones are sent only once
     /// [all nodes are upgraded](crate::Partition::handle_upgraded).
@@ -217,7 +221,7 @@ pub enum Message<C = StoredCell> {
         dot: Dot,
         /// The events that the receiver must have seen for the key.
         requires: Arc<CausalContext>,
-        /// The changes since those events.
+        /// The changes to the value since the events in `requires`.
         listing: Arc<StoreListing<C>>,
         /// The idempotency keys, as in [`Message::Write`].
         operations: Vec<(OperationId, Dot)>,
@@ -245,8 +249,11 @@ pub enum Message<C = StoredCell> {
         /// The events that the coordinator has seen for the key.
         known: Arc<CausalContext>,
     },
-    /// Starts a round of atomic operations. The replica either promises to confirm no write below
-    /// the ballot and replies with [`Message::ReadAnswer`], or replies with [`Message::Refused`].
+    /// Starts a round of atomic operations, like the prepare phase of Paxos.
+    ///
+    /// The *ballot* is the timestamp at which the coordinator will write. A replica that accepts
+    /// the ballot promises to confirm no write of the key below that timestamp, and replies with
+    /// [`Message::ReadAnswer`]. Otherwise the replica replies with [`Message::Refused`].
     Prepare {
         /// The number that the coordinator assigned to this round.
         read: u64,
@@ -262,11 +269,12 @@ pub enum Message<C = StoredCell> {
         /// key for it, and does not reply.
         is_withdrawn: bool,
     },
-    /// Rejects a [`Message::Prepare`] or a [`Message::WriteBack`] because of another ballot.
+    /// Rejects a [`Message::Prepare`] or a [`Message::WriteBack`] because it conflicts with the
+    /// ballot (the write timestamp) of another atomic operation.
     Refused {
         /// The number from the rejected message.
         read: u64,
-        /// The highest ballot that may apply to the key.
+        /// An upper bound on the ballots that the replica has promised for the key.
         fence: Timestamp,
     },
     /// Replies to a [`Message::Write`] that the replica has merged but cannot acknowledge, because
@@ -276,14 +284,17 @@ pub enum Message<C = StoredCell> {
     Fenced {
         /// The dot of the write.
         dot: Dot,
-        /// The highest ballot that may apply to the key. Two values say more: `u64::MAX` that an
-        /// atomic operation may have seen the write, and `u64::MAX - 1` that the fence preceded
-        /// the write.
+        /// An upper bound on the ballots that the replica has promised for the key.
+        ///
+        /// Two values have a special meaning. `u64::MAX` means that the replica cannot tell whether
+        /// an atomic operation has read the write. `u64::MAX - 1` means that the replica made its
+        /// promise before the write arrived, and so has never confirmed the write.
         fence: Timestamp,
-        /// The greatest of the key's fence, its timestamp and the replica's clock.
+        /// The greatest of three timestamps: the highest ballot that the replica may have promised
+        /// for the key, the timestamp of the key's entry, and the replica's clock.
         time: Timestamp,
     },
-    /// A [`Message::SyncAnswer`] in a store with expiry or atomic operations.
+    /// A [`Message::SyncAnswer`] with the extra fields that expiry and atomic operations need.
     ExtendedSyncAnswer {
         /// The reply.
         answer: Box<SyncAnswer<C>>,
@@ -292,17 +303,21 @@ pub enum Message<C = StoredCell> {
         /// The highest ballot that the sender has promised for any key.
         fence: Timestamp,
     },
-    /// A [`Message::SyncAnswer`] without entries, in a partition whose replicas have changed. It
-    /// has what the requester needs in order to enter the epoch.
+    /// A [`Message::SyncAnswer`] without entries, in a partition whose replicas have changed.
+    ///
+    /// The message carries the metadata that the requester needs before it serves the new *epoch*.
+    /// An epoch begins with each layout version that changes the partition's replicas or quorums.
     Handover {
         /// The reply.
         answer: Box<SyncAnswer<C>>,
         /// Whether the sender has stopped serving, and has every write that it acknowledged in
         /// earlier epochs.
         is_sealed: bool,
-        /// A ballot that covers the sender's promises for all keys that are not in `fences`.
+        /// An upper bound on the ballots that the sender has promised for the keys that are not in
+        /// `fences`.
         fence: Timestamp,
-        /// The sender's latest promises: each key with its ballot and the ballot's coordinator.
+        /// The sender's latest promises to atomic operations. Each consists of a key, the promised
+        /// ballot and the ballot's coordinator.
         fences: Vec<(Bytes, Timestamp, ReplicaId)>,
     },
     /// Up to 64 [`Message::Write`]s with consecutive dots and without idempotency keys. See
@@ -356,11 +371,12 @@ pub struct SyncAnswer<C = StoredCell> {
     /// The low watermarks of the sender and of the other replicas that it has heard from. Each is a
     /// lower bound on a replica's future timestamps. Present only in a complete reply.
     pub promises: Option<Promises>,
-    /// For each replica, an incarnation such that the sender holds all surviving writes of that
-    /// replica's earlier incarnations.
+    /// Maps each replica to one of its incarnations. The sender holds all surviving writes of the
+    /// incarnations that came before that one.
     pub retired: BTreeMap<u32, ReplicaId>,
     /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
-    /// writes have reached every replica. The deltas may treat all their dots as seen.
+    /// writes have reached every replica. The causal contexts of the deltas may include every
+    /// possible dot of these incarnations.
     pub closed: Arc<Closed>,
     /// The idempotency keys that the sender remembers, each with the dot of its write. A key
     /// without a dot is one that the sender has reported to another node as not executed.
@@ -408,8 +424,8 @@ impl<C> Message<C> {
         }
     }
 
-    /// Returns whether only an [upgraded](crate::Partition::handle_upgraded) cluster uses this
-    /// message.
+    /// Returns whether this message is unknown to version 0.1.0, and so is sent only once [all
+    /// nodes are upgraded](crate::Partition::handle_upgraded).
     pub const fn needs_upgrade(&self) -> bool {
         matches!(
             self,

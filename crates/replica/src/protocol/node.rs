@@ -140,8 +140,8 @@ impl<P: Policy> Node<P> {
         &self.config
     }
 
-    /// Returns the mapping from keys to partitions, and from partitions to their replicas in layout
-    /// 0. [`owners`](Self::owners) returns the current replicas.
+    /// Returns the mapping from keys to partitions, and from partitions to their replicas in the
+    /// cluster's initial layout. [`owners`](Self::owners) returns the current replicas.
     pub const fn placement(&self) -> Placement {
         self.placement
     }
@@ -157,7 +157,8 @@ impl<P: Policy> Node<P> {
         self.partition(self.placement.partition_of(key))
     }
 
-    /// Returns the hints that this node keeps for partitions that it does not replicate.
+    /// Returns this node's stand-in, which keeps sloppy-quorum writes (*hints*) for partitions that
+    /// the node does not replicate.
     pub const fn stand_in(&self) -> &StandIn<P> {
         &self.stand_in
     }
@@ -252,8 +253,10 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Makes a write fail if postcard cannot encode its change, as on a
-    /// [durable](Config::durable) node. Call this if the driver sends messages in that format.
+    /// Makes a write fail if its change cannot be encoded in the postcard format.
+    ///
+    /// A [durable](Config::durable) node always rejects such writes. Call this on any other node
+    /// whose driver encodes messages with postcard.
     pub fn require_encoding(&mut self) {
         self.is_encoded = true;
         self.partitions

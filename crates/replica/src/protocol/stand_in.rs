@@ -74,7 +74,8 @@ impl<P: Policy> StandIn<P> {
         }
     }
 
-    /// Returns the number of keys that this node holds a hint for.
+    /// Returns the number of keys for which this node keeps a write (a *hint*) on behalf of
+    /// unavailable replicas.
     pub fn hint_count(&self) -> usize {
         self.hints.len()
     }

@@ -15,10 +15,10 @@ use super::system::System;
 ///
 /// Runs have the faults of [`run_seed`](super::run_seed), three or five replicas of each key, and
 /// nodes that forward requests. In a third of the runs, the nodes are upgraded one by one while
-/// clients use them. Unless its variant says otherwise, a run ends by removing all keys. No replica
-/// may then keep any entry, tombstone or other state of those keys. In a run without faults, no
-/// request may fail, except that an atomic operation may preempt a plain write at level
-/// `Linearizable`.
+/// clients use them. Unless the feature's documentation says otherwise, a run ends by removing all
+/// keys. No replica may then keep any entry, tombstone or other state of those keys. In a run
+/// without faults, no request may fail, except that an atomic operation may preempt a plain write
+/// at level `Linearizable`.
 ///
 /// ```
 /// use replica::sim::{Campaign, Feature};
@@ -39,7 +39,7 @@ pub enum Feature {
     /// values. No acknowledged change is lost, and sessions keep their guarantees.
     Deltas,
     /// Tables get batches of writes and paged range reads. Every replica has all of a batch or none
-    /// of it, and a sequence of pages misses no entry that exists throughout.
+    /// of it, and a paged read returns every entry that exists during the whole read.
     Tables,
     /// The clients of [`System::Siblings`] write values that replicate as deltas, with causal
     /// contexts and idempotency keys. A run has the checks of that store, and does not remove its

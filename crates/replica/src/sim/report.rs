@@ -236,7 +236,7 @@ counts! {
         pub settled_without_dead: u64 => "settled without a dead replica",
         /// Number of nodes that were removed from the layout.
         pub nodes_removed: u64 => "nodes removed",
-        /// Number of members that stopped for good.
+        /// Number of cluster members whose machine stopped permanently.
         pub members_destroyed: u64 => "members destroyed",
         /// Number of times that a node lost data while a change was running.
         pub losses_during_changes: u64 => "losses of data during changes",

@@ -288,7 +288,8 @@ pub struct Schedule {
     /// If set, clients of the causal store may also request only one session guarantee, or none,
     /// depending on the seed. In the sibling store, the results of reads are also checked.
     pub mixes: bool,
-    /// Whether the nodes manage a [layout](crate::layout). `node` then describes layout 0.
+    /// Whether the nodes manage a [layout](crate::layout). The field `node` then describes the
+    /// initial layout.
     pub layouts: bool,
     /// Whether the nodes run as in [`Simulation::shipped`](super::Simulation::shipped).
     pub shipped: bool,

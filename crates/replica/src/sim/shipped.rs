@@ -34,7 +34,8 @@ pub struct Shipped {
 }
 
 impl Shipped {
-    /// Creates a campaign of [`Campaign::system`] without layout changes.
+    /// Creates a series of runs that simulate the store [`Campaign::system`], without layout
+    /// changes.
     pub const fn new(campaign: Campaign) -> Self {
         Self {
             campaign,

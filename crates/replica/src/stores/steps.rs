@@ -21,7 +21,8 @@ pub trait StepPolicy: Policy {
     /// The reply to one step.
     type Reply;
 
-    /// Returns the command that executes `steps` on `key`, in the mode that they need.
+    /// Returns the command that executes `steps` on `key`, in the [`Mode`](crate::Mode) that the
+    /// steps need.
     fn command(key: Bytes, steps: impl IntoIterator<Item = Self::Step>) -> Command<Self::Write>;
 
     /// Returns the reply to each step, or `None` if `outcome` is not the outcome of such a

@@ -363,11 +363,12 @@ pub enum RequestError {
     /// was changed.
     #[error("the values of this store do not support compare-and-set")]
     AtomicNotOffered,
-    /// Too few replicas confirmed the write, because an atomic operation may have overwritten it
-    /// unseen. The write may still take effect.
+    /// Too few replicas confirmed the write, because a concurrent [atomic
+    /// operation](crate::Mode::Atomic) may have overwritten the write without reading it. The write
+    /// may still take effect.
     ///
-    /// The retry of a write that has been overwritten since also gets this error, if its partition
-    /// has ever run an atomic operation.
+    /// A retry also fails with this error if the original write has since been overwritten and the
+    /// key's partition has ever run an atomic operation.
     #[doc(alias = "contention")]
     #[error("a compare-and-set may have interrupted the write; the write may still take effect")]
     Preempted,

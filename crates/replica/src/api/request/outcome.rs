@@ -36,8 +36,8 @@ pub enum Outcome<C = StoredCell> {
     Written {
         /// The timestamp with which the write took effect.
         timestamp: Timestamp,
-        /// The dot that belongs to `timestamp`: the dot of this write, or of the write that won
-        /// over it. `None` if there was nothing to change.
+        /// The dot of the write that has `timestamp`: either this write, or the write that won over
+        /// it. `None` if there was nothing to change.
         event: Option<Dot>,
         /// The writes that the session's later reads must observe.
         seen: Floor,

@@ -59,8 +59,8 @@ impl<P: Policy> Cluster<P> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
-    /// All nodes learn a new layout at once, whatever the network faults. Those faults do delay the
-    /// copies and the switch to the new replicas.
+    /// All nodes learn a new layout at once, whatever the network faults. Network faults do delay
+    /// the copying of data and the switch to the new replicas.
     ///
     /// # Errors
     /// Fails if the layout has changed since the plan was made, if the plan was made for another

@@ -77,14 +77,17 @@ pub enum SubscriptionError {
     /// The cluster has been dropped, so no more notifications will arrive.
     #[error("the subscription is closed because the cluster was dropped")]
     Closed,
-    /// Some keys are not being watched, because none of their replicas, including the given node,
-    /// is reachable and upgraded. The error repeats while that lasts. Afterwards the subscription
-    /// reports the changes, or [`Missed`](Self::Missed).
+    /// Some keys are not being watched, because each of their replicas is unreachable or needs an
+    /// upgrade. The error names one of those replicas.
+    ///
+    /// The error repeats until a replica of those keys responds. The subscription then reports the
+    /// changes that were made in the meantime, or returns [`Missed`](Self::Missed).
     #[error(
         "the subscription does not cover the keys of {0}, which is unreachable or needs an upgrade"
     )]
     Unreachable(NodeId),
-    /// Changes on this node may not have been reported. The subscriber must read its keys again.
+    /// Changes on the node that the error names may not have been reported. The subscriber must
+    /// read its keys again.
     #[error("the subscription may have missed changes on {0}; read the keys again")]
     Missed(NodeId),
 }

@@ -95,11 +95,11 @@ pub enum PlanError {
     /// There is nothing to cancel. A change can be cancelled only while a partition is copying.
     #[error("there is nothing to cancel: no partition is copying")]
     NothingToCancel,
-    /// The layout already is as the change describes.
+    /// The change would leave the layout as it is.
     #[error("there is nothing to do: the change leaves the layout as it is")]
     NothingToDo,
-    /// Without the dead nodes, acknowledged writes may be lost. See
-    /// [`Change::accept_loss`](crate::layout::Change::accept_loss).
+    /// The nodes that are declared dead leave a partition with too few replicas, so acknowledged
+    /// writes may be lost. See [`Change::accept_loss`](crate::layout::Change::accept_loss).
     #[error(
         "{partition} needs {needed} live replicas to keep every acknowledged write, and has \
          {live}; bring a node back, or accept the loss"
@@ -107,19 +107,19 @@ pub enum PlanError {
     WouldLoseWrites {
         /// The first partition with too few replicas.
         partition: PartitionId,
-        /// The number of its replicas that are not dead.
+        /// The number of that partition's replicas that are not dead.
         live: u32,
-        /// The number of replicas that it needs.
+        /// The number of live replicas that the partition needs.
         needed: u32,
     },
-    /// The remaining live nodes would be no majority of the nodes that store the layout, so they
-    /// could not agree on a new one.
+    /// Too many of the nodes that store the layout would be dead. Agreeing on a new layout needs a
+    /// majority of those nodes.
     #[error(
         "only {live} of the {replicas} nodes that store the layout would be alive, which is not a \
          majority; start a node again under its old ID"
     )]
     NoLayoutMajority {
-        /// The number of those nodes that are not dead.
+        /// The number of nodes that store the layout and are not dead.
         live: u32,
         /// The number of nodes that store the layout.
         replicas: u32,
@@ -150,8 +150,9 @@ pub enum ApplyError {
         /// The node's current version.
         current: u32,
     },
-    /// The cluster planned the same change and got a different result. The plan was edited, or made
-    /// for another cluster or by another software version. Nothing was changed.
+    /// The cluster checked the plan by planning its change again, and got a different result. The
+    /// plan was edited, or made for another cluster or by another software version. Nothing was
+    /// changed.
     #[error("the plan was edited, or made for another cluster or by another version; plan again")]
     Mismatch,
     /// The change is impossible or unsafe in the current layout. Nothing was changed.

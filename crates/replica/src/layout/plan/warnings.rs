@@ -7,7 +7,7 @@ use std::fmt;
 use crate::api::{Config, GivenUp, NodeId};
 use crate::layout::{Layout, Quorums};
 
-/// A risk of a [`Plan`](super::Plan) that is no reason to refuse it.
+/// A risk of a [`Plan`](super::Plan). A warning does not prevent the plan from being applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -31,7 +31,7 @@ pub enum Warning {
         /// The number of nodes.
         nodes: u32,
     },
-    /// Some nodes are a replica of no partition, and only forward requests.
+    /// The listed nodes store no partition, and only forward requests.
     NodesWithoutData(Vec<NodeId>),
     /// The writes that only this dead node has are lost.
     DeadNode(NodeId),
@@ -39,7 +39,7 @@ pub enum Warning {
     DeadNodeRemains(NodeId),
     /// Some partitions have too few live replicas to keep every acknowledged write.
     AcknowledgedWritesAtRisk {
-        /// The number of those partitions.
+        /// The number of partitions with too few live replicas.
         partitions: u32,
     },
 }

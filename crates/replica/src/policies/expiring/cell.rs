@@ -27,21 +27,24 @@ use super::{Condition, Lifetime};
 /// | `persist` or a later deadline, and the removal of the expired value | no value |
 /// | a write and `delete` | the write survives without a deadline |
 ///
-/// An event survives as a whole. The event of a counter is its writer's total, so a surviving
-/// increment keeps that writer's earlier increments too, unless they were already removed.
+/// An event survives or expires as a whole. A counter stores each writer's running total as one
+/// event. An increment that survives therefore keeps that writer's earlier increments too, unless
+/// they were already removed.
 ///
 /// **Clock skew.** Each replica compares the deadline with its own clock. A replica whose clock is
 /// ahead by some time hides the value that much earlier, and a write through it removes the value
 /// that much earlier. A write through a replica whose clock is behind can expire with the value
 /// although the deadline had passed elsewhere.
 ///
-/// **Order and join.** The cell is a pair of dot stores. With an empty lifetime it has the same
-/// dots, digest and visibility as the bare store.
+/// **Order and join.** The cell is a pair of dot stores. These are the value's store `S` and a
+/// [`Lifetime`], which holds the deadline. If the lifetime is empty, the cell has the same dots,
+/// digest and visibility as `S` alone.
 ///
-/// **Cost.** The lifetime holds one stamp of about 24 bytes for each writer, and usually one
-/// deadline mark. A write adds one stamp to its delta. Deleting or expiring a value takes
-/// O(n log n) time for n events. The deadline mark of an expired value stays until
-/// [`forget`](Self::forget), so that a delayed write from before the deadline expires too.
+/// **Cost.** For each writer, the [`Lifetime`] holds one *stamp* of about 24 bytes, which records
+/// the time of that writer's last write. It usually also holds one *deadline mark*, which records
+/// the deadline. A write adds one stamp to its delta. Deleting or expiring a value takes O(n log n)
+/// time for n events. The deadline mark of an expired value stays until [`forget`](Self::forget),
+/// so that a delayed write from before the deadline expires too.
 ///
 /// ```
 /// use replica::crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
@@ -131,8 +134,9 @@ impl<S: Clear> Expiring<S> {
 
     /// Applies `change` like [`write`](Self::write), but does not record the time.
     ///
-    /// An empty lifetime stays empty, so peers that know only the bare store can take the result.
-    /// The write counts as made before any concurrent deadline.
+    /// An empty [`Lifetime`] stays empty, so the result can be sent to peers that store a plain `S`
+    /// without expiry. If another replica concurrently sets a deadline, the write counts as made
+    /// before that deadline, and expires with the value.
     pub fn write_unstamped(
         edit: &mut Edit<'_, Self>,
         unix_ms: u64,
@@ -181,7 +185,8 @@ impl<S: Clear> Expiring<S> {
         is_pending
     }
 
-    /// Deletes the value and its deadline at the time `unix_ms`. Adds nothing to the lifetime.
+    /// Deletes the value and its deadline at the time `unix_ms`. The deletion stores no event in
+    /// the cell's [`Lifetime`].
     ///
     /// Returns `false` and changes nothing if a reader finds no value.
     pub fn delete(edit: &mut Edit<'_, Self>, unix_ms: u64) -> bool {
@@ -211,7 +216,8 @@ impl<S: Clear> Expiring<S> {
     }
 
     /// Empties a cell that [has remains](Self::has_remains). Implements
-    /// [`Policy::forget`](crate::Policy::forget), and is safe only under its conditions.
+    /// [`Policy::forget`](crate::Policy::forget), and is safe only under the conditions that are
+    /// documented there.
     pub fn forget(edit: &mut Edit<'_, Self>) {
         if edit.has_remains() {
             remove_observed(edit, &CausalContext::default());

@@ -30,10 +30,11 @@ const EVENT_BYTES: usize = 24;
 const DOT_BYTES: usize = 12;
 
 impl Lifetime {
-    /// Returns the latest deadline of the marks in milliseconds since the Unix epoch, or `None` if
-    /// there is no mark or a mark removes the deadline.
+    /// Returns the latest of the recorded deadlines, in milliseconds since the Unix epoch. Returns
+    /// `None` if no deadline is recorded, or if one of the recorded changes removes the deadline.
     ///
-    /// [`Expiring::deadline`](super::Expiring::deadline) ignores marks that outlast the value.
+    /// A deadline can stay recorded after its value is gone. This method still returns such a
+    /// deadline, whereas [`Expiring::deadline`](super::Expiring::deadline) returns `None`.
     pub fn deadline(&self) -> Option<u64> {
         let mut latest = None;
         for event in self.0.values() {

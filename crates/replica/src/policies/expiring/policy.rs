@@ -100,9 +100,10 @@ impl<W> Operation<W> {
 
     /// Returns [`Mode::Read`] if no step writes, and [`Mode::AfterRead`] otherwise.
     ///
-    /// An operation that only adds to the value can use [`Mode::Blind`], which saves a round. A
-    /// coordinator that has missed an extension of the deadline then removes the value at the old
-    /// deadline.
+    /// An operation that only adds to the value can use [`Mode::Blind`], which saves a round trip
+    /// because the coordinator does not read the other replicas first. The risk is that the
+    /// coordinator has missed an extension of the deadline. Once the old deadline has passed, the
+    /// write then removes the value as expired.
     pub fn mode(&self) -> Mode {
         match self.steps.iter().all(|step| matches!(step, Step::Ttl)) {
             true => Mode::Read,

@@ -69,7 +69,8 @@ impl RegisterCell {
         self.entry.is_event().then_some(&self.entry)
     }
 
-    /// Returns the stored value, even if it is past its deadline. A read never returns such a cell.
+    /// Returns the stored value, even if it is past its deadline. The cell in the outcome of a read
+    /// never holds an expired value.
     pub fn value(&self) -> Option<&Bytes> {
         self.live()?.write.value.as_ref()
     }

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::RegisterCell;
 use crate::api::Outcome;
 
-/// The result of one [`Step`](super::Step). The table there lists the fields that each step sets.
+/// The result of one [`Step`](super::Step). The table in the documentation of `Step` lists the
+/// fields that each kind of step sets.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct StepResult {
@@ -16,7 +17,8 @@ pub struct StepResult {
     pub value: Option<Bytes>,
     /// The deadline that a read found, in milliseconds since the Unix epoch.
     pub deadline_ms: Option<u64>,
-    /// The time from the execution of a read until that deadline, by the coordinator's clock.
+    /// The time to live that a read found: the milliseconds until `deadline_ms`, by the
+    /// coordinator's clock.
     pub ttl_ms: Option<u64>,
     /// The value after an increment.
     pub integer: Option<i64>,

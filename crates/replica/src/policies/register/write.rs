@@ -84,8 +84,8 @@ impl RegisterWrite {
     /// | only [`Step::Exists`] and [`Step::delete`] | `AfterRead` |
     /// | any other | `Atomic` |
     ///
-    /// In mode `AfterRead`, two concurrent deletes may both report that the key existed. A delete
-    /// with [`Condition::Present`] reports it only once.
+    /// In mode `AfterRead`, two concurrent deletes may both report that the key existed. Deletes
+    /// with [`Condition::Present`] are atomic, so only one of them reports that the key existed.
     pub fn mode(&self) -> Mode {
         let Self::Steps(steps) = self else {
             return Mode::Blind;

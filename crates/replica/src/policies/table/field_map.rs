@@ -22,11 +22,12 @@ use crate::policies::integer::parse_integer;
 ///
 /// A writer's *total* is the sum of its increments since the last put or remove that it has seen. A
 /// put always replaces the events that it has observed, whatever their timestamps. Concurrent
-/// increments can take a value beyond 64 bits; it is then exact, and accepts only increments that
-/// bring it back.
+/// increments can take a value outside the range of `i64`. The map still returns the exact value,
+/// but accepts only increments whose result is back in that range.
 ///
-/// A hash of the `replicad` server resolves one conflict differently. There, a put wins over a
-/// concurrent increment. Here, the increment is added to the integer that was put.
+/// The Redis hashes of the `replicad` server resolve one conflict differently. In those hashes, a
+/// put wins over a concurrent increment. In a `FieldMap`, the increment is added to the integer
+/// that was put.
 ///
 /// **Order and join.** The map is a [`DotMap`] whose values are the live puts and totals.
 ///

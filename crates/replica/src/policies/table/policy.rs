@@ -52,7 +52,8 @@ use crate::policies::replies;
 pub struct Table;
 
 impl Table {
-    /// The bytes of keys and values after which a reply takes no further entry.
+    /// The size limit of the reply to one operation, in bytes of keys and values. Once a reply has
+    /// reached this size, no further entry is added to it.
     pub const MAX_REPLY_BYTES: usize = 1 << 20;
 }
 

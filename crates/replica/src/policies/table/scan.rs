@@ -49,8 +49,8 @@ impl KeyRange {
 
 /// A request for one [`Page`] of a range.
 ///
-/// Each page shows the table at one moment. A sequence of pages returns every entry that exists
-/// throughout exactly once, and may or may not return the entries that are written in between.
+/// Each page shows the table at one moment. If an entry exists during the whole scan, exactly one
+/// page returns it. An entry that is written between two pages may or may not be returned.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[must_use = "a scan does nothing until it is sent in an operation"]
 pub struct Scan {
@@ -94,13 +94,15 @@ impl Scan {
         self
     }
 
-    /// Limits the number of entries in the page. With a limit of zero, the page has only a cursor.
+    /// Limits the number of entries in the page. With a limit of zero, the page has no entries and
+    /// only sets [`Page::next`].
     pub const fn limit(mut self, entries: u32) -> Self {
         self.max_entries = entries;
         self
     }
 
-    /// Limits the bytes of the keys and values in the page, plus 8 for each entry.
+    /// Limits the size of the page in bytes. Each entry counts as its key, its value and 8 more
+    /// bytes.
     ///
     /// The first entry is returned even if it is larger, so that a scan always advances.
     /// [`Table::MAX_REPLY_BYTES`](super::Table::MAX_REPLY_BYTES) applies too.

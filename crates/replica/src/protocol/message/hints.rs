@@ -24,26 +24,27 @@ pub enum HintMessage<C = StoredCell> {
         /// The delta of the key.
         listing: Arc<StoreListing<C>>,
     },
-    /// The stand-in holds the write or a newer one.
+    /// The reply to [`Keep`](Self::Keep): the stand-in holds the write or a newer one.
     Kept {
         /// The dot from [`Keep`](Self::Keep).
         dot: Dot,
     },
     /// A stand-in hands a write to a replica.
     HandOff {
-        /// Identifies this version of the hint at the stand-in.
+        /// Identifies this version of the *hint*, the write that the stand-in keeps for the key.
         number: u64,
         /// The delta of the key.
         listing: Arc<StoreListing<C>>,
     },
-    /// The replica no longer needs the hint.
+    /// The reply to [`HandOff`](Self::HandOff): the replica no longer needs the write that the
+    /// stand-in has kept for it (the *hint*).
     HandedOff {
         /// The key of the hint.
         key: Bytes,
         /// The number from [`HandOff`](Self::HandOff).
         number: u64,
     },
-    /// A coordinator asks a stand-in for its hint for a key.
+    /// A coordinator asks a stand-in for the write that it keeps for a key (its *hint*).
     Read {
         /// The coordinator's number for the read.
         read: u64,
@@ -54,8 +55,8 @@ pub enum HintMessage<C = StoredCell> {
     ReadAnswer {
         /// The number from the request.
         read: u64,
-        /// The hint. `None` says only that the stand-in has nothing to add, not that the key is
-        /// absent.
+        /// The write that the stand-in keeps for the key. `None` means only that the stand-in has
+        /// nothing to add, not that the key is absent.
         listing: Option<Arc<StoreListing<C>>>,
     },
 }

@@ -15,8 +15,9 @@ impl<P: Policy> Node<P> {
     /// acknowledgements become one message too. No write waits for a batch to fill, so a driver
     /// gains only if it passes in several inputs before it takes the outputs.
     ///
-    /// Batching starts once [all nodes are upgraded](Self::handle_upgraded). A batch has no single
-    /// [requester](Self::requester_of_question).
+    /// Batching starts once [all nodes are upgraded](Self::handle_upgraded). A batch can serve
+    /// several requests, so [`requester_of_question`](Self::requester_of_question) cannot attribute
+    /// it to one.
     pub const fn batch_writes(&mut self, is_batching: bool) {
         self.is_batching = is_batching;
     }

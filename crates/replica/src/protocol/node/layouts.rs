@@ -49,8 +49,11 @@ impl Layouts {
 }
 
 impl<P: Policy> Node<P> {
-    /// Passes this node's layout to a [second keyspace](Self::open_following), and includes the
-    /// progress of that keyspace in this node's reports. Takes constant time if no change runs.
+    /// Passes this node's layout to `follower`, a [second keyspace](Self::open_following) on the
+    /// same machine.
+    ///
+    /// During a layout change, the progress that this node reports to the other nodes then includes
+    /// the progress of `follower`. Takes constant time if no layout change is running.
     pub fn lead<Q: Policy>(&mut self, follower: &mut Node<Q>, now: Now) {
         if self.is_report_due(now) {
             let (mut seats, theirs) = (self.seat_reports(), follower.seat_reports());
@@ -81,7 +84,7 @@ impl<P: Policy> Node<P> {
         self.layouts.as_ref().map(|layouts| &layouts.known.layout)
     }
 
-    /// Returns the progress of the running change, or `None` if this node manages no layout.
+    /// Returns the progress of the running layout change, or `None` if this node manages no layout.
     pub fn layout_status(&self, now: Now) -> Option<LayoutStatus> {
         self.agent().map(|agent| agent.status(now))
     }
@@ -122,8 +125,10 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Takes the results of [`handle_plan`](Self::handle_plan): the version that the nodes have
-    /// agreed on, or the reason why they have not. The change itself is then still running.
+    /// Takes the results of [`handle_plan`](Self::handle_plan): the layout version that the nodes
+    /// have agreed on, or the reason why they have not agreed.
+    ///
+    /// Agreement only starts the layout change, which is still running when the result arrives.
     ///
     /// A driver reports a result once the changes from [`take_batches`](Self::take_batches) are
     /// durable.

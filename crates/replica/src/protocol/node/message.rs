@@ -31,8 +31,9 @@ pub enum NodeMessage<C, W> {
         number: u64,
         /// The boot ID of the forwarding node. Request numbers are unique within one boot ID.
         asker: u64,
-        /// The receiver's epoch, if the forwarding node knows it. The receiver executes a write
-        /// only in this epoch. See [`NodeMessage::Life`].
+        /// The receiver's epoch, if the forwarding node knows it. The epoch is a number that
+        /// changes when either node restarts. The receiver executes a write only if this is its
+        /// current epoch. See [`NodeMessage::Life`].
         life: Option<u64>,
         /// The client's request, with its timeout set to the time that remains.
         request: Request<W>,
@@ -69,7 +70,8 @@ pub enum NodeMessage<C, W> {
     Replication {
         /// The partition that the message belongs to.
         partition: PartitionId,
-        /// What the receiver must check before it reads the envelope.
+        /// The metadata that the receiver must check before it reads `envelope`, such as the
+        /// partition's epoch at the sender.
         header: Header,
         /// The replication message. It may lack parts that the receiving [`Node`](crate::Node)
         /// restores, such as the membership view.
@@ -77,7 +79,8 @@ pub enum NodeMessage<C, W> {
     },
     /// A message with which the nodes agree on the layout, spread it, and report their progress.
     Layout(Box<LayoutMessage>),
-    /// A message with which two nodes agree on what they can leave out of their other messages.
+    /// A message with which two nodes agree on metadata that both have, such as a membership view,
+    /// so that their other messages can leave it out.
     History(Box<HistoryMessage>),
 }
 
@@ -103,7 +106,8 @@ impl Header {
 }
 
 impl<C, W> NodeMessage<C, W> {
-    /// Returns the partition and the envelope, if this is a message between replicas of keys.
+    /// Returns the partition and the envelope, if this is a replication message for a partition
+    /// that holds clients' keys.
     pub const fn envelope(&self) -> Option<(PartitionId, &Envelope<C>)> {
         match self {
             Self::Partition {
@@ -119,7 +123,8 @@ impl<C, W> NodeMessage<C, W> {
         }
     }
 
-    /// Returns whether only an [upgraded](Node::handle_upgraded) cluster uses this message.
+    /// Returns whether this message is unknown to version 0.1.0, and so is sent only once [all
+    /// nodes are upgraded](Node::handle_upgraded).
     pub const fn needs_upgrade(&self) -> bool {
         match self {
             Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),

@@ -107,9 +107,13 @@ impl<P: Policy> Node<P> {
     /// Starts the [delayed](Self::is_yielding) writes of `key` now, in the order of their arrival.
     /// They overtake the key's pending read-modify-write operations.
     ///
-    /// A driver that keeps a client's writes in order across keys calls this before that client's
-    /// next write. Such a driver must not submit a client's write while an operation of that client
-    /// on the same key still has to read.
+    /// While a write is delayed, the same client's writes to other keys could overtake it. A driver
+    /// that keeps each client's writes in order across keys therefore calls this method before it
+    /// submits that client's next write.
+    ///
+    /// The started writes could also overtake the client's own operations on `key`. Such a driver
+    /// must therefore hold back a client's write while an earlier operation of that client has yet
+    /// to read the same key.
     pub fn stop_yielding(&mut self, key: &Bytes, now: Now) {
         self.now = now;
         self.release_yielding(key, now);

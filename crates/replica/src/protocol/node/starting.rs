@@ -25,23 +25,25 @@ pub enum Start {
     /// The storage may be a copy of this node's storage, and the original may have run since.
     ///
     /// The node starts as with [`Restore`](Self::Restore), but takes new replica IDs before it
-    /// serves. It then reuses no dot, even if no peer can reveal the rollback. Each such start adds
-    /// an incarnation to the history for good. Except with gossip, a replica that has had 512
-    /// incarnations therefore keeps its ID.
+    /// serves. It therefore reuses no dot that the original generated, even if no peer knows that
+    /// the copy is out of date. Each such start permanently adds an incarnation to the partition's
+    /// membership view, whose size is limited. A replica that has had 512 incarnations therefore
+    /// keeps its ID, unless the node is in gossip mode.
     Copied,
 }
 
 impl<P: Policy> Node<P> {
     /// Starts a node whose [layout](crate::layout) can change.
     ///
-    /// `config` describes layout 0 for the whole life of the cluster, on nodes that are added later
-    /// too. The ID of such a node is above [`Config::nodes`]. It forwards all requests until a plan
-    /// gives it partitions.
+    /// `config` must always describe the cluster's initial layout (version 0), even after layout
+    /// changes and on nodes that are added later. An added node has an ID above [`Config::nodes`],
+    /// and forwards all requests until a plan gives it partitions.
     ///
     /// The node asks for the storage of every partition and of [`PartitionId::LAYOUT`], and may
-    /// return batches for any of them. When it gives up a partition, a batch removes all its rows.
-    /// The batch of the layout comes first. If its commit fails, the driver MUST NOT commit the
-    /// others. A node that is not [durable](Config::durable) has no storage.
+    /// return batches for any of them. When the node stops being a replica of a partition, it
+    /// returns a batch that removes all rows of that partition. The batch of the layout comes
+    /// first. If its commit fails, the driver MUST NOT commit the others. A node that is not
+    /// [durable](Config::durable) has no storage.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or if a storage is unreadable or holds invalid data.
@@ -69,9 +71,9 @@ impl<P: Policy> Node<P> {
 
     /// Starts a second keyspace that uses the layout of `leader`, on the same machine.
     ///
-    /// Both configurations must have the same node, layout 0 and number of partitions. The driver
-    /// MUST call [`lead`](Self::lead) after each input to `leader`, and before it takes the outputs
-    /// of either.
+    /// Both configurations must have the same node ID, initial layout and number of partitions. The
+    /// driver MUST call [`lead`](Self::lead) after each input to `leader`, and before it takes the
+    /// outputs of either.
     ///
     /// # Errors
     /// Fails if the configuration is invalid or does not match the leader's, or if a storage is

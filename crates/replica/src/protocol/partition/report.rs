@@ -37,8 +37,8 @@ pub struct Counters {
     /// Number of times this node took a new replica ID.
     pub incarnations: u64,
     /// Number of times this node abandoned its replica ID although its data was known to be
-    /// complete. This happens when peers know of writes or incarnations of this node that it does
-    /// not know itself.
+    /// complete. This happens when peers report writes or incarnations of this node of which the
+    /// node has no record.
     pub names_given_up: u64,
     /// Number of merged deltas that left a key range with more causal context than the rest of the
     /// map.
@@ -108,7 +108,8 @@ pub struct Counters {
     pub deltas_refused: u64,
     /// Number of expired keys that this node removed.
     pub keys_expired: u64,
-    /// Number of deleted keys whose remains this node removed.
+    /// Number of deleted keys whose leftover metadata ([remains](crate::Policy::has_remains)) this
+    /// node removed.
     pub remains_forgotten: u64,
 }
 
