@@ -46,8 +46,9 @@
 //!
 //! A document keeps no log of operations, so an undo writes the old content again:
 //!
-//! - A restored value has the parts that another user removed from it concurrently. Only deleted
-//!   characters leave a trace, and they stay deleted if the deletion arrives before the undo.
+//! - Restoring a value also restores the parts that another user concurrently removed from it.
+//!   Deleted characters are the exception, because only they leave a record of their removal. They
+//!   stay deleted if the deletion arrives before the undo.
 //! - Once another user has removed and restored your write, it can look like a new write of that
 //!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
 //!   of a register, and the creation of an entry. Conversely, a later write to a register with the

@@ -84,9 +84,9 @@ pub enum EnvelopeError {
         KindName(*.expected)
     )]
     WrongKind {
-        /// The kind of the requested type.
+        /// The [kind](Enveloped::KIND) (type number) of the requested type.
         expected: u16,
-        /// The kind in the envelope.
+        /// The [kind](Enveloped::KIND) (type number) in the envelope.
         found: u16,
     },
     /// The envelope contains the requested outer type, but with different key, value or element
@@ -96,9 +96,9 @@ pub enum EnvelopeError {
          expected shape {expected:#010x}"
     )]
     WrongShape {
-        /// The shape of the requested type.
+        /// The schema fingerprint ([`Shape`]) of the requested type.
         expected: u32,
-        /// The shape in the envelope.
+        /// The schema fingerprint ([`Shape`]) in the envelope.
         found: u32,
     },
     /// The payload is malformed or violates an invariant of the requested type.

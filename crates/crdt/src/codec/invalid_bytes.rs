@@ -23,7 +23,8 @@ pub enum InvalidBytes {
     /// A stored value has a dot that is missing from the accompanying causal context.
     #[error("a live dot (the ID of a stored write) is missing from the causal context")]
     LiveDotUnknown,
-    /// A delta for a key covers a dot that is missing from the delta's causal context.
+    /// A delta for a key lists a dot as an event of that key (a *covered* dot), but the dot is
+    /// missing from the delta's causal context.
     #[error(
         "a covered dot (the ID of a replicated write) is missing from the delta's causal context"
     )]

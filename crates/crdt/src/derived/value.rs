@@ -12,7 +12,8 @@ pub use serde::{self, Deserialize, Deserializer, Serialize, Serializer};
 use crate::codec::cbor::tree::{self, Keys, SKIPPED, Tree};
 use crate::codec::cbor::{Bytes, CHANGED, invalid};
 
-/// The bounds of the serde implementations. Each direction runs the other one as a check.
+/// The trait bounds of the serde implementations that `#[derive(Value)]` generates. Both serde
+/// traits are needed, because encoding checks its result by decoding it, and vice versa.
 pub trait Stored: Serialize + DeserializeOwned + super::ValueField {}
 
 impl<T: Serialize + DeserializeOwned + super::ValueField> Stored for T {}

@@ -1,9 +1,13 @@
 //! The serialised form of a struct that derives `Crdt`: a map of its non-empty fields, in the order
 //! of their stored names.
 //!
-//! A key is the stored name, followed by the shape of the field's type if that is known. Readable
-//! formats get the string `name:0123abcd`. Compact formats get bytes: the name, the byte 0xff
-//! (which UTF-8 never uses), and the shape in little-endian order.
+//! A field's *stored name* is its name in serialised data. A type's *shape* is a 32-bit fingerprint
+//! of its serialised form (the trait `Shape`), with which a decoder detects that a field has
+//! changed its type.
+//!
+//! A key of the map is the field's stored name, followed by the shape of the field's type if that
+//! type has one. Readable formats get the string `name:0123abcd`. Compact formats get bytes: the
+//! name, the byte 0xff (which UTF-8 never uses), and the shape in little-endian order.
 
 use alloc::string::String;
 use core::fmt;
@@ -21,20 +25,22 @@ use crate::codec::InvalidBytes;
 
 const SHAPE_FOLLOWS: u8 = 0xff;
 
-/// `Probe::<T>::SHAPE` is the shape of `T` if `T` has one, because an inherent constant takes
-/// precedence over the constant of [`NoShape`].
+/// Finds out at compile time whether `T` has a *shape*, a fingerprint of its serialised form.
+///
+/// If `T` implements `Shape`, `Probe::<T>::SHAPE` is that fingerprint, because an inherent constant
+/// takes precedence over a trait's constant. Otherwise it is the `None` of [`NoShape`].
 #[derive(Debug)]
 pub struct Probe<T>(PhantomData<T>);
 
 #[cfg(feature = "postcard")]
 impl<T: crate::codec::Shape> Probe<T> {
-    /// The shape of `T`.
+    /// The fingerprint of the serialised form of `T`.
     pub const SHAPE: Option<u32> = Some(T::SHAPE);
 }
 
-/// The fallback of [`Probe`].
+/// Supplies `Probe::<T>::SHAPE` for a type `T` that does not implement `Shape`. See [`Probe`].
 pub trait NoShape {
-    /// No shape.
+    /// Always `None`, because the type has no fingerprint.
     const SHAPE: Option<u32> = None;
 }
 
@@ -43,9 +49,9 @@ impl<T> NoShape for Probe<T> {}
 /// The key of a field in the serialised map.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredField {
-    /// The stored name.
+    /// The field's name in serialised data.
     pub name: &'static str,
-    /// The shape of the field's type, if known.
+    /// The fingerprint of the serialised form of the field's type, if that type implements `Shape`.
     pub shape: Option<u32>,
 }
 
@@ -94,8 +100,8 @@ pub fn serialize<S: WriteFields, W: Serializer>(this: &S, to: W) -> Result<W::Ok
 /// Deserialises a struct. Missing fields are empty.
 ///
 /// # Errors
-/// If a field is unknown, has another shape, is empty, appears twice or, in a compact format, is
-/// out of order.
+/// If a field is unknown, was stored with another type fingerprint (shape), is empty, appears twice
+/// or, in a compact format, is out of order.
 pub fn deserialize<'de, S: ReadFields<'de>, D: Deserializer<'de>>(from: D) -> Result<S, D::Error> {
     let is_text = from.is_human_readable();
     let of = PhantomData;

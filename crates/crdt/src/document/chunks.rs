@@ -48,10 +48,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Returns a chunk with the changes that your store lacks, or `None` if it lacks nothing. The
     /// *store* is the file or database that holds the document, and `saved` is its save point.
     ///
-    /// A keystroke takes under 100 bytes, however large the document is. `stored_len` is the size
-    /// of the store now. The chunk has the whole document if that size is not as `saved` expects,
-    /// because the store was cleared or an append was torn. It is also whole if the appended chunks
-    /// are larger than the rest of the store, or if more than 1,024 changes or 1 MiB are unsaved.
+    /// The chunk for one keystroke takes under 100 bytes, however large the document is.
+    ///
+    /// `stored_len` is the current size of the store in bytes. The chunk contains the whole
+    /// document, instead of only the changes, in these cases:
+    ///
+    /// - `stored_len` is not the size that `saved` expects, because the store was cleared or an
+    ///   append was torn.
+    /// - The appended chunks are larger than the rest of the store.
+    /// - More than 1,024 changes or 1 MiB are unsaved.
     ///
     /// ```
     /// use crdt::document::{Format, SavePoint};

@@ -68,7 +68,8 @@ pub enum DocumentError {
         /// The message of the type's `Deserialize` implementation, without control characters.
         reason: String,
     },
-    /// The document has a key or value that could not be read again, so no bytes were returned.
+    /// The document has a key or value that could not be decoded after being encoded, so the call
+    /// returned no bytes.
     ///
     /// The usual causes are serde's `tag`, `untagged`, `flatten` and `skip_serializing_if`. The
     /// document can be saved again once the value is replaced or removed.

@@ -16,11 +16,12 @@ use crate::traits::{Choices, Generate};
 ///
 /// The enum cannot be a field itself, because the state must keep concurrently chosen variants.
 ///
-/// The derive adds two kinds of method on [`Edit`]. `set_image()` switches to the variant `Image`,
-/// with empty fields, unless that is the current one. `image_url()` edits the field `url`, and
-/// returns `None` in another variant. A name such as `type` or `clear` gets a trailing underscore.
-/// If two methods would get one name, change a variant's name and keep it with `#[crdt(rename)]`.
-/// The derive implements no standard trait for the enum itself.
+/// The derive adds two kinds of method on [`Edit`]. For a variant `Image` with a field `url`, they
+/// are `set_image()` and `image_url()`. `set_image()` switches to `Image` with empty fields, unless
+/// `Image` is the current variant. `image_url()` edits the field `url`, or returns `None` if
+/// another variant is current. A name such as `type` or `clear` gets a trailing underscore. If two
+/// methods would get the same name, rename a variant in Rust, and keep its stored name with
+/// `#[crdt(rename)]`. The derive implements no standard trait for the enum itself.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|

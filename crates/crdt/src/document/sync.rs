@@ -138,11 +138,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// for 4 calls before it is sent again, and for up to 256 if that keeps happening. Later
     /// changes wait with it, however small they are.
     ///
-    /// A program without the compact format refuses the first messages of a compact handle. The
-    /// handle changes to that program's protocol when it hears from it. If a change then needs the
-    /// compact format, every second call fails with [`DocumentError::NeedsCompactFormat`], and the
-    /// peer gets no further change until it uses that format. Keep calling, because the other calls
-    /// let the peer's own changes arrive.
+    /// A peer whose program does not support the compact format refuses the first messages of a
+    /// handle that uses that format. The handle switches to the peer's protocol once it receives a
+    /// message from the peer. If a change then needs the compact format, every second call fails
+    /// with [`DocumentError::NeedsCompactFormat`], and the peer gets no further change until it
+    /// uses that format. Keep calling, because the calls that succeed let the peer's own changes
+    /// arrive.
     ///
     /// # Refused changes
     ///

@@ -20,22 +20,26 @@ impl Edit<'_, Json> {
     /// the [`Value`] and write it back without overwriting concurrent changes to other parts. A
     /// text stays a text if it is set to a string.
     ///
-    /// **Arrays.** An old and a new item are the same if they alone have a certain `id` (or else
-    /// `_id` or `uuid`), or if their contents are equal; that item is updated and moved, and
-    /// concurrent edits follow it. Every other object, array or text in an array is removed or
-    /// inserted, so that no edit reaches another record.
+    /// **Arrays.** `set` matches the items of the new array with those of the old one. An object in
+    /// an array is a *record*, and its *key* is its field `id` (or else `_id` or `uuid`). An old
+    /// and a new item are the same if they have the same key and no other item has that key, or if
+    /// their contents are equal. Such an item is updated and moved, and concurrent edits follow it.
+    /// Every other object, array or text in an array is removed or inserted, so that a concurrent
+    /// edit never lands in a different record.
     ///
     /// - Records are not the same if they differ in any of these key fields that both have.
     /// - Items without a key, such as columns of cards, are also the same if they differ only in
-    ///   the keyed records of their arrays, and share such a record. If they have different
-    ///   records, no other item may differ from them only in its records.
+    ///   the keyed records of their arrays, and share such a record. If the two items do not hold
+    ///   the same records, the match must also be unambiguous: no other item may be equal to them
+    ///   apart from its keyed records.
     /// - Any other changed record without a key is replaced. A concurrent edit of it remains as a
     ///   separate item with only that edit, and two concurrent replacements both remain. To merge
     ///   them, name its key with [`set_keyed`](Self::set_keyed), or point to the item.
     /// - An item that `pointer` names is updated, unless it has a key that `value` does not have.
     /// - Items that occur several times are matched in order, and are never moved.
     /// - A number, boolean, plain string or `null` is overwritten by one that takes its place.
-    /// - Inserted items get texts where the removed items had texts and no plain strings.
+    /// - A string in an inserted item becomes a text if, in the same field, the removed items had
+    ///   texts and no plain strings.
     ///
     /// # Errors
     /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the
@@ -93,10 +97,13 @@ impl Edit<'_, Json> {
 
     /// Removes the value at `pointer`, if any, and writes `value` there without comparing the two.
     ///
-    /// Every array item in `value` is new, as is an item that `pointer` names, so no concurrent
-    /// edit reaches it. All strings are plain. As after `remove`, concurrent edits themselves
-    /// survive: those of an old item as a separate item, and those of an object outside the
-    /// replaced items under their keys in the new object.
+    /// Every array item in `value` is stored as a new item. If `pointer` names an array item, that
+    /// item is new too. No concurrent edit reaches a new item. All strings are stored as plain
+    /// strings, not as texts.
+    ///
+    /// As after `remove`, the concurrent edits themselves survive. An edit of an old array item
+    /// remains as a separate item. An edit of an object outside the replaced items remains under
+    /// its key in the new object.
     ///
     /// ```
     /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};

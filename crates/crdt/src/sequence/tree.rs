@@ -52,9 +52,10 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// | remove of a node, and move of another node into it | the other node stays where it was |
 /// | remove of a node, and insertion into it | the new node goes to the removed node's parent |
 ///
-/// A node remembers one previous parent. If that is also removed or forms a cycle, the node goes to
-/// the top level. "Later" refers to a logical clock, with dots breaking ties. To keep nodes that
-/// others move out of a deleted folder, move the folder to a trash node instead of removing it.
+/// A node remembers one previous parent, to which it returns if its move cannot apply. If that
+/// parent is also removed or would form a cycle, the node goes to the top level. In the table,
+/// "later" refers to a logical clock, with dots breaking ties. To keep nodes that others move out
+/// of a deleted folder, move the folder to a trash node instead of removing it.
 ///
 /// **Order and join.** Placements and values are events, which are compared and joined by the rules
 /// of [`DotStore`]. The reader resolves cycles, so there is no log of moves.
