@@ -55,7 +55,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// - `stored_len` is not the size that `saved` expects, because the store was cleared or an
     ///   append was torn.
-    /// - The appended chunks are larger than the rest of the store.
+    /// - The chunks that were appended since the last whole chunk take at least 16 KiB, and at
+    ///   least as much as the rest of the store.
     /// - More than 1,024 changes or 1 MiB are unsaved.
     ///
     /// ```

@@ -33,8 +33,8 @@ pub enum Mode {
     /// if it finds a causal CRDT value that too few replicas hold.
     ///
     /// A concurrent [atomic](Self::Atomic) operation may overwrite this operation's write without
-    /// having seen it. The coordinator then executes this operation again, atomically. The client
-    /// gets the reply of the first execution.
+    /// having seen it. Once the coordinator knows that no atomic operation has seen the write, it
+    /// executes this operation again, atomically. The client gets the reply of the first execution.
     AfterRead,
     /// Reads and writes the key in one linearizable step, without a leader.
     ///

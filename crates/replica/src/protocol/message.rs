@@ -252,8 +252,23 @@ pub enum Message<C = StoredCell> {
     /// Starts a round of atomic operations, like the prepare phase of Paxos.
     ///
     /// The *ballot* is the timestamp at which the coordinator will write. A replica that accepts
-    /// the ballot promises to confirm no write of the key below that timestamp, and replies with
-    /// [`Message::ReadAnswer`]. Otherwise the replica replies with [`Message::Refused`].
+    /// the ballot makes it the key's *fence*, and replies with [`Message::ReadAnswer`]. Otherwise
+    /// the replica replies with [`Message::Refused`].
+    ///
+    /// The fence keeps the replica from acknowledging a write that the atomic operation may
+    /// overwrite without having read it. The replica rejects a [`Message::WriteBack`] below the
+    /// fence. It replies to a [`Message::Write`] below the fence with [`Message::Fenced`], except
+    /// in these cases:
+    ///
+    /// - An atomic operation has read the write, and no other may have overwritten it unread. The
+    ///   replica acknowledges the write.
+    /// - The key still holds the write, and no atomic operation has read it. The replica
+    ///   acknowledges the write.
+    /// - The write has lost to another write, and no atomic operation has read it or overwritten it
+    ///   unread. The replica replies with [`Message::Superseded`].
+    ///
+    /// If the reply to another node's write depends on a round that is still running, the replica
+    /// first waits for the outcome of that round.
     Prepare {
         /// The number that the coordinator assigned to this round.
         read: u64,
@@ -270,7 +285,8 @@ pub enum Message<C = StoredCell> {
         is_withdrawn: bool,
     },
     /// Rejects a [`Message::Prepare`] or a [`Message::WriteBack`] because it conflicts with the
-    /// ballot (the write timestamp) of another atomic operation.
+    /// ballot (the write timestamp) of another atomic operation. A replica also rejects a `Prepare`
+    /// whose ballot is further ahead of its clock than the drift bound allows.
     Refused {
         /// The number from the rejected message.
         read: u64,
@@ -424,8 +440,8 @@ impl<C> Message<C> {
         }
     }
 
-    /// Returns whether this message is unknown to version 0.1.0, and so is sent only once [all
-    /// nodes are upgraded](crate::Partition::handle_upgraded).
+    /// Returns whether a replica sends this message only after its driver has reported that
+    /// [no node runs version 0.1.0](crate::Partition::handle_upgraded).
     pub const fn needs_upgrade(&self) -> bool {
         matches!(
             self,

@@ -256,7 +256,8 @@ impl<P: Policy> Node<P> {
     /// Makes a write fail if its change cannot be encoded in the postcard format.
     ///
     /// A [durable](Config::durable) node always rejects such writes. Call this on any other node
-    /// whose driver encodes messages with postcard.
+    /// whose driver encodes messages with postcard. The writes of a
+    /// [trusted](crate::Policy::IS_TRUSTED) policy are never checked.
     pub fn require_encoding(&mut self) {
         self.is_encoded = true;
         self.partitions

@@ -248,10 +248,11 @@ impl<P: Policy> Partition<P> {
 
     /// Reports that no node of the cluster runs version 0.1.0, or ever will again.
     ///
-    /// Until this call, the partition sends and stores only data that version 0.1.0 can read.
-    /// Afterwards it accepts [`Command::Execute`](crate::Command::Execute), and replicates and
-    /// stores changes to large values as deltas. The setting is durable, and version 0.1.0 cannot
-    /// open the storage again.
+    /// Until this call, the partition sends and stores only data that version 0.1.0 can read,
+    /// unless a client uses [`Level::Sloppy`](crate::Level::Sloppy). Afterwards the partition
+    /// accepts [`Command::Execute`](crate::Command::Execute), and replicates and stores changes to
+    /// large values as deltas. The setting is durable, and version 0.1.0 cannot open the storage
+    /// again.
     ///
     /// A driver whose nodes have never run version 0.1.0 calls this method at every start.
     #[doc(alias = "rolling upgrade")]

@@ -367,6 +367,9 @@ pub enum RequestError {
     /// operation](crate::Mode::Atomic) may have overwritten the write without reading it. The write
     /// may still take effect.
     ///
+    /// An atomic operation that has changed the key also fails with this error if its coordinator
+    /// abandons the round, for example because of a competing atomic operation.
+    ///
     /// A retry also fails with this error if the original write has since been overwritten and the
     /// key's partition has ever run an atomic operation.
     #[doc(alias = "contention")]

@@ -136,7 +136,9 @@ impl<S: Clear> Expiring<S> {
     ///
     /// An empty [`Lifetime`] stays empty, so the result can be sent to peers that store a plain `S`
     /// without expiry. If another replica concurrently sets a deadline, the write counts as made
-    /// before that deadline, and expires with the value.
+    /// before that deadline, and expires with the value. The exception is a writer that has also
+    /// called `write` on the value: the time of its last such call can make its unstamped writes
+    /// survive too.
     pub fn write_unstamped(
         edit: &mut Edit<'_, Self>,
         unix_ms: u64,

@@ -52,8 +52,9 @@ use crate::policies::replies;
 pub struct Table;
 
 impl Table {
-    /// The size limit of the reply to one operation, in bytes of keys and values. Once a reply has
-    /// reached this size, no further entry is added to it.
+    /// The size limit of the reply to one operation, in bytes of keys and values. Each entry of a
+    /// scan counts 8 more bytes. Once a reply has reached this size, the operation's remaining gets
+    /// and scans fail.
     pub const MAX_REPLY_BYTES: usize = 1 << 20;
 }
 

@@ -79,8 +79,11 @@ pub enum NodeMessage<C, W> {
     },
     /// A message with which the nodes agree on the layout, spread it, and report their progress.
     Layout(Box<LayoutMessage>),
-    /// A message with which two nodes agree on metadata that both have, such as a membership view,
-    /// so that their other messages can leave it out.
+    /// A message about a partition's *history*: its membership view and its sealed incarnations,
+    /// which other messages leave out to save space.
+    ///
+    /// The message either reports that the sender dropped a message because it lacked the omitted
+    /// history, or gives a forwarding node the surviving events of the sealed incarnations.
     History(Box<HistoryMessage>),
 }
 
@@ -123,8 +126,8 @@ impl<C, W> NodeMessage<C, W> {
         }
     }
 
-    /// Returns whether this message is unknown to version 0.1.0, and so is sent only once [all
-    /// nodes are upgraded](Node::handle_upgraded).
+    /// Returns whether a node sends this message only after its driver has reported that
+    /// [no node runs version 0.1.0](Node::handle_upgraded).
     pub const fn needs_upgrade(&self) -> bool {
         match self {
             Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),
