@@ -97,8 +97,8 @@ pub enum ReadContextError {
     /// The context is older than this replica's latest stability [report](CausalReplica::report).
     /// Read again to get a newer context.
     ///
-    /// Other replicas purge tombstones on the assumption that every later change observes the
-    /// reported events.
+    /// A stability report lists the events that this replica has seen. Other replicas purge
+    /// tombstones on the assumption that every later change of this replica observes those events.
     #[error(
         "the read context is too old: it lacks the events {unseen}, which this replica has since \
          reported for garbage collection; read again"

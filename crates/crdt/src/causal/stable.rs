@@ -160,8 +160,8 @@ pub enum NotStable {
         /// The member whose report is missing or empty.
         member: ReplicaId,
     },
-    /// A member reported events or removals that this replica has not received. Join that member's
-    /// state first.
+    /// A member's stability report includes events or removals that this replica has not received.
+    /// Join that member's state first.
     #[error(
         "cannot purge yet: this replica lacks changes that member {member} reported; \
          join that member's state first"

@@ -22,13 +22,15 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// | two resets or removals | the totals that either observed are discarded |
 ///
 /// No increment is ever counted twice, and only a reset or removal that observed an increment
-/// discards it. A reset with a [read context](crate::CausalReplica::change_seen) is concurrent with
-/// the increments since the read, including those of its own replica.
+/// discards it. A reset with a [read context](crate::CausalReplica::change_seen) observes only the
+/// increments that the read saw. It is concurrent with all later increments, including those of its
+/// own replica.
 ///
 /// # Which counter
 ///
-/// Each of these counters offers two of three properties: a reset that cancels exactly the observed
-/// increments, removal from a container, and a size independent of the number of increments.
+/// Each counter in the table below offers two of three properties: a reset that cancels exactly the
+/// observed increments, removal from a container, and a size independent of the number of
+/// increments.
 ///
 /// | Type | Reset concurrent with an increment | Can be removed | Size grows with |
 /// |---|---|---|---|

@@ -29,9 +29,9 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// joined like one. Each change replaces its writer's count. If two resets cancel different totals
 /// of one writer, the later total applies.
 ///
-/// **Invariants.** Each writer has one live count, which includes all of its earlier changes.
-/// While a delta is missing, an earlier count can stay live too; the value ignores it. Only its
-/// writer may replace a count, so removing a key that holds this counter from an
+/// **Invariants.** Each writer has one live [`Count`], which includes all of that writer's earlier
+/// changes. While a delta is missing, an earlier count can stay live too; the value ignores it.
+/// Only its writer may replace a count, so removing a key that holds this counter from an
 /// [`OrMap`](crate::OrMap) does not compile. Reset the counter instead.
 ///
 /// **Cost.** With `w` writers, of which `r` have reset the counter, the state holds `w` totals and
@@ -62,9 +62,9 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 ///
 /// **When not to use it.** If the counter is never reset, use [`PnCounter`](crate::PnCounter),
 /// which needs no causal context. If a reset must free memory, if keys must be removed, or if there
-/// are many writers, use [`ResettableCounter`](crate::ResettableCounter). That type grows whenever
-/// a writer changes the amount or alternates between keys, so prefer this one for the long-lived
-/// counters of a busy key-value store.
+/// are many writers, use [`ResettableCounter`](crate::ResettableCounter). `ResettableCounter` grows
+/// whenever a writer changes the amount of its increments or alternates between keys, so prefer
+/// `RunningTotalCounter` for the long-lived counters of a busy key-value store.
 ///
 /// **Serialisation.** A total is a plain `i128` in every format. JavaScript rounds totals above
 /// 2^53, and serde cannot decode the counter under `#[serde(tag)]`, `#[serde(untagged)]` or

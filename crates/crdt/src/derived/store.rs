@@ -1,5 +1,5 @@
 //! The methods of a struct that derives `Crdt`. Each function implements the trait method of the
-//! same name, with the semantics of a pair of dot stores.
+//! same name, and treats the struct like a tuple of dot stores, one for each field.
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};

@@ -1,4 +1,5 @@
-//! The binary form of a type that derives `Value`. Its readable form comes from serde's derives.
+//! The serialisation of a type that derives `Value`, in binary formats. Human-readable formats use
+//! the implementations that serde derives.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

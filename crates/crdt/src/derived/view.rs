@@ -1,4 +1,4 @@
-//! The views of derived structs and enums.
+//! The *views* of structs and enums that derive `Crdt`: their contents as JSON, without metadata.
 //!
 //! Each function covers the fields of one `variant`. The fields of a struct have the variant `""`.
 

@@ -1,8 +1,10 @@
 //! The states and errors of a document that syncs with a cluster.
 //!
-//! The crate `crdt-client` connects a device, and `replica-runtime` serves it. Both drive state
-//! machines of this module, which do no I/O, so the simulator runs the same code. Those state
-//! machines are not public API. `docs/internals/design/documents.md` describes the protocol.
+//! A *device* is a client, such as a browser or an app, that keeps its own copy of a document. The
+//! crate `crdt-client` connects a device to a node of the cluster, and the crate `replica-runtime`
+//! runs that node. Both crates drive state machines of this module. The state machines do no I/O,
+//! so the simulator runs the same code. Those state machines are not public API.
+//! `docs/internals/design/documents.md` describes the protocol.
 
 mod cache;
 mod contents;

@@ -29,8 +29,8 @@ pub enum DocumentError {
         /// The ID in the file or message.
         found: ObjectId,
     },
-    /// Two `Document` values have used the same replica ID. A caller passed the same random number
-    /// twice, or the data is forged.
+    /// Two `Document` values have used the same replica ID. Either a caller passed the same random
+    /// number when it created or opened both, or the data is forged.
     #[error(
         "two handles of the document have used the replica ID {replica}; pass a new random number \
          each time a document is created or opened"
@@ -82,7 +82,9 @@ pub enum DocumentError {
         /// The failure of encoding or decoding the value.
         reason: String,
     },
-    /// The call or the contents need [`Format::Compact`](super::Format::Compact).
+    /// The called method or the document's contents need
+    /// [`Format::Compact`](super::Format::Compact), but the document or its peer uses another
+    /// format.
     #[error(
         "chunks, undo and deeply nested JSON need the compact format; opt in with \
          `with_format(Format::Compact)`, both here and on the peers of this document"

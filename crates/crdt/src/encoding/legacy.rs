@@ -1,8 +1,8 @@
-//! Decoders for legacy formats that lack a field of the current types.
+//! Decoders for [`Report`] and [`Stability`] in their legacy format, which lacks the object ID.
 //!
-//! The types in this module decode the legacy bytes. The caller then supplies the missing field to
-//! convert them to the current type. All other legacy formats are decoded directly by the current
-//! types.
+//! The types in this module decode the legacy bytes. The caller then supplies the object ID to
+//! convert the decoded value to the current type. All other legacy formats are decoded directly by
+//! the current types.
 
 use alloc::vec::Vec;
 use serde::Deserialize;

@@ -7,13 +7,13 @@
 //!
 //! A clone takes constant time and shares all of its tree with the original. A later change copies
 //! only the path to the changed entry. Joins, differences and comparisons skip the subtrees that
-//! two states share, so for two *relatives*, which descend from one clone, they cost O(d log n) for
-//! d changed entries out of n. States that were built or decoded separately share nothing, and take
-//! one pass over both.
+//! two states share. Two states are *relatives* if both descend from clones of one state. On
+//! relatives, these operations cost O(d log n) for d changed entries out of n. States that were
+//! built or decoded separately share nothing, so these operations take one pass over both states.
 //!
-//! Joining a greater or equal state adopts that state's tree. Two relatives that have joined each
-//! other therefore share their whole tree again, and the cost of their next join depends only on
-//! later changes.
+//! When a state joins a greater or equal state, it adopts the other state's tree. Two relatives
+//! that have joined each other therefore share their whole tree again, and the cost of their next
+//! join depends only on later changes.
 //!
 //! The wrappers exist because `imbl` orders its collections lexicographically, whereas a
 //! [`Lattice`](crate::Lattice) must be ordered by inclusion. They convert from and to the `imbl`
@@ -29,7 +29,8 @@
 //!   clones share unchanged chunks.
 //! - [`CausalMap`](crate::CausalMap) needs hash lookups as well as ordered iteration and
 //!   constant-time snapshots. A persistent B-tree provides only the last two. A quorum put takes
-//!   about 14,500 instructions with our container, and about 18,800 with the B-tree.
+//!   about 14,500 instructions with the container that `CausalMap` uses, and about 18,800 with the
+//!   B-tree.
 //! - A [`CausalContext`](crate::CausalContext) usually has a few entries, which it stores inline.
 //!   It keeps up to 128 in a sorted list and more in a `BTreeMap`, so joining a small delta stays
 //!   logarithmic in the number of writers.

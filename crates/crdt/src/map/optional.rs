@@ -26,7 +26,8 @@ use crate::traits::{Choices, Generate};
 /// assert!(summary.get().is_some_and(Text::is_empty));
 /// ```
 ///
-/// **When not to use it.** A [`Register`](crate::Register) of a plain value is optional already.
+/// **When not to use it.** A [`Register`](crate::Register) can be empty, so an optional plain value
+/// needs only a `Register`.
 #[doc(alias = "Option")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(

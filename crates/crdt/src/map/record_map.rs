@@ -23,8 +23,8 @@ use crate::traits::{Choices, Generate, Sample};
 /// | create, and a remove followed by another create | the value that followed the remove wins |
 ///
 /// In an [`OrMap`](crate::OrMap), an entry that is concurrently updated and removed survives with
-/// only that update, for example as a note without its title. Prefer `RecordMap` if such a partial
-/// value would make no sense.
+/// only that update. For example, a note whose body was edited survives without its title. Prefer
+/// `RecordMap` if such a partial value would make no sense.
 ///
 /// **Cost.** Each entry is an [`Optional`], so a removed key stays in the state as a tombstone.
 /// [`len`](Self::len) and iteration have to skip the tombstones. Access by key takes O(log n) time.

@@ -17,9 +17,10 @@ use crate::traits::{Choices, Generate, Sample};
 /// [`get`](Self::get) picks the same winner among them on every replica: the write with the latest
 /// time, and among those the write with the greatest dot (replica ID first).
 ///
-/// `set` on an [`Edit`] needs no clock. It uses a logical time, one above the latest time of the
-/// writes that it replaces, so the write with the longest chain of predecessors wins. To let the
-/// most recent write win instead, pass a clock reading to `set_at` on all replicas.
+/// The method `set` of the register's [`Edit`] needs no clock. It uses a logical time, one above
+/// the latest time of the writes that it replaces, so the write with the longest chain of
+/// predecessors wins. To let the most recent write win instead, pass a clock reading to `set_at` on
+/// all replicas.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -53,9 +54,9 @@ use crate::traits::{Choices, Generate, Sample};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **When not to use it.** A value that stands alone needs no causal context:
-/// [`LwwRegister`](crate::LwwRegister) is smaller. To merge concurrent edits of a string, use
-/// [`Text`](crate::Text).
+/// **When not to use it.** For a value that is not nested in another CRDT, use
+/// [`LwwRegister`](crate::LwwRegister), which needs no causal context and is smaller. To merge
+/// concurrent edits of a string, use [`Text`](crate::Text).
 ///
 /// Source: Zawirski, Baquero, Bieniusa, Preguiça, Shapiro, *Eventually Consistent Register
 /// Revisited*, PaPoC 2016.

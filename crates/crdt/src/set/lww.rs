@@ -43,8 +43,9 @@ use crate::store::Horizon;
 /// assert!(left.contains("tea"), "on a timestamp tie, the insert wins");
 /// ```
 ///
-/// **When not to use it.** Do not use timestamps that can violate causality: an insert that follows
-/// a remove has no effect if its timestamp is lower.
+/// **When not to use it.** Avoid this set if a later operation can get a lower timestamp, as with
+/// skewed wall clocks. An insert that follows a remove has no effect if its timestamp is lower than
+/// that of the remove.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.3.

@@ -13,8 +13,9 @@ use crate::map::dot_map::DotMapIter;
 
 /// A set in which a remove wins over a concurrent add of the same element.
 ///
-/// The set stores each add and remove of an element until a later operation that has observed it
-/// replaces it. An element is present if the set stores at least one add and no remove for it.
+/// The set stores each add and remove of an element as an event. A later operation on the element
+/// replaces the events that it has observed. An element is present if the set stores at least one
+/// add and no remove for that element.
 ///
 /// | Concurrent operations on one element | Outcome |
 /// |---|---|

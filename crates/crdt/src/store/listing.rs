@@ -67,8 +67,8 @@ pub struct IntervalListing<K, C> {
     known: Arc<CausalContext>,
 }
 
-/// A delta for one key or key range of a map: complete cells and the causal context under which
-/// they were read.
+/// A delta for one key or key range of a map. It holds the complete state (the *cell*) of each key,
+/// and the causal context under which the cells were read.
 ///
 /// Replicas use listings for writes, anti-entropy replies, read repair, write-back and the chunks
 /// of a full state transfer.

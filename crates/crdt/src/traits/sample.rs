@@ -89,10 +89,12 @@ impl Choices {
     }
 }
 
-/// An operation, key, element or value that generated changes can use.
+/// A type of operation, key, element or value for which the property checks in
+/// [`laws`](crate::laws) can generate samples.
 ///
-/// Choose from only a few values, so that concurrent changes often collide. With the feature
-/// `derive`, `#[derive(Sample)]` implements this trait for a struct or an enum.
+/// An implementation should choose from only a few values, so that concurrent changes often
+/// collide. With the feature `derive`, `#[derive(Sample)]` implements this trait for a struct or an
+/// enum.
 ///
 /// The built-in numbers and strings have three small values each. Under
 /// [`Choice::sample`](crate::laws::Choice::sample) and a [`Harness`](crate::laws::Harness) they

@@ -513,7 +513,8 @@ pub enum GivenUp {
     #[error("a read may miss a write that was acknowledged before it started (R + W <= K)")]
     ReadsSeeWrites,
     /// A write may lose to an earlier acknowledged write if its coordinator's clock is behind,
-    /// because `2W <= K`. This is irrelevant with caller-supplied timestamps.
+    /// because two write quorums need not overlap (`2W <= K`). This is irrelevant with
+    /// caller-supplied timestamps.
     #[error(
         "a write may lose to an older write if its coordinator's clock is behind (2W <= K); this \
          does not apply to caller-supplied timestamps"

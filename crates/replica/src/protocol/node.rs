@@ -42,7 +42,7 @@ type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 ///
 /// A `Node` holds a [`Partition`] for each partition that it replicates, and forwards requests for
 /// all other keys. If it was started with [`open`](Self::open), it also manages the
-/// [layout](crate::layout), which decides what those partitions are.
+/// [layout](crate::layout), which assigns the partitions to the nodes.
 ///
 /// Inputs, outputs and the rules for drivers are the same as for [`Partition`].
 ///

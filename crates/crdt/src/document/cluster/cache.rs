@@ -21,7 +21,8 @@ use super::wire::{ToDevice, object_id};
 use super::{DocumentType, SyncError};
 use crate::causal::{Digest, Dot, Edit};
 
-/// Identifies one channel of a device, or one call of server code. It is never used twice.
+/// Identifies a user of a [`Cache`]: a device's channel for the document, or one call of server
+/// code. An ID is never used twice.
 pub type Member = u64;
 
 /// A task for the driver of a [`Cache`].
@@ -37,7 +38,10 @@ pub enum Output {
     Conflict(Dot),
 }
 
-/// An open document on a node. After each input, call [`poll`](Self::poll) until it returns `None`.
+/// A node's in-memory copy of an open document, which serves the devices that are connected to that
+/// node.
+///
+/// After each input, call [`poll`](Self::poll) until it returns `None`.
 #[derive(Debug)]
 pub struct Cache {
     contents: Box<dyn AnyContents>,
@@ -102,7 +106,8 @@ impl Cache {
         self.members.is_empty() && is_quiet && is_stored
     }
 
-    /// Adds an authorised member. It is served after a quorum read that starts from now on.
+    /// Adds an authorised member. The cache serves the member once a quorum read that starts after
+    /// this call has completed.
     pub fn open(&mut self, member: Member, digest: Option<Digest>, can_write: bool) {
         self.announcement.wants_reply |= digest.is_some() && !self.is_watched();
         self.members.entry(member).or_default().can_write = can_write;
@@ -142,11 +147,12 @@ impl Cache {
         Some(&self.contents_for::<T>(member)?.state)
     }
 
-    /// Applies an edit of server code as the change 0 of `member`, unless it has been closed. An
-    /// edit that fails, panics or is refused changes nothing.
+    /// Applies an edit of server code as change number 0 of `member`, unless `member` has been
+    /// closed. An edit that fails, panics or is refused changes nothing.
     ///
-    /// `writer` has the last dot of the previous edit, which no other cache may be given, and a new
-    /// random number. The edit reuses the dot's replica ID if the state has exactly its dots.
+    /// `writer` holds the last dot of the previous edit, and a new random number. The caller must
+    /// not give that dot to any other cache. The edit reuses the dot's replica ID if the dot is the
+    /// latest of that ID in the state. Otherwise the random number becomes the replica ID.
     pub fn edit<T: DocumentType + Send, R, E>(
         &mut self,
         member: Member,
@@ -181,7 +187,7 @@ impl Cache {
         }
     }
 
-    /// Notes that the key may have changed.
+    /// Notes that the key that stores the document may have changed, so that the cache fetches it.
     pub fn handle_key_changed(&mut self) {
         self.requests.needs_fetch |= !self.members.is_empty();
     }

@@ -30,7 +30,8 @@ pub trait Handle {
 pub enum Action {
     /// Connect to the node with this index, modulo the number of nodes. Report nothing on success.
     Connect(u32),
-    /// Drop the connection or the attempt, and any request for a token. Report no more of either.
+    /// Drop the connection or the attempt to connect, and cancel any request for a token. Do not
+    /// pass any further frame, token or failure from them to the device.
     Disconnect,
     /// Get a fresh token, and call [`Device::handle_token`] or [`Device::handle_failure`].
     FetchToken,
@@ -88,7 +89,7 @@ impl<H: Handle> Device<H> {
         &self.documents
     }
 
-    /// Returns the time at which to poll without an input.
+    /// Returns the time at which to call [`poll`](Self::poll) even if no input has arrived.
     pub const fn deadline(&self) -> Option<u64> {
         self.deadline_ms
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::compact::printable;
 use crate::document::DocumentError;
 
-/// The reason why a cluster does not serve a document or does not take its changes.
+/// The reason why a cluster does not serve a document or does not accept a device's changes to it.
 ///
 /// A device keeps its copy and its changes in every case.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -21,23 +21,26 @@ pub enum SyncError {
         /// The cause of the latest failure.
         reason: String,
     },
-    /// The token gives no access. The device asks again on its next connection.
+    /// The device's access token does not permit opening the document. The device tries to open the
+    /// document again on its next connection.
     #[error("the token gives no access to the document; reconnect with another token")]
     Denied,
-    /// The device has changes, but may only read. It keeps receiving the changes of others.
+    /// The device has local changes, but its access token permits only reading. The device keeps
+    /// receiving the changes of others.
     #[error("the token allows only reading the document, so the changes stay on this device")]
     ReadOnly,
     /// Server code has deleted the document. Its name cannot be used again.
     #[error("the document was deleted; its name cannot be used again")]
     Deleted,
-    /// The cluster stores a document of another type under this name, or the server does not serve
-    /// the requested type under the name's prefix.
+    /// The document's name does not go with the requested type. Either the cluster stores a
+    /// document of another type under this name, or the server is not configured to serve the
+    /// requested type for names with this prefix.
     #[error(
         "this name holds another type, or the server does not serve this type under its prefix"
     )]
     WrongType,
-    /// A change would take the document past its size limit. A device keeps receiving, and sends
-    /// again once its copy has shrunk.
+    /// A change would take the document past its size limit. The device keeps receiving the changes
+    /// of others, and sends its own again once its copy has shrunk.
     #[error("the document would take {size} bytes, but the limit is {limit}; remove some content")]
     #[non_exhaustive]
     TooLarge {
@@ -53,18 +56,20 @@ pub enum SyncError {
         /// The number of documents that one connection can have open.
         limit: u64,
     },
-    /// A name, a token, a presence value, a message or the queued output is too large.
+    /// A size limit was exceeded by a document name, an access token, a presence value (transient
+    /// data such as a cursor), a message, or the output that a node has queued for the device.
     #[error("the {what} takes {size} bytes, but the limit is {limit}")]
     #[non_exhaustive]
     OverLimit {
-        /// The thing that is too large.
+        /// The kind of data that is too large, such as `token`.
         what: String,
-        /// Its size in bytes.
+        /// The size of that data in bytes.
         size: u64,
         /// The limit in bytes.
         limit: u64,
     },
-    /// One end cannot read the data of the other, usually because its struct lacks a new field.
+    /// The device cannot decode the node's data, or the node cannot decode the device's. The usual
+    /// cause is that the receiver's version of the document's struct lacks a new field.
     #[error("the data of the document cannot be read: {reason}")]
     #[non_exhaustive]
     Incompatible {

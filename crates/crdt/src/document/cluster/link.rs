@@ -163,7 +163,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
         }
     }
 
-    /// Returns a number that stands for the local edits so far.
+    /// Returns a counter that grows with each local edit. Pass it to [`stored`](Self::stored) to
+    /// learn whether the edits so far are stored.
     pub fn edit_count(&self) -> u64 {
         let ((handle, version), noticed) = (self.document.version(), self.link.noticed);
         match handle == noticed.0 {
@@ -187,7 +188,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
         self.link.failures > 0 || self.link.stage == Stage::Ended
     }
 
-    /// Returns whether the edits up to `count` are stored or refused, or `None` while pending.
+    /// Returns `Ok` if the cluster has stored the edits up to the [edit count](Self::edit_count)
+    /// `count`, an error if they were refused, and `None` while the outcome is pending.
     pub fn stored(&self, count: u64) -> Option<Result<(), SyncError>> {
         match self.link.stage {
             _ if self.link.stored >= count => Some(Ok(())),
@@ -198,7 +200,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
         }
     }
 
-    /// Returns whether the document has caught up with a node, or `None` while pending.
+    /// Returns `Ok` if the document has caught up with a node, an error if it cannot, and `None`
+    /// while the outcome is pending.
     pub fn synced(&self) -> Option<Result<(), SyncError>> {
         let link = &self.link;
         match link.is_online() {
@@ -226,8 +229,9 @@ impl<D: Syncable + ?Sized> Synced<D> {
         self.link.is_loaded = false;
     }
 
-    /// Merges changes that another handle on this device got from the cluster. A writer must pass
-    /// them on, because its edits build on them. For a reader they are no edit.
+    /// Merges changes that another handle on this device got from the cluster. A handle that may
+    /// write sends these changes to its node too, because its later edits depend on them. A
+    /// read-only handle does not count them as local edits.
     pub fn merge_received<R>(&mut self, merge: impl FnOnce(&mut D) -> R) -> R {
         let edits = self.edit_count();
         let result = merge(&mut self.document);
@@ -243,7 +247,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         self.link.edits += 1;
     }
 
-    /// Lets a document that a node has closed for good ask again.
+    /// Lets the device try again to open a document that was closed with a permanent error.
     pub fn retry(&mut self) {
         if self.link.stage == Stage::Ended {
             self.link.stage = Stage::Closed;

@@ -13,21 +13,23 @@ const MAX_ENTRIES: usize = 1000;
 /// The number of ticks after which an entry expires, unless its node announces it again.
 const LIFETIME_TICKS: u32 = 3;
 
-/// The presence of one handle.
+/// The *presence* of one handle (one open copy of a document): transient data, such as a cursor
+/// position, that other devices see but that is not stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The handle's random ID.
     pub handle: u64,
-    /// Counts the handle's messages, so that the end of an old connection removes no newer entry.
+    /// The sequence number of the handle's presence message. When an old connection closes, this
+    /// number keeps the node from removing an entry that came over a newer connection.
     pub version: u64,
-    /// `None` removes the entry.
+    /// The encoded presence, or `None` to remove the entry.
     pub value: Option<Bytes>,
 }
 
 /// A best-effort message to the other nodes that have the document open.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
-    /// Entries of the sender's devices.
+    /// The presence of the devices that are connected to the sending node.
     pub entries: Vec<Entry>,
     /// Whether the receivers should announce all entries of their devices.
     pub wants_reply: bool,

@@ -9,12 +9,12 @@ pub struct Status {
     /// Whether this device has ever received the document from the cluster. Until then, the local
     /// copy is editable, but may be empty even if the cluster's copy is not.
     pub is_loaded: bool,
-    /// Whether a node has the document open for this device.
+    /// Whether this device is connected to a node that has opened the document for it.
     pub is_online: bool,
     /// Whether a write quorum holds all changes of this device and their causal dependencies.
     pub is_stored: bool,
-    /// Whether the token allowed only reading when the document was last opened.
+    /// Whether the device's access token allowed only reading when the document was last opened.
     pub is_read_only: bool,
-    /// The reason why the document does not sync in one direction or in both.
+    /// The reason why the device cannot send changes, cannot receive them, or can do neither.
     pub error: Option<SyncError>,
 }

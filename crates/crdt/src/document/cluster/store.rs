@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::causal::Dot;
 
-/// The replicas that an [`Operation`] involves.
+/// The kind of request in which an [`Operation`] is sent, which decides how many replicas take
+/// part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
     /// Reads from one replica.
@@ -19,15 +20,17 @@ pub enum Request {
     Write,
 }
 
-/// Asks for the chunks that the cache lacks, and then changes the key.
+/// A request from a node's cache to the key that stores the document as *chunks* (encoded deltas).
+/// It reads the chunks that the cache lacks, and then changes the key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Operation {
     /// The [frontier](Reply::frontier) of the previous reply. The request must fail unless its
     /// coordinator has seen these dots.
     pub known: Vec<Dot>,
-    /// A chunk to add, unless the key holds another type.
+    /// A chunk to add, unless the key holds a document of another type.
     pub changes: Option<Bytes>,
-    /// Chunks to replace with their join, unless another cache has replaced one of them.
+    /// The dots of chunks to replace, and the join of those chunks, which replaces them. Ignored if
+    /// another cache has already replaced one of them.
     pub compaction: Option<(Vec<Dot>, Bytes)>,
     /// Whether to delete the document for ever.
     pub deletes: bool,

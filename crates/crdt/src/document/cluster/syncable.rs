@@ -24,9 +24,10 @@ pub(super) type Version = (ReplicaId, u64);
 /// An encoded delta or a saved file, and whether it is known to be empty.
 pub(super) type Delta = (Bytes, bool);
 
-/// A device's copy of a document, without its type.
+/// A device's copy of a document, behind an interface that hides the document's Rust type.
 pub trait Syncable {
-    /// Returns the shape of the causal state.
+    /// Returns the schema fingerprint ([`Shape`]) of the document's state, with which a node checks
+    /// that the device uses the expected type.
     fn shape(&self) -> u32;
 
     /// Returns a value that changes whenever the state does.
@@ -35,16 +36,18 @@ pub trait Syncable {
     /// Returns the encoded size of the state.
     fn encoded_size(&self) -> usize;
 
-    /// Returns the digest, unless the copy cannot join changes.
+    /// Returns the digest of the state, or `None` if this copy only uploads and cannot join
+    /// changes.
     fn summary(&self) -> Option<Digest>;
 
     /// Returns the changes that a node with `digest` lacks.
     fn missing_from(&self, digest: &Digest) -> Result<Delta, DocumentError>;
 
-    /// Returns the changes after `version` that came from no node, if they are still kept.
+    /// Returns the changes after `version`, except those that were received from a node. Returns
+    /// `None` if the copy no longer keeps them.
     fn edits_since(&self, version: Version) -> Option<Result<Bytes, DocumentError>>;
 
-    /// Joins the delta of a node.
+    /// Joins an encoded delta that a node has sent.
     fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError>;
 }
 
@@ -88,7 +91,8 @@ pub struct SavedCopy {
 }
 
 impl SavedCopy {
-    /// Takes concatenated chunks. Fails unless the first one is intact.
+    /// Creates a copy from the concatenated chunks of a saved document. Fails if the first chunk is
+    /// corrupt.
     pub fn new(bytes: Vec<u8>) -> Result<Self, DocumentError> {
         let first = frame::read(&bytes).map_err(|_| EnvelopeError::Corrupt)?;
         let (shape, bytes) = (first.shape, bytes.into());

@@ -42,7 +42,8 @@ pub enum ToNode {
     Pong,
     /// Opens a document on a new channel.
     Open(Box<Open>),
-    /// Brings the node up to the device's state, and asks for [`ToDevice::Stored`] with the number.
+    /// Carries a change number and the device's changes that the node lacks. The node replies with
+    /// [`ToDevice::Stored`] and that number once a write quorum holds the changes.
     Change(u64, Bytes),
     /// Sets or removes the presence of the device's handle.
     Presence(Entry),
@@ -53,11 +54,11 @@ pub enum ToNode {
 /// The request to open a document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Open {
-    /// The credentials.
+    /// The device's access token.
     pub token: String,
     /// The name of the document.
     pub name: String,
-    /// The shape of the document's causal state.
+    /// The schema fingerprint ([`Shape`]) of the document's state.
     pub shape: u32,
     /// The digest of the device's copy. A device without one gets no changes, and sends saved files
     /// in place of deltas.
@@ -76,14 +77,14 @@ pub enum ToDevice {
     },
     /// The document is open.
     Opened {
-        /// Whether the node takes changes.
+        /// Whether the node accepts changes from this device.
         can_write: bool,
         /// The digest of the node's copy.
         digest: Box<Digest>,
         /// The changes that the device's digest lacks.
         delta: Bytes,
     },
-    /// Brings the device up to the node's state.
+    /// Carries a delta with the node's changes that the device lacks.
     Change(Bytes),
     /// A write quorum holds the state that the device had at the change with this number.
     Stored(u64),
@@ -91,7 +92,8 @@ pub enum ToDevice {
     Refused(u64, SyncError),
     /// Sets or removes the presence of another handle.
     Presence(Entry),
-    /// The channel is closed, because its token now gives other access.
+    /// The channel is closed, because the token with which it was opened now gives different access
+    /// rights.
     Expired,
     /// The channel or the connection is closed.
     Closed(SyncError),
@@ -110,19 +112,20 @@ pub fn check_name(name: &str) -> Result<(), SyncError> {
     SyncError::check_limit("document name", name.len(), MAX_NAME_BYTES)
 }
 
-/// Returns the ID of the document with this name. The function is frozen.
+/// Returns the ID of the document with this name. The mapping from names to IDs must never change.
 pub fn object_id(name: &str) -> ObjectId {
     ObjectId(twox_hash::XxHash3_64::oneshot(name.as_bytes()))
 }
 
-/// Returns the size limit of a device's message. A saved file can be several times its document.
+/// Returns the size limit of a device's message. The limit exceeds that of a document, because a
+/// message can carry a saved file, which can be several times as large as its document.
 pub const fn max_message_bytes(max_document_bytes: usize) -> usize {
     max_document_bytes
         .saturating_mul(4)
         .saturating_add(MAX_FRAME_BYTES)
 }
 
-/// Appends a message to a stream, and returns its size without the length.
+/// Appends a message to a stream, and returns its size in bytes without the length prefix.
 pub fn encode(channel: u64, message: &impl Serialize, stream: &mut Vec<u8>) -> usize {
     let message = (channel, message);
     let size = postcard::serialize_with_flavor(&message, Size::default());
@@ -141,7 +144,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Returns the size of the bytes that are not taken yet.
+    /// Returns the number of bytes that were pushed and that [`take`](Self::take) has not consumed.
     pub const fn buffered_bytes(&self) -> usize {
         self.stream.len() - self.read
     }

@@ -136,8 +136,8 @@ pub enum RequestError {
         /// reissued. The first attempt may still take effect.
         may_take_effect: bool,
     },
-    /// The session depends on writes that none of the replicas that replied in time has. Nothing
-    /// was changed.
+    /// The session depends on writes that are missing from every replica that replied in time.
+    /// Nothing was changed.
     #[error(
         "the session has seen {missing} writes in {partition} that the {answered} replicas that \
          replied do not have yet (the first is {first}); try again later"
@@ -341,7 +341,8 @@ pub enum RequestError {
         /// The configured limit in bytes.
         limit: usize,
     },
-    /// The request cannot use [`Level::Sloppy`]. Nothing was changed.
+    /// The request cannot use [`Level::Sloppy`], because it has an idempotency key or the store
+    /// does not use caller-supplied timestamps. Nothing was changed.
     #[error(
         "level Sloppy requires a store with caller-supplied timestamps and a request without an \
          idempotency key; use another level"

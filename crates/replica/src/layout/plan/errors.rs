@@ -28,7 +28,7 @@ pub enum PlanError {
         /// What the entries ask for, such as "both adds and removes".
         conflict: &'static str,
     },
-    /// Fewer nodes would remain than each partition has replicas.
+    /// The change would leave fewer nodes than the replication factor.
     #[error(
         "the replication factor is {replication_factor}, and the number of nodes would be {nodes}; \
          add a node or lower the replication factor"
@@ -85,8 +85,8 @@ pub enum PlanError {
         /// The version of the layout.
         version: u32,
     },
-    /// The node cannot be declared dead now. While partitions are copying, that is possible only
-    /// for a node that the running change removes.
+    /// The node cannot be declared dead now. While partitions are being copied, only a node that
+    /// the running layout change removes can be declared dead.
     #[error(
         "the running change does not remove {0}; cancel the change or wait for it, then declare \
          the node dead"

@@ -74,7 +74,8 @@ pub enum StepError {
     /// The step writes, but the operation was sent in [`Mode::Read`].
     #[error("a step that writes was sent in mode `Read`; use the mode of `Operation::mode`")]
     ReadOnly,
-    /// Earlier steps have used up [`Table::MAX_REPLY_BYTES`].
+    /// The replies to the operation's earlier steps have reached the size limit,
+    /// [`Table::MAX_REPLY_BYTES`].
     #[error(
         "the reply has reached its limit of {} bytes; send this step in another operation",
         Table::MAX_REPLY_BYTES
