@@ -68,9 +68,9 @@ pub struct Limits {
     /// connections. The node pauses only while small requests wait for the CPU. Zero disables the
     /// pauses.
     pub max_long_pause: Duration,
-    /// The most bytes of partially received large commands (64 KiB or more) on all connections
-    /// together. The node rejects a command that does not fit, because partial commands that waited
-    /// for each other's memory could deadlock.
+    /// The most bytes of large commands (64 KiB or more) that are partially received or waiting to
+    /// start, on all connections together. The node rejects a command that does not fit, because
+    /// partial commands that waited for each other's memory could deadlock.
     pub max_unfinished_bytes: usize,
     /// The most bytes of unread replies on all connections together.
     ///

@@ -161,7 +161,7 @@ impl Builder {
     /// The node reads the whole backend at start-up, and briefly holds the data twice in memory. It
     /// cannot tell whether the backend was restored from a backup, in which case its old replica ID
     /// could give two writes the same ID. The node therefore takes a new replica ID at each start.
-    /// After 512 replica IDs, it keeps the last one across restarts.
+    /// After 512 replica IDs, it keeps the last one across restarts, unless it uses gossip.
     pub fn storage(mut self, storage: impl Storage + 'static) -> Self {
         self.place = Place::Storage(Box::new(storage));
         self
@@ -207,7 +207,8 @@ impl Builder {
     ///
     /// The default is 4 partitions per founding node if the data is
     /// [sharded](Self::replication_factor) and there are at least three founding nodes. Otherwise a
-    /// new cluster gets 16 partitions, and an existing cluster keeps the number that it has.
+    /// new cluster gets 16 partitions, and an existing cluster keeps the number that it has. With
+    /// gossip, the default is one partition.
     pub const fn partitions(mut self, partitions: u32) -> Self {
         self.partitions = Some(partitions);
         self
