@@ -101,8 +101,9 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | add, remove or change a type argument | is rejected, because type arguments are part of the struct's shape |
 ///
 /// An old program reads new data while the added fields are empty, and otherwise rejects it. It
-/// must not skip an unknown field: a state that has the dots of the field's events without the
-/// events would delete them on every replica that joins it.
+/// cannot just skip an unknown field. Its state would then list the field's writes as seen without
+/// storing them, which is how a removal is represented. Every replica that joined that state would
+/// delete those writes.
 ///
 /// ```
 /// use crdt::{Causal, CausalReplica, Counter, Crdt, ObjectId, Register, ReplicaId, decode, encode};
@@ -128,12 +129,13 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// # Ok::<(), crdt::EnvelopeError>(())
 /// ```
 ///
-/// A changed type is detected by the field's `Shape`, which is stored with its name. The check needs
-/// the shape in both the writer and the reader. A field has no shape in these cases, and a format
-/// that is not self-describing can then misread a changed type:
+/// Each field is stored with its name and its *shape*: a fingerprint of its type, from the `Shape`
+/// trait. A reader detects a changed type by comparing shapes, so both the writing and the reading
+/// program must have a shape for the field. A field has no shape in these cases, and a format that
+/// is not self-describing can then misread a changed type:
 ///
 /// - The `postcard` feature is disabled.
-/// - The field's type does not implement `Shape`. Such a struct cannot be put in an envelope.
+/// - The field's type does not implement `Shape`. Such a struct cannot be passed to `crdt::encode`.
 /// - The field's type depends on a type parameter without a `Shape` bound. Declare the struct as
 ///   `struct Note<T: Shape>` to have such fields checked.
 ///
@@ -161,7 +163,8 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// field implements `View` and `Undo` only if you write `#[crdt(recursive, view)]`, which requires
 /// the field's type to implement both traits.
 ///
-/// Each struct counts as one level towards `MAX_ENVELOPE_DEPTH`, and so does each map.
+/// `MAX_ENVELOPE_DEPTH` limits how deeply an encoded value can nest. Each derived struct counts as
+/// one level, and so does each map.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3 (a map
 /// with fixed keys).
@@ -276,7 +279,8 @@ pub fn derive_sample(input: TokenStream) -> TokenStream {
 /// | `laws::Sample` | all fields implement it, and the type is not recursive |
 ///
 /// **The order is alphabetical.** Variants and named fields compare in the order of their stored
-/// names, so `High < Low`. Stored sets are sorted, and stay so when a declaration is reordered.
+/// names, so `High < Low`. The order of declaration is ignored because sets are stored sorted, and
+/// must still be sorted after you reorder the variants or fields.
 ///
 /// # Attributes
 ///
@@ -286,8 +290,9 @@ pub fn derive_sample(input: TokenStream) -> TokenStream {
 ///
 /// # Changing the type
 ///
-/// Readable formats get the ordinary serde form. Binary formats get that form as one byte string of
-/// CBOR, with at most `MAX_ENVELOPE_DEPTH` levels. Both store variants and fields by name.
+/// Human-readable formats such as JSON store the ordinary serde form. Binary formats store that
+/// form as one byte string of CBOR, with at most `MAX_ENVELOPE_DEPTH` levels. Both store variants
+/// and fields by name.
 ///
 /// | Change | Old data in the new program |
 /// |---|---|
@@ -298,12 +303,13 @@ pub fn derive_sample(input: TokenStream) -> TokenStream {
 /// | remove a variant or field | is refused if the data has it |
 ///
 /// A program refuses a variant or field that it does not know with `EnvelopeError::InvalidValue`,
-/// because it would pass the value on without that part. Give a new field `skip_serializing_if`, so
-/// that old programs read the values that do not use it. Readable formats only get the check of
-/// `#[serde(deny_unknown_fields)]`, and no check with `flatten` or in a tagged struct.
+/// because it would otherwise send the value to other replicas without that part. Give a new field
+/// `skip_serializing_if`, so that old programs can read the values that do not use the field. In
+/// human-readable formats, unknown fields are detected only by `#[serde(deny_unknown_fields)]`,
+/// which the macro adds unless the type uses `flatten` or is a struct with a `tag`.
 ///
-/// Encoding returns the same error for a value that would be read as another one. Examples are
-/// `Some(None)`, and an untagged variant that looks like an earlier one.
+/// Encoding returns `EnvelopeError::InvalidValue` for a value that would decode to a different
+/// value. Examples are `Some(None)`, and an untagged variant that looks like an earlier one.
 #[proc_macro_derive(Value, attributes(crdt, serde))]
 pub fn derive_value(input: TokenStream) -> TokenStream {
     let derived = value::derive(&parse_macro_input!(input as DeriveInput));

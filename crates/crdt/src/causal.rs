@@ -227,8 +227,9 @@ impl<S: DotStore> Causal<S> {
     ///
     /// For an [`LwwCell`](crate::LwwCell), the delta can be larger than the result of
     /// [`difference`](Difference::difference), because a digest contains no timestamps. If the peer
-    /// stores a write that is obsolete here, this delta always includes the dot of that write.
-    /// `difference` omits the dot if the winning write replaces the peer's write anyway.
+    /// stores a write that has been overwritten in this state, this delta always includes that
+    /// write's dot, so that the peer removes the write. `difference` can compare timestamps, and
+    /// omits the dot if the peer's write would lose to the newer write anyway.
     #[must_use = "send this delta to the peer"]
     pub fn delta_since(&self, digest: &Digest) -> Self {
         Self {

@@ -31,7 +31,8 @@ use super::{Error, SharedDocument, Token, lock};
 /// ```
 ///
 /// The client starts at a random node, and moves to the next one after a failure. It also uploads
-/// the edits of documents that are closed, including those of an earlier run.
+/// pending edits of documents that the program no longer has open, including edits that an earlier
+/// run of the program saved in the client's directory.
 ///
 /// The handle is cheap to clone. The client runs until [`close`](Self::close), or until its last
 /// handle and document are dropped. Call `close` before the program ends, so that the last edits
@@ -81,8 +82,9 @@ impl Client {
         Ok(SharedDocument::new(self.clone(), slot, user))
     }
 
-    /// Returns the names of the documents whose edits the cluster has not confirmed, including
-    /// closed ones. Check this before [`erase`](Self::erase).
+    /// Returns the names of the documents with local edits that the cluster has not confirmed as
+    /// stored, whether or not the documents are open. Check this before [`erase`](Self::erase),
+    /// which discards such edits.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
@@ -106,8 +108,9 @@ impl Client {
             .unwrap_or(Err(Error::Closed))
     }
 
-    /// Reconnects without a backoff delay, and retries the documents that the cluster refused. Call
-    /// this when the network has returned, or when the user has signed in again.
+    /// Reconnects without a backoff delay, and tries again to sync the documents for which the
+    /// cluster returned an error. Call this when the network has returned, or when the user has
+    /// signed in again.
     pub fn reconnect(&self) {
         self.keeper.connection.input(Device::reconnect);
     }

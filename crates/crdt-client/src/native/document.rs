@@ -55,7 +55,8 @@ impl<T: DocumentType> SharedDocument<T> {
         self.input(|it| it.document.change(change))
     }
 
-    /// Gives access to the [`Document`], for example for undo, `try_change` or `fill_template`.
+    /// Calls `update` with mutable access to the local [`Document`], for example to undo an edit or
+    /// to call `Document::try_change` or `Document::fill_template`.
     ///
     /// To import a saved file, open it as a [`Document`] and assign that to the closure's argument.
     /// The imported contents then merge with the cluster's. Edits of the replaced local copy are
@@ -97,12 +98,13 @@ impl<T: DocumentType> SharedDocument<T> {
         self.slot.with(|it| it.others().iter().map(copy).collect())
     }
 
-    /// Waits until the document is online. The local copy then has all changes that the cluster
-    /// stored before the document was opened, and later ones arrive as they happen. While offline,
-    /// this waits indefinitely.
+    /// Waits until the document is online: connected to a node, with its initial sync complete. The
+    /// local copy then has all changes that the cluster stored before the document was opened, and
+    /// later ones arrive as they happen. While offline, this waits indefinitely.
     ///
     /// # Errors
-    /// [`Error::Sync`] if the cluster does not serve the document, and [`Error::Closed`].
+    /// [`Error::Sync`] if the cluster refuses to sync the document or sends contents that cannot be
+    /// read. [`Error::Closed`] if the client is closed.
     pub async fn synced(&self) -> Result<(), Error> {
         self.wait_for(Synced::synced).await
     }
@@ -111,7 +113,7 @@ impl<T: DocumentType> SharedDocument<T> {
     /// indefinitely.
     ///
     /// # Errors
-    /// [`Error::Sync`] if the cluster refuses the edits, and [`Error::Closed`].
+    /// [`Error::Sync`] if the cluster refuses the edits. [`Error::Closed`] if the client is closed.
     pub async fn stored(&self) -> Result<(), Error> {
         let count = self.slot.with(|it| it.edit_count());
         self.wait_for(|it| it.stored(count)).await
@@ -136,11 +138,12 @@ impl<T: DocumentType> SharedDocument<T> {
         }
     }
 
-    /// Waits until the contents, the status or the presence may have changed since the previous
-    /// call on this handle. For the changes themselves, use a `crdt::view::Observer`.
+    /// Waits until the document's contents, its sync [`status`](Self::status) or other devices'
+    /// [`presence`](Self::presence) data may have changed since the previous call on this handle.
+    /// To find out which contents changed, use a `crdt::view::Observer`.
     ///
     /// # Errors
-    /// [`Error::Closed`].
+    /// [`Error::Closed`] if the client is closed.
     pub async fn changed(&mut self) -> Result<(), Error> {
         let closing = &self.client.keeper.closing;
         let changed = closing.run_until_cancelled(self.revision.changed()).await;

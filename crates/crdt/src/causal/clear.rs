@@ -4,13 +4,13 @@ use crate::causal::{CausalContext, Cell, DotSet, DotStore, Edit};
 
 /// A cell whose whole value can be deleted, for example when it expires.
 ///
-/// The default methods remove the events, as [`OrMap`](crate::OrMap) does for a removed key. That
-/// is correct for most types, so an empty `impl` is usually enough, and `#[derive(Crdt)]` writes
-/// one. A type that must keep events after a deletion overrides all three methods, as
-/// `DotFun<`[`Count`](crate::counter::Count)`>` does.
+/// The default methods delete the value by removing the cell's events, as [`OrMap`](crate::OrMap)
+/// does for a removed key. That is correct for most types, so an empty `impl` is usually enough,
+/// and `#[derive(Crdt)]` writes one. A type that must keep events after a deletion overrides all
+/// three methods, as `DotFun<`[`Count`](crate::counter::Count)`>` does.
 ///
-/// Once every replica has seen a cell without a value, it must be safe to
-/// [remove all of its events](remove_observed).
+/// If an implementation keeps events after a deletion, it must be safe to [remove them
+/// all](remove_observed) once every replica has seen the cell in its deleted state.
 ///
 /// ```
 /// use crdt::causal::Clear;
@@ -54,8 +54,8 @@ pub trait Clear: Cell {
 /// Removes from the store every event that the change `edit` has observed, unless its dot is in
 /// `spared`.
 ///
-/// This also removes events that the type keeps to record a deletion. To delete a value, call
-/// [`Clear::clear_except`] instead.
+/// This also removes tombstones and other events that the type keeps to record a deletion, so it is
+/// meant for garbage collection. To delete a value, call [`Clear::clear_except`] instead.
 ///
 /// Takes O(n log n) time for a store with n events.
 pub fn remove_observed<S: DotStore>(edit: &mut Edit<'_, S>, spared: &CausalContext) {

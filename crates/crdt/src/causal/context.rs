@@ -180,16 +180,16 @@ impl CausalContext {
 
     /// Inserts an event. Returns `true` if the context did not already contain it.
     ///
-    /// A dot with counter 0 is not a valid event and is ignored. The delta of this change is a
-    /// context that contains only `dot`.
+    /// A dot with counter 0 is not a valid event and is ignored. To replicate the insertion, other
+    /// replicas can join a context that contains only `dot`.
     pub fn insert(&mut self, dot: Dot) -> bool {
         self.insert_range(dot.into())
     }
 
     /// Inserts a range of events. Returns `true` if at least one of them was new.
     ///
-    /// Counter 0 is not a valid event and is ignored, and an empty range inserts nothing. The delta
-    /// of this change is a context that contains only `range`.
+    /// Counter 0 is not a valid event and is ignored, and an empty range inserts nothing. To
+    /// replicate the insertion, other replicas can join a context that contains only `range`.
     #[inline]
     pub fn insert_range(&mut self, range: DotRange) -> bool {
         let first = range.first.max(1);

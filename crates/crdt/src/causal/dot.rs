@@ -72,8 +72,9 @@ impl fmt::Debug for Dot {
 
 /// The error returned when a replica's counter would exceed `u64::MAX`.
 ///
-/// Restoring a replica also returns this error if its dot counter is already so high that it could
-/// overflow. The cause is either the caller's argument or an invalid state. The state is unchanged.
+/// Restoring a replica also returns this error if its dot counter is above 2^63, because later
+/// writes could overflow it. In practice, an overflow means that the caller passed a huge
+/// increment, or that the state is corrupt or forged. The state is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the counter of replica {replica} would overflow 64 bits")]
 pub struct CounterOverflow {

@@ -315,9 +315,10 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// For each key or element that the change modifies, the delta contains only the events that
     /// this change generated.
     ///
-    /// A `Document` in the compact format skips building deltas that it does not need, so this
-    /// crate's mutators may leave their events out of the delta. If your mutator reads those events
-    /// from the delta, call those mutators on an `Edit` created with [`Edit::new`].
+    /// The returned delta can lack events that this crate's built-in mutators added, because a
+    /// `Document` with `Format::Compact` skips building deltas that nothing will use. If your
+    /// mutator calls a built-in mutator and then reads the delta, make that call on an `Edit`
+    /// created with [`Edit::new`], which always records the events.
     pub const fn parts(&mut self) -> (&mut S, &mut S, &mut Events) {
         (self.store, self.delta, self.events)
     }
@@ -331,8 +332,9 @@ impl<'a, S: DotStore> Edit<'a, S> {
 
 /// Returns an [`Edit`] for the part of the store that `part` selects.
 ///
-/// Unlike [`Edit::new`], this has no bounds, so a derived struct with a wrong field type gets no
-/// second compile error from it.
+/// The code that `#[derive(Crdt)]` generates calls this function to edit a field. Unlike
+/// [`Edit::new`], it has no trait bounds, so a field whose type is not a CRDT causes no additional
+/// compile error here.
 #[cfg(feature = "derive")]
 pub fn project<'a, S, F>(edit: &'a mut Edit<'_, S>, part: fn(&mut S) -> &mut F) -> Edit<'a, F> {
     Edit {

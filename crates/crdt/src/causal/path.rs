@@ -68,8 +68,9 @@ impl Paths {
         self.is_in_whole_state
     }
 
-    /// Adds the current path to the results. The current path consists of the segments passed to
-    /// the enclosing `enter` calls.
+    /// Adds the current path to the list that [`into_vec`](Self::into_vec) returns. The current
+    /// path consists of the segments passed to the [`enter`](Self::enter) calls that are still
+    /// running, outermost first.
     pub fn record(&mut self) {
         self.found.push(self.current.clone());
     }

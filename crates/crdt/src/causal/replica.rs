@@ -134,8 +134,9 @@ impl<S: DotStore> CausalReplica<S> {
     /// Restores a replica from a persisted state and the [`frontier`](Self::frontier) that was
     /// persisted with it.
     ///
-    /// `state` must include everything that the replica has reported, so persist the state before
-    /// sending a [`Report`]. The rules of [`restore`](Self::restore) for choosing `id` apply.
+    /// `state` must include every change covered by a stability [`Report`] that the replica has
+    /// sent, so persist the state before sending a report. The rules of [`restore`](Self::restore)
+    /// for choosing `id` apply.
     ///
     /// # Errors
     /// [`CounterOverflow`] if `state` has a dot of `id` with a counter above 2^63.
@@ -154,7 +155,8 @@ impl<S: DotStore> CausalReplica<S> {
         })
     }
 
-    /// Switches this replica to the new replica ID `id`, keeping its state and frontier.
+    /// Switches this replica to the new replica ID `id`, keeping its state and its
+    /// garbage-collection metadata (the [`frontier`](Self::frontier)).
     ///
     /// Use this to recover from [`IdentityReused`].
     ///
@@ -200,10 +202,10 @@ impl<S: DotStore> CausalReplica<S> {
     /// [`Digest`]s.
     ///
     /// # Panics
-    /// If the closure adds an event to the delta whose dot it did not generate with
-    /// [`Events::mint`](crate::Events::mint), because two events could then share a dot. The event
-    /// is removed from the store again if its dot was unknown to this replica. The closure's other
-    /// modifications stay.
+    /// If the closure adds an event to the delta without generating the event's dot with
+    /// [`Events::mint`](crate::Events::mint), because two events could then share a dot. Unwinding
+    /// then removes that event from the store, unless this replica had already seen its dot.
+    /// The closure's other modifications stay.
     #[doc(alias = "mutate")]
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> Causal<S> {
         let mut delta = Causal::default();
@@ -316,8 +318,8 @@ impl<S: DotStore> CausalReplica<S> {
     /// Do not pass a delta: the check needs the peer's complete causal context.
     ///
     /// # Errors
-    /// - [`JoinError::BehindFrontier`] if the peer lacks events that every member had seen when
-    ///   this replica purged tombstones.
+    /// - [`JoinError::BehindFrontier`] if the peer lacks events that every writer registered in
+    ///   [`Stability`] had seen when this replica purged tombstones.
     /// - [`JoinError::IdentityReused`] if `state` refers to a dot that has this replica's ID but
     ///   that this replica did not generate.
     ///
@@ -371,25 +373,27 @@ impl<S: DotStore> CausalReplica<S> {
         Ok(Difference::join_news(&mut self.state, other))
     }
 
-    /// Creates a stability report of this replica's current state, to send to the replicas that
-    /// purge tombstones.
+    /// Creates a [`Report`] of the events that this replica has seen. Send it to the replicas that
+    /// purge tombstones, which need a report from every writer.
     ///
     /// By reporting, this replica guarantees that all of its later changes observe the reported
-    /// events. From now on, [`change_seen`](Self::change_seen) rejects older read contexts.
+    /// events. From now on, [`change_seen`](Self::change_seen) rejects a read context that lacks
+    /// any of those events.
     pub fn report(&mut self) -> Report {
         let digest = self.state.digest();
         self.frontier.reported.join(digest.context());
         Report::new(self.object, self.id, digest)
     }
 
-    /// Garbage-collects the tombstones that every member has seen, and returns the delta.
+    /// Garbage-collects the tombstones that every member (a writer registered in `stability`) has
+    /// seen, and returns the delta.
     ///
     /// The causal context of the delta lists the dropped events. A purge changes no visible value
     /// at any replica; see [`Stability`] for the proof.
     ///
     /// If this replica is itself a member, first record a fresh [`report`](Self::report) of its own
-    /// in `stability`. An outdated report from this replica limits the purge like an outdated
-    /// report from any other member.
+    /// in `stability`. Otherwise the purge keeps every tombstone that this replica has seen only
+    /// since its previous report.
     ///
     /// # Errors
     /// [`NotStable`] if the object has no members, a member has not reported yet, or this replica
@@ -404,8 +408,9 @@ impl<S: DotStore> CausalReplica<S> {
         Ok(Causal { store, context })
     }
 
-    /// Returns the record of this replica's stability reports and purges. Persist it together with
-    /// the state.
+    /// Returns this replica's garbage-collection metadata: the events that it has
+    /// [reported](Self::report) as seen, and the events that all writers had seen when it
+    /// [purged](Self::purge) tombstones. Persist it together with the state.
     pub const fn frontier(&self) -> &Frontier {
         &self.frontier
     }
@@ -415,8 +420,8 @@ impl<S: DotStore> CausalReplica<S> {
     /// This is [`Causal::delta_since`] preceded by [`check_peer`](Self::check_peer).
     ///
     /// # Errors
-    /// [`BehindFrontier`] if the peer lacks events that every member had seen when this replica
-    /// purged tombstones.
+    /// [`BehindFrontier`] if the peer lacks events that every writer registered in [`Stability`]
+    /// had seen when this replica purged tombstones.
     #[doc(alias = "anti-entropy")]
     pub fn answer(&self, digest: &Digest) -> Result<Causal<S>, BehindFrontier> {
         self.check_peer(digest.context())?;
@@ -429,9 +434,10 @@ impl<S: DotStore> CausalReplica<S> {
     /// `context` is the peer's complete causal context. If the check succeeds, this replica may
     /// join the peer's state and deltas, and may reply to its digests.
     ///
-    /// If every replica that purges waits for this peer's [`Report`], one check is enough until the
-    /// peer restarts, because the peer's context only grows. Check any other peer again after each
-    /// purge.
+    /// A *member* is a writer whose [`Report`] a purge requires. If every replica that purges
+    /// counts the peer as a member, one check is enough until the peer restarts: purges cover only
+    /// events that the peer has reported, and its context only grows. Otherwise, check the peer
+    /// again after each purge.
     ///
     /// # Errors
     /// [`BehindFrontier`] if the peer lacks events that every member had seen when this replica

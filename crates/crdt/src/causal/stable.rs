@@ -277,14 +277,15 @@ impl Stable {
 }
 
 impl Frontier {
-    /// Returns the events that the replica has reported. Every later change by the replica must
-    /// observe them.
+    /// Returns the events that the replica has declared as seen in its [`Report`]s. Every later
+    /// change by the replica must observe them, so the replica rejects a read context that lacks
+    /// any of them.
     pub const fn reported(&self) -> &CausalContext {
         &self.reported
     }
 
-    /// Returns the events that were stable when the replica purged. A peer must have seen all of
-    /// them to synchronise with the replica.
+    /// Returns the events that every writer had seen when the replica purged tombstones. A peer
+    /// must have seen all of them to synchronise with the replica.
     pub const fn purged(&self) -> &CausalContext {
         &self.purged
     }

@@ -140,7 +140,8 @@ impl VersionVector {
 
     /// Increments the counter of `replica` and returns the dot of the new event.
     ///
-    /// The delta of this change is a vector that contains only the returned dot.
+    /// To replicate the increment, other replicas can join a vector whose only entry is the
+    /// returned dot.
     ///
     /// `replica` must be the caller's own ID, and no other copy of the vector may be incremented
     /// under that ID. Otherwise two events get the same dot. This type does not enforce the rule;
@@ -181,7 +182,7 @@ impl VersionVector {
 
     /// Raises the counter of `dot.replica` to at least `dot.counter`.
     ///
-    /// The delta of this change is a vector that contains only `dot`.
+    /// To replicate this update, other replicas can join a vector whose only entry is `dot`.
     pub fn raise(&mut self, dot: Dot) {
         self.raise_entry((dot.replica, dot.counter));
     }

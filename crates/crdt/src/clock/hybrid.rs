@@ -19,9 +19,10 @@ const SLOT_BITS: u32 = 10;
 ///
 /// Timestamps are unique across nodes and strictly increasing on each node. From the most
 /// significant bit, a timestamp consists of 42 bits of milliseconds since 2020-01-01 UTC, a 12-bit
-/// logical counter and a 10-bit node slot. The counter overflows into the milliseconds, so a high
-/// event rate never causes an error. If the physical clock jumps back, the hybrid clock ignores it
-/// until it has caught up.
+/// logical counter and a 10-bit node slot (a number that identifies the node). The counter
+/// overflows into the milliseconds, so a high event rate never causes an error. If the physical
+/// clock jumps back, the hybrid clock advances only by its counter until physical time has caught
+/// up.
 ///
 /// The caller passes in physical time, in milliseconds since the Unix epoch. A time before 2020 is
 /// treated as the start of 2020.
@@ -77,8 +78,8 @@ impl HybridClock {
     /// The largest valid node slot. At most 1,024 nodes can issue hybrid timestamps.
     pub const MAX_SLOT: u16 = (1 << SLOT_BITS) - 1;
 
-    /// Creates a clock for the node with the given `slot`, which must be unique among the nodes of
-    /// a store.
+    /// Creates a clock for the node with the given `slot`: a node number that is stored in the low
+    /// bits of each timestamp. Nodes that write to the same data must have different slots.
     ///
     /// `drift_bound_ms` is the maximum number of milliseconds by which an observed timestamp may be
     /// ahead of physical time.

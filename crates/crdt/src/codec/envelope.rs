@@ -208,10 +208,10 @@ pub(crate) fn encode_with<T: Enveloped + Serialize>(
 /// [`MAX_ENVELOPE_DEPTH`] levels, so recursive types cannot overflow the stack, and decoding time
 /// is proportional to the size of the input.
 ///
-/// Envelopes of format versions 1 and 2 have no checksum, and those of version 1 have no shape. For
-/// version 1, the function assumes that the contents have the requested types, and fails only if
-/// they cannot be decoded as such. To read a format that lacks a field of the current type, use the
-/// types in [`legacy`](crate::legacy).
+/// Envelopes of format versions 1 and 2 have no checksum, and those of version 1 have no type
+/// fingerprint ([`Shape`]). For version 1, the function assumes that the contents have the
+/// requested types, and fails only if they cannot be decoded as such. To read a `Report` or a
+/// `Stability` that was stored without an object ID, use the types in [`legacy`](crate::legacy).
 ///
 /// # Errors
 /// [`EnvelopeError`] if the input is too large or too deeply nested, is corrupt or malformed, has

@@ -21,9 +21,10 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// | two resets that observed the same increments | those increments are cancelled once |
 /// | two resets that observed different increments | only increments that neither observed are counted |
 ///
-/// A reset that observes a change of a writer also observes all earlier increments of that writer.
-/// A reset with a [read context](crate::CausalReplica::change_seen) skips any writer that has
-/// changed the counter since the read, because that change replaced the total that was read.
+/// Totals are cumulative, so a reset that cancels a writer's total cancels all of that writer's
+/// increments up to that total. A reset with a [read context](crate::CausalReplica::change_seen)
+/// cancels nothing for a writer that has changed the counter since the read, because the total that
+/// was read is no longer stored.
 ///
 /// **Order and join.** The counter is a [`DotFun`] from dots to [`Count`]s, and is ordered and
 /// joined like one. Each change replaces its writer's count. If two resets cancel different totals

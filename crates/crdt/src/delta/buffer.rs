@@ -35,9 +35,9 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// that the sender had when it created the packet.
 ///
 /// **Invariants.** Sequence numbers are consecutive and start at 1. A non-empty initial state
-/// counts as delta 1, but is not stored in the buffer. A receiver that knows nothing about such a
-/// sender therefore rejects its packets until the full state arrives. A full state is sent as a
-/// packet that starts at 1.
+/// counts as delta 1, but is not stored in the buffer. If a sender starts with such a state, a new
+/// receiver therefore lacks delta 1, and rejects the sender's packets until the full state arrives.
+/// A full state is sent as a packet that starts at 1.
 ///
 /// **Restarts.** A buffer is valid for one run of one replica, so it is neither serialisable nor
 /// `Clone`. After a restart, a sender must use a new [`ReplicaId`] and a new buffer. So must a
@@ -49,7 +49,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// [purge](crate::CausalReplica::purge) tombstones, a peer must therefore send its
 /// [`Digest`](crate::Digest) after each start, before its first packet. Accept its packets only if
 /// the digest passes [`CausalReplica::check_peer`](crate::CausalReplica::check_peer). A peer that
-/// fails the check must start again from a member's state.
+/// fails the check must discard its state and copy the state of a writer that is registered in
+/// [`Stability`](crate::Stability).
 ///
 /// **Cost.** The buffer stores at most `limit` deltas, three integers per peer that it sends to,
 /// and one integer per peer that it receives from. Creating a packet costs the join of its deltas.
@@ -225,8 +226,9 @@ impl<L: Difference> DeltaBuffer<L> {
 
     /// Registers `peer`, so that the buffer keeps deltas until that peer acknowledges them.
     ///
-    /// [`packet_for`](Self::packet_for) also registers the peer. A peer that is registered before
-    /// the first delta does not need an initial full state.
+    /// [`packet_for`](Self::packet_for) also registers the peer. If the buffer was created with an
+    /// empty state and the peer is registered before the first delta is queued, the peer can start
+    /// from deltas instead of a full state.
     pub fn add_peer(&mut self, peer: ReplicaId) {
         let dropped = self.dropped();
         self.peers.entry(peer).or_insert(Peer {
@@ -302,8 +304,8 @@ impl<L: Difference> DeltaBuffer<L> {
     /// Removes a peer that has left.
     ///
     /// The buffer stops keeping deltas for the peer and forgets which deltas it has received from
-    /// the peer. Both replicas must call this method, because each has to start with its full state
-    /// if they reconnect.
+    /// the peer. The peer must also call this method for this replica, so that both sides start
+    /// again by sending their full state if they reconnect.
     pub fn forget_peer(&mut self, peer: ReplicaId) {
         self.peers.remove(&peer);
         self.inbox.forget(peer);
@@ -316,8 +318,8 @@ impl<L: Difference> DeltaBuffer<L> {
     /// [`Accepted::joined`](crate::Accepted::joined) to get the sequence number to acknowledge.
     ///
     /// This method compares only sequence numbers. If the sender restarted under its old replica
-    /// ID, it reports new deltas as duplicates, and they are lost. Prefer
-    /// [`receive_news`](Self::receive_news).
+    /// ID, its numbers start at 1 again, so this method reports its new deltas as duplicates and
+    /// they are lost. Prefer [`receive_news`](Self::receive_news).
     ///
     /// # Errors
     /// [`Gap`] if this replica has not joined all deltas that precede the packet. The buffer is

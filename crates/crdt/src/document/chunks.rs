@@ -24,8 +24,9 @@ pub struct Chunk {
     /// The encoded chunk. `Document::open` and `Document::merge` take a document's chunks
     /// concatenated, in any order.
     pub bytes: Vec<u8>,
-    /// Whether the chunk contains the whole document. If `true`, atomically replace the stored
-    /// chunks that this `Document` has read or written. If `false`, add the chunk to them.
+    /// Whether the chunk contains the whole document. If `true`, store it in place of the chunks
+    /// that the `Document` has read from or written to your storage, in one atomic step. If
+    /// `false`, store it in addition to those chunks.
     pub is_whole: bool,
     /// The save point to pass to the next [`Document::changes_since`], once this chunk is durable.
     pub saved: SavePoint,
@@ -85,10 +86,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// A crash during an append loses only that chunk.
     ///
-    /// **Several handles, one store.** Keep each chunk under its own key, because a file that is
-    /// replaced loses the appends of other handles. For `stored_len`, add up the chunks that this
-    /// handle has read or written and that are still there. If some are gone, another handle has
-    /// compacted them; [`resume_saving`](Self::resume_saving) then avoids a second whole chunk.
+    /// **Several handles, one store.** If several `Document` handles save to one store, keep each
+    /// chunk under its own database key. With a single file, a handle that replaced the file would
+    /// erase the chunks that other handles had appended. For `stored_len`, add up the sizes of the
+    /// chunks that this handle has read or written and that are still stored. If some are gone,
+    /// another handle has replaced them with a whole chunk. Call
+    /// [`resume_saving`](Self::resume_saving) then, so that this handle does not write the whole
+    /// document again.
     ///
     /// # Errors
     /// [`DocumentError::NeedsCompactFormat`] unless the handle has [`Format::Compact`], and the
@@ -140,13 +144,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }))
     }
 
-    /// Returns the [`SavePoint`] of a store with the contents `stored`, so that saving can append.
+    /// Returns the [`SavePoint`] for `stored`, the bytes that your file or database holds for this
+    /// document. With it, [`changes_since`](Self::changes_since) can return only the unsaved
+    /// changes instead of the whole document.
     ///
     /// Call this after `open`, with the same bytes. If `stored` has data that this handle lacks, the
     /// call first [merges](Self::merge) it.
     ///
     /// # Errors
-    /// The errors of `merge`. Empty bytes are an empty store.
+    /// The errors of `merge`. An empty `stored` is not an error: it means that nothing is saved
+    /// yet.
     pub fn resume_saving(&mut self, stored: &[u8]) -> Result<SavePoint, DocumentError> {
         self.log.follow();
         let (handle, chunks) = (self.replica.id(), Stored::read(stored)?);

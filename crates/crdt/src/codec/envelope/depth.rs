@@ -10,12 +10,14 @@ use core::cell::Cell;
 
 /// The maximum nesting depth of a value in an [envelope](crate::encode).
 ///
-/// Each list, map, option and enum with contents counts as one level. Structs and tuples do not
-/// count. A nested [`OrMap`](crate::OrMap) takes one level per map, or two if an enum holds it.
+/// Each list, map, option and enum with contents counts as one level. Ordinary structs and tuples
+/// do not count, but a `#[derive(Crdt)]` struct does, because it is stored as a map. A nested
+/// [`OrMap`](crate::OrMap) takes one level per map, or two if an enum holds it.
 ///
-/// If you implement a recursive store around a map, forward
-/// [`DotStore::live_digest`](crate::DotStore::live_digest) to that map. Otherwise decoding computes
-/// the digest of each level by visiting all events below that level.
+/// If you write a recursive dot store that wraps a map, implement
+/// [`DotStore::live_digest`](crate::DotStore::live_digest) by returning the map's hash of its live
+/// dots. Otherwise decoding is slower: at each nesting level, it computes that hash by visiting all
+/// events below that level.
 pub const MAX_ENVELOPE_DEPTH: usize = 128;
 
 /// Records whether the limit was reached, because postcard discards the text of custom errors.

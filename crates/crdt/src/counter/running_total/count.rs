@@ -14,8 +14,9 @@ use crate::causal::{CausalContext, Clear, DotFun, Edit, ReplicaId};
 ///
 /// # Forgetting a counter
 ///
-/// A reset frees no memory. To free it, [remove](crate::causal::remove_observed) the whole counter
-/// once its [total](Self::total) is `None`. This is safe only under three conditions:
+/// A reset frees no memory. To free the counter's memory, [remove](crate::causal::remove_observed)
+/// the whole counter once its [total](Self::total) is `None`. This is safe only under three
+/// conditions:
 ///
 /// - Every writer uses [`Count::add_restarting`] instead of `add`.
 /// - The removing replica knows that every replica has seen the counter's events.
@@ -102,9 +103,11 @@ impl Count {
     /// Adds `amount` like [`add`](Self::add), but restarts the writer's total from zero if the
     /// writer has no uncancelled increments.
     ///
-    /// The value of the counter is the same as after `add`, and the two functions can be mixed. The
-    /// new total depends on no earlier event, so it stays correct if another replica concurrently
-    /// [removes the counter](Self#forgetting-a-counter). A restart stores one cancelled total.
+    /// The value of the counter is the same as after `add`, and the two functions can be mixed. A
+    /// restarted total does not build on the writer's earlier totals, so it stays correct if
+    /// another replica concurrently [removes the counter](Self#forgetting-a-counter) to free its
+    /// memory. The cost of a restart is one stored entry, which marks the writer's earlier total as
+    /// cancelled.
     pub fn add_restarting(counts: &mut Edit<'_, DotFun<Self>>, amount: i64) {
         if amount == 0 {
             return;
@@ -125,9 +128,10 @@ impl Count {
         });
     }
 
-    /// Cancels the totals that this change has observed.
+    /// Resets the counter by cancelling each writer's total that this change has observed.
     ///
-    /// Does nothing and returns `false` if [`total`](Self::total) is `None`.
+    /// If there are no increments to cancel ([`total`](Self::total) is `None`), this does nothing
+    /// and returns `false`. Otherwise it returns `true`.
     pub fn reset(counts: &mut Edit<'_, DotFun<Self>>) -> bool {
         let had_value = counts.has_value();
         Clear::clear_except(counts, &CausalContext::default());
