@@ -22,12 +22,13 @@ use crate::traits::{Choices, Sample};
 /// assert!(Float(-0.0) < Float(0.0));
 /// ```
 ///
-/// **Serialisation.** Every value round-trips bit for bit. Binary formats get an `f64`. Readable
-/// formats get a string, such as `"2.5"`, `"-inf"` or `"NaN"`, because JSON numbers cannot be
-/// infinite or NaN, and because `serde_json` by default parses some numbers to a neighbouring
-/// float. A NaN other than `0x7ff8000000000000` is written as its bits in that notation. The
-/// decoder also accepts plain numbers. The CBOR of a `Cbor` or of a derived `Value` holds a finite
-/// float as a number.
+/// **Serialisation.** Every value round-trips bit for bit. Binary formats store an `f64`.
+/// Human-readable formats store a string, such as `"2.5"`, `"-inf"` or `"NaN"`, because JSON
+/// numbers cannot be infinite or NaN, and because `serde_json` by default parses some numbers to a
+/// neighbouring float. A NaN other than `0x7ff8000000000000` is written as a hexadecimal string of
+/// its bits. The decoder also accepts plain numbers. Inside an `encoding::Cbor` wrapper or a type
+/// with `#[derive(Value)]`, both of which are encoded as CBOR, a finite float is stored as a
+/// number.
 #[doc(alias("f64", "OrderedFloat"))]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Float(pub f64);

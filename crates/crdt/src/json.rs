@@ -24,7 +24,8 @@ use crate::causal::path::escape;
 use crate::sequence::Text;
 use node::{Head, Node};
 
-/// The maximum number of steps from the root of a [`Json`] document to a value.
+/// The maximum nesting depth of a [`Json`] document: the number of keys and array indices on the
+/// path from the root to a value.
 ///
 /// The limit bounds recursion. It also keeps the serialised state within
 /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) and within the recursion limit of
@@ -56,11 +57,12 @@ const fn max_depth(is_compact: bool) -> usize {
 /// | changes to different keys or items | both apply |
 /// | two objects, two arrays or two texts are written to one place | their contents merge |
 /// | other different values are written to one place | one wins, as in a `Register`; the others are [conflicts](Self::conflicts) |
-/// | a change inside a container, and its replacement by another type | the replacement wins; the container, with only that change, is a conflict |
+/// | a change inside an object or array, and its replacement by a value of another type | the replacement wins; the object or array, with only that change, is listed as a conflict |
 /// | a change inside an object, and its removal | the object stays, with only that change |
 ///
-/// **Order and join.** Each place holds a register, an object, an array and a text, which are
-/// compared and joined separately. The register selects the one that readers see.
+/// **Order and join.** Each location in the document stores four parts, which are compared and
+/// joined separately: a register, an object, an array and a text. The register either holds a
+/// scalar value or tells which of the other three parts readers see.
 ///
 /// **Invariants.** No value is more than [`MAX_JSON_DEPTH`] steps from the root, or 128 in a
 /// compact document. Numbers are finite. Decoding checks both in every format.
@@ -130,7 +132,8 @@ impl Json {
 
     /// Returns the [`Text`] at `pointer`, for example to make a cursor.
     ///
-    /// Returns `None` if the value is not a text, or if the text is empty and has no history.
+    /// Returns `None` if the value is not a text, or if the text is empty and has no tombstones of
+    /// deleted characters either.
     pub fn text<'a>(&self, pointer: impl Into<Pointer<'a>>) -> Option<&Text> {
         let node = pointer.into().find(&self.root)?;
         node.text().filter(|_| node.head() == Some(&Head::Text))
@@ -138,8 +141,9 @@ impl Json {
 
     /// Returns the conflicts in the document, outermost first. Visits every value.
     ///
-    /// Conflicts inside a losing container have no pointer. They are listed once that container has
-    /// been chosen with `set`.
+    /// If an object or array has itself lost a conflict, no pointer leads into it, so the conflicts
+    /// inside it are omitted. They are listed once `set` has made that object or array the visible
+    /// value.
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut conflicts = Vec::new();
         collect_conflicts(&self.root, &mut String::new(), &mut conflicts);

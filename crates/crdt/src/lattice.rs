@@ -102,7 +102,8 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
 /// - For an [`LwwCell`](crate::LwwCell), alone or in any map, the difference is minimal (nothing
 ///   can be left out of it), but there may be no unique smallest difference.
 /// - For an [`LwwMap`](crate::LwwMap) or [`LwwSet`](crate::LwwSet) that has purged tombstones, the
-///   difference to a replica that has purged less contains all entries from before the purge.
+///   difference contains every entry with a timestamp in the purged range if `other` has not purged
+///   as far, even the entries that `other` already has.
 ///
 /// ```
 /// use crdt::{Difference, Lattice, ReplicaId, VersionVector};

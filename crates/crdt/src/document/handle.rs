@@ -15,7 +15,8 @@ use crate::causal::{Causal, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId
 use crate::codec::{Format, Shape};
 use crate::lattice::Difference as _;
 
-/// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading.
+/// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading. Each
+/// `Document` value is called a *handle*.
 ///
 /// | To | Call |
 /// |---|---|
@@ -34,8 +35,8 @@ use crate::lattice::Difference as _;
 ///
 /// **Restarts.** Each handle writes under its own random replica ID, which is never saved for
 /// reuse. It is therefore safe to open an old backup, to copy a file to another device, and to open
-/// one file twice. Sync brings back the changes that a peer has and the file lacks. For the same
-/// reason, a handle cannot be cloned; open its saved bytes instead.
+/// one file twice. Sync brings back the changes that a peer has and the file lacks. A handle cannot
+/// be cloned, because the clone would share its replica ID; open its saved bytes instead.
 ///
 /// ```compile_fail,E0308
 /// use crdt::{Document, MvCell};
@@ -49,8 +50,9 @@ use crate::lattice::Difference as _;
 /// per change. Among a million handles that write, two share an ID with a probability of 3 in 10^8.
 ///
 /// For all peers together, a handle keeps at most 1,024 unacknowledged deltas with an encoded size
-/// of at most 1 MiB. For each peer, it keeps its name, a few integers, up to 128 recent IDs and
-/// keys, the reasons of refusals, and at most one [`Digest`](crate::Digest).
+/// of at most 1 MiB. For each peer, it keeps the peer's name, a few integers, up to 128 recently
+/// exchanged replica IDs and map keys, the reasons why changes were refused, and at most one
+/// [`Digest`](crate::Digest).
 ///
 /// **Trust.** Checksums detect accidental damage. A peer can change or remove any data, so
 /// authenticate the channel.
@@ -81,9 +83,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Self::with_id(ObjectId(random()?))
     }
 
-    /// Creates an empty copy of the document `id`. Sync or merge fills it.
+    /// Creates an empty copy of the document `id`. To get the contents, sync with another copy or
+    /// [`merge`](Self::merge) a saved one.
     ///
-    /// The copy can be changed at once. Devices can also agree on a fixed ID and all start here.
+    /// You can edit the copy before its first sync. Devices can also agree on a fixed ID and all
+    /// call this function, so that none of them needs `new`.
     ///
     /// # Errors
     /// [`DocumentError::NoRandomness`] if the operating system provides no random number.
@@ -163,12 +167,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] if the document is too large or too deeply nested to be opened
-    ///   again, if a derived `Value` would be read as another value, or if serialising one of your
-    ///   values fails in [`Format::Compatible`].
+    ///   again, if a value with `#[derive(Value)]` would decode to a different value (as
+    ///   `Some(None)` does), or if serialising one of your values fails in [`Format::Compatible`].
     /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
-    ///   To find out, this method decodes the bytes once, unless `T` consists only of this crate's
-    ///   CRDTs, scalars and strings. Any derived type, tuple, `Option`, `Vec` or `Float` is enough
-    ///   to cause that decoding.
+    ///   To detect this, `save` decodes the bytes that it has just encoded. It skips the check if
+    ///   `T` consists only of this crate's CRDTs, scalars and strings, with no derived type, tuple,
+    ///   `Option`, `Vec` or `Float`.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let (document, state) = (self.id(), self.replica.state());
@@ -218,8 +222,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Merges another saved copy of this document, and returns the paths of the changed values as
-    /// [`receive`](Self::receive) does. `file` can also be [chunks](Self::changes_since), if this
-    /// handle has opened, merged or written the chunks before them.
+    /// [`receive`](Self::receive) does. `file` can also hold incremental saves (*chunks*) from
+    /// [`changes_since`](Self::changes_since), provided that this handle has already opened, merged
+    /// or written all chunks that precede them.
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved

@@ -12,16 +12,19 @@ use crate::codec::{Enveloped, Shape};
 use crate::register::Register;
 use crate::traits::{Choices, Generate};
 
-/// One variant of an enum with `#[derive(Crdt)]`, whose fields merge like those of a struct.
+/// A CRDT that holds one variant of an enum with `#[derive(Crdt)]`. The variant's fields merge like
+/// those of a struct.
 ///
-/// The enum cannot be a field itself, because the state must keep concurrently chosen variants.
+/// Declare a field as `OneOf<E>`, not as `E`: the state must keep all variants that replicas chose
+/// concurrently, and a plain enum holds only one.
 ///
 /// The derive adds two kinds of method on [`Edit`]. For a variant `Image` with a field `url`, they
 /// are `set_image()` and `image_url()`. `set_image()` switches to `Image` with empty fields, unless
 /// `Image` is the current variant. `image_url()` edits the field `url`, or returns `None` if
-/// another variant is current. A name such as `type` or `clear` gets a trailing underscore. If two
-/// methods would get the same name, rename a variant in Rust, and keep its stored name with
-/// `#[crdt(rename)]`. The derive implements no standard trait for the enum itself.
+/// another variant is current. A method name that is a keyword or already taken, such as `type` or
+/// `clear`, gets a trailing underscore. If two methods would get the same name, rename a variant in
+/// Rust, and keep its stored name with `#[crdt(rename)]`. The derive implements no standard trait
+/// for the enum itself.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -100,7 +103,8 @@ pub trait Enum: Sized {
     fn variant(fields: &Self::Fields, index: usize) -> &Self;
 }
 
-/// Switches to the variant `index` unless it is current, and returns an edit of all fields.
+/// Switches the enum to the variant at position `index`, unless that variant is already selected.
+/// Returns an [`Edit`] for the fields of all variants.
 pub fn select<'a, E: Enum>(edit: &'a mut Edit<'_, OneOf<E>>, index: usize) -> Edit<'a, E::Fields> {
     if edit.index() != Some(index) {
         let mut both = project(edit, |it| &mut it.store);
@@ -110,7 +114,8 @@ pub fn select<'a, E: Enum>(edit: &'a mut Edit<'_, OneOf<E>>, index: usize) -> Ed
     project(edit, |it| &mut it.store.1)
 }
 
-/// Returns an edit of one field if the variant `index` is current.
+/// Returns an [`Edit`] for one field of the enum variant at position `index`, or `None` if that
+/// variant is not the selected one.
 pub fn project_variant<'a, E: Enum, F>(
     edit: &'a mut Edit<'_, OneOf<E>>,
     index: usize,

@@ -120,10 +120,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// **Call this on a timer on both devices,** and also after a change for lower latency. Each
     /// call returns a message while anything is unconfirmed, so do not call it in a loop until it
     /// returns `None`, unless the loop also delivers the replies. Skip a tick while the previous
-    /// message is still being written to the channel. Calling it after each
+    /// message is still being written to the channel. Calling this method after each
     /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
     ///
-    /// While `receive` refuses the peer's changes, `None` does not mean that the copies agree.
+    /// If `receive` is returning errors for the peer's changes, this method can return `None`
+    /// although the copies differ.
     ///
     /// | | Both devices use [`Format::Compact`] | Otherwise |
     /// |---|---|---|
@@ -132,32 +133,35 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// | equal copies reconnect with | hashes | digests |
     /// | a server can open a handle per request | yes | no |
     ///
-    /// Copies that differ exchange [`Digest`](crate::Digest)s after a restart, or if the peer is
-    /// far behind. That takes time linear in the size of the document, but sends no value that the
-    /// peer's digest covers. In the compact format, a large change that is lost or refused waits
-    /// for 4 calls before it is sent again, and for up to 256 if that keeps happening. Later
+    /// After a restart, or if the peer is far behind, copies that differ exchange
+    /// [`Digest`](crate::Digest)s, which summarise the writes that each copy has seen. The exchange
+    /// takes time linear in the size of the document, but sends only the values that the peer's
+    /// digest lacks. In the compact format, a large change that is lost or refused is sent again
+    /// only after 4 more calls of this method, or after up to 256 calls if it keeps failing. Later
     /// changes wait with it, however small they are.
     ///
     /// A peer whose program does not support the compact format refuses the first messages of a
     /// handle that uses that format. The handle switches to the peer's protocol once it receives a
     /// message from the peer. If a change then needs the compact format, every second call fails
-    /// with [`DocumentError::NeedsCompactFormat`], and the peer gets no further change until it
-    /// uses that format. Keep calling, because the calls that succeed let the peer's own changes
-    /// arrive.
+    /// with [`DocumentError::NeedsCompactFormat`], and the peer gets no further change until the
+    /// peer uses the compact format. Keep calling, because the calls that succeed let the peer's
+    /// own changes arrive.
     ///
     /// # Refused changes
     ///
-    /// If a compact peer refuses a change, this handle stops sending changes to it, and keeps
-    /// receiving. Calls then return [`DocumentError::RefusedByPeer`] in place of `None`.
-    /// Keep calling: the handle tries again after a change that did not come from that peer, and
-    /// when either device restarts or calls [`forget_peer`](Self::forget_peer).
+    /// If a peer that uses [`Format::Compact`] refuses a change, this handle stops sending changes
+    /// to that peer, but still receives the peer's changes. `sync_message` then returns
+    /// [`DocumentError::RefusedByPeer`] in place of `None`. Keep calling: the handle sends its
+    /// changes again after a local edit or a change from another peer, and when either device
+    /// restarts or calls [`forget_peer`](Self::forget_peer).
     ///
     /// # Over HTTP
     ///
-    /// In the compact format, a server needs to keep only the file. It must handle the requests for
-    /// one file one at a time, and must reply even if `receive` fails. An edit usually takes one
-    /// request, which includes a digest. An idle client polls by calling
-    /// [`forget_peer`](Self::forget_peer) first.
+    /// In the compact format, a server needs to keep only the saved document between requests. The
+    /// server must handle the requests for one file one at a time, and must reply even if `receive`
+    /// fails. An edit usually takes one request, which includes a digest. To poll for changes, a
+    /// client with nothing to send calls [`forget_peer`](Self::forget_peer), so that `sync_message`
+    /// returns a request instead of `None`.
     ///
     /// ```
     /// use crdt::document::Format;
@@ -226,7 +230,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// A path names a value that was written or removed, such as `/cards/a/title`. Removing a
     /// container reports the values that were in it. A value can be reported and still read the
-    /// same, for example if the new write lost a conflict. A duplicate reports nothing.
+    /// same, for example if the new write lost a conflict. A duplicate message reports no paths.
     ///
     /// The peer is told that its changes have arrived, not that they are saved. If this device
     /// restarts without saving, the peer sends them again.
@@ -241,13 +245,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
     ///   that this handle did not make.
     ///
-    /// A refused message changes no data, and sync can continue. While this device refuses the
-    /// changes of a newer version of `T`, its own changes still reach the peer. A program built
-    /// on version 0.1.1 of this crate, however, delivers nothing while it refuses a field.
+    /// A refused message changes no data, and sync can continue. If the peer has a newer version of
+    /// `T` and this device refuses its changes, this device's own changes still reach the peer. The
+    /// exception is a program built on version 0.1.1 of this crate: while it refuses an unknown
+    /// field, its own changes do not reach the peer.
     ///
-    /// Once two compact handles are connected, their messages do not name the document. If such a
-    /// message reaches another handle, that handle ignores it and starts a new handshake. A
-    /// mismatch of documents is then reported at the sender.
+    /// After two handles with [`Format::Compact`] have completed their handshake, their messages
+    /// omit the document ID. If such a message reaches a third handle, that handle ignores it and
+    /// starts a new handshake. If the third handle holds a different document, the original
+    /// sender's `receive` then returns [`DocumentError::WrongDocument`].
     pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
         if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
             return self.receive_packet(peer, message);

@@ -17,10 +17,12 @@ const ANY_DOCUMENT: ObjectId = ObjectId(7);
 impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Adds initial content from plain data, as [`View::fill`] does, but only once per document.
     ///
-    /// Equal content gets equal dots on every device. Devices that create a document from one
-    /// template therefore get one copy of it, and a part that was deleted stays deleted. Different
-    /// templates merge like concurrent edits, so never change the template of existing documents.
-    /// In JSON, `1.0` and `1` are different content, and JavaScript can write only the second.
+    /// Equal content gets equal dots (write IDs) on every device. If several devices fill a
+    /// document from the same template, the merged document therefore contains the content only
+    /// once, and a part that was deleted stays deleted. Different templates merge like concurrent
+    /// edits, so never change the template of existing documents. The JSON numbers `1.0` and `1`
+    /// make two templates different. JavaScript can write only `1`, so use that form in a template
+    /// that JavaScript code also fills.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};

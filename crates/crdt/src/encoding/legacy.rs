@@ -33,10 +33,11 @@ pub struct ReportWithoutObject {
 pub struct StabilityWithoutObject(Vec<(ReplicaId, Digest)>);
 
 impl ReportWithoutObject {
-    /// Converts this value to a [`Report`] about `object`.
+    /// Converts this legacy report to a [`Report`] by adding `object`, the ID of the replicated
+    /// object that the report describes.
     ///
-    /// The caller must supply the correct object, because it cannot be verified. With a report
-    /// about a different object, a purge can undo a removal.
+    /// This method cannot verify the ID. If the ID is wrong, a purge that relies on the report can
+    /// discard a tombstone too early, so that removed data reappears.
     pub fn about(self, object: ObjectId) -> Report {
         Report::new(object, self.member, self.digest)
     }

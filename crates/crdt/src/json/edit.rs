@@ -15,31 +15,35 @@ use crate::sequence::Text;
 impl Edit<'_, Json> {
     /// Makes the value at `pointer` equal to `value`, and resolves a conflict at that place.
     ///
-    /// Missing keys are created, with objects for missing parents. A last token of `-` appends to
-    /// an array. Only the parts that differ generate events, so you can read the document, modify
-    /// the [`Value`] and write it back without overwriting concurrent changes to other parts. A
-    /// text stays a text if it is set to a string.
+    /// Missing keys are created, with objects for missing parents. A pointer that ends in `/-`
+    /// appends to an array. Only the parts that differ generate events, so you can read the
+    /// document, modify the [`Value`] and write it back without overwriting concurrent changes to
+    /// other parts. A [`Text`] that is set to a string remains a `Text`.
     ///
     /// **Arrays.** `set` matches the items of the new array with those of the old one. An object in
     /// an array is a *record*, and its *key* is its field `id` (or else `_id` or `uuid`). An old
     /// and a new item are the same if they have the same key and no other item has that key, or if
     /// their contents are equal. Such an item is updated and moved, and concurrent edits follow it.
-    /// Every other object, array or text in an array is removed or inserted, so that a concurrent
-    /// edit never lands in a different record.
+    /// An old object, array or text without a match is removed, and a new one without a match is
+    /// inserted, so that a concurrent edit never lands in a different record.
     ///
-    /// - Records are not the same if they differ in any of these key fields that both have.
-    /// - Items without a key, such as columns of cards, are also the same if they differ only in
-    ///   the keyed records of their arrays, and share such a record. If the two items do not hold
-    ///   the same records, the match must also be unambiguous: no other item may be equal to them
-    ///   apart from its keyed records.
+    /// - Two records never match if one of the fields `id`, `_id` and `uuid` is in both, with
+    ///   different values.
+    /// - An item without a key can match through the keyed records in its nested arrays, as a
+    ///   board's column does through its cards. The old and the new item must share at least one
+    ///   such record, and must be equal apart from those records. If their sets of records differ,
+    ///   the match must also be unambiguous: every other item must differ from them in more than
+    ///   its keyed records.
     /// - Any other changed record without a key is replaced. A concurrent edit of it remains as a
     ///   separate item with only that edit, and two concurrent replacements both remain. To merge
-    ///   them, name its key with [`set_keyed`](Self::set_keyed), or point to the item.
-    /// - An item that `pointer` names is updated, unless it has a key that `value` does not have.
+    ///   such edits instead, pass the record's key field to [`set_keyed`](Self::set_keyed), or pass
+    ///   a `pointer` to the record itself.
+    /// - If `pointer` names an array item, that item is updated in place. It is replaced instead if
+    ///   it has a key and `value` is an object with a different key or none.
     /// - Items that occur several times are matched in order, and are never moved.
     /// - A number, boolean, plain string or `null` is overwritten by one that takes its place.
-    /// - A string in an inserted item becomes a text if, in the same field, the removed items had
-    ///   texts and no plain strings.
+    /// - A string field of an inserted item is stored as a `Text` if the items that this call
+    ///   removes held only `Text`s, and no plain strings, in that field.
     ///
     /// # Errors
     /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the
@@ -53,11 +57,12 @@ impl Edit<'_, Json> {
         self.set_keyed(pointer, value, &["id", "_id", "uuid"])
     }
 
-    /// Makes the value at `pointer` equal to `value` like `set`, and identifies the records in
-    /// arrays by the fields `keys`.
+    /// Makes the value at `pointer` equal to `value` like `set`, but uses the fields `keys` to
+    /// match the old and new objects in arrays.
     ///
-    /// A record's key is the first of these fields that it has and that is not `null`, in arrays at
-    /// any depth. With no `keys`, only equal items are the same; use that if `id` is a row number.
+    /// An object's key is the first field in `keys` that the object has and that is not `null`.
+    /// This applies to arrays at any depth. If `keys` is empty, items match only if their contents
+    /// are equal. Pass an empty slice if `id` is a row number and so does not identify an item.
     ///
     /// ```
     /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
@@ -101,9 +106,9 @@ impl Edit<'_, Json> {
     /// item is new too. No concurrent edit reaches a new item. All strings are stored as plain
     /// strings, not as texts.
     ///
-    /// As after `remove`, the concurrent edits themselves survive. An edit of an old array item
-    /// remains as a separate item. An edit of an object outside the replaced items remains under
-    /// its key in the new object.
+    /// Concurrent edits of the old value survive, as they do after `remove`. An edited array item
+    /// remains as a separate item that holds only the edit. An edited object field that is not
+    /// inside a replaced array item remains under its key in the new object.
     ///
     /// ```
     /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};

@@ -18,8 +18,8 @@ use crate::collections::sorted_map::Place;
 /// | Argument | Example | Notes |
 /// |---|---|---|
 /// | a JSON Pointer (RFC 6901) | `"/cards/0/title"` | `""` is the root; write `~1` for `/` and `~0` for `~` in a key; `-` is the end of an array |
-/// | a slice of [`Step`]s | `&[Step::Key("cards"), Step::Index(0)]` | needs no escaping, and never takes a key for an index |
-/// | a [`Path`], or a slice of its segments | a path that a join reported | follows an item that has moved |
+/// | a slice of [`Step`]s | `&[Step::Key("cards"), Step::Index(0)]` | needs no escaping, and never treats a key such as `"0"` as an array index |
+/// | a [`Path`], or a slice of its segments | a path that a join reported | still names the same array item after the item has moved |
 #[derive(Debug, Clone)]
 pub struct Pointer<'a>(Result<SmallVec<[Token<'a>; 4]>, JsonError>);
 

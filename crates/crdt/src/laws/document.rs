@@ -33,14 +33,15 @@ const ROUND_TRIPS: usize = 8;
 
 /// Checks the laws of [`check`](super::check), and that `T` works in a [`Document`].
 ///
-/// After each step of 32 fixed scripts, the function checks that:
+/// The function runs 32 fixed [`Script`]s (sequences of changes and message deliveries). After each
+/// step, it checks that:
 ///
 /// - Saved bytes reopen as the same state, in each [`Format`].
-/// - The chunks of [`Document::changes_since`] add up to that state.
+/// - The concatenated incremental saves from [`Document::changes_since`] reopen as that state too.
 /// - Sync messages deliver the sender's state.
 /// - An [`Observer`]'s patches turn the old view into the new view.
-/// - Without remote changes, [undo and redo](crate::undo) revisit the earlier views. With remote
-///   changes, they obey the other laws.
+/// - Without remote changes, [undo and redo](crate::undo) revisit the earlier views. After a remote
+///   change, undo and redo only have to pass the other checks in this list.
 ///
 /// ```
 /// use crdt::{RecordList, Text};

@@ -13,7 +13,8 @@ use crate::map::DotMap;
 use crate::register::{MvCell, Siblings};
 use crate::set::{AddWinsSet, RemoveWinsSet};
 
-/// Checks all laws for `T` on 64 fixed scripts of 24 steps each.
+/// Checks the lattice, delta and convergence laws for `T` on 64 fixed [`Script`]s (sequences of
+/// changes and message deliveries) of 24 steps each.
 ///
 /// For more cases, pass [`Generated<T>`] to [`check_script`] with scripts from
 /// your test framework.
@@ -31,10 +32,10 @@ pub fn check<T: Generate>() -> Result<(), LawViolation> {
     (0..64).try_for_each(|seed| shrinking(&Script::from_seed(seed), check_script::<Generated<T>>))
 }
 
-/// The [`Subject`] of a type that implements [`Generate`].
+/// A ready-made test adapter ([`Subject`]) for any type that implements [`Generate`].
 ///
-/// It has no specification of the values that readers see, so it checks only the lattice, delta and
-/// convergence laws.
+/// The adapter has no reference model of the values that readers should see, so it checks only the
+/// lattice, delta and convergence laws.
 #[derive(Debug)]
 pub struct Generated<T>(CausalReplica<T>);
 

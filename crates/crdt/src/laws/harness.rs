@@ -26,11 +26,11 @@ type RoundTrip<T> = dyn Fn(&T, ReplicaId) -> Result<T, String>;
 /// states in any order, with losses and duplicates, and checks that:
 ///
 /// - The merge is idempotent, commutative and associative.
-/// - The state from before an operation never undoes that operation.
+/// - Merging in the state from before an operation never undoes that operation.
 /// - All replicas are equal after they have exchanged their states.
 ///
-/// A merge can obey these laws and still lose data, so add a
-/// [`specification`](Self::specification) if you can. Reports call the merge `join`.
+/// A merge can obey these laws and still lose data, so add a [`specification`](Self::specification)
+/// if you can. Failure reports refer to your merge function as `join`.
 ///
 /// ```
 /// use crdt::laws::Harness;
@@ -115,8 +115,9 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// `expected(history)`, where `history` contains the operations that the replica has seen.
     ///
     /// The harness checks this only on causally consistent histories, in which [`History::sees`] is
-    /// transitive. A textbook specification therefore fits, even for a type with deltas. To specify
-    /// the operations of a replica that has missed a delta, use a [`Subject`](super::Subject).
+    /// transitive. `expected` can therefore assume causal delivery, even if the type's deltas
+    /// arrive out of order. To also check operations that a replica performs while it lacks an
+    /// earlier delta, use a [`Subject`](super::Subject).
     pub fn specification<V: PartialEq + Debug>(
         mut self,
         value: impl Fn(&T) -> V + 'static,
@@ -143,12 +144,13 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         self
     }
 
-    /// Sends all states and deltas through an encoding, and saves and reopens replicas between
-    /// steps. A decoded state must equal its original.
+    /// Makes the harness pass every state and delta that it sends through `encode` and `decode`.
+    /// The harness also uses them to save and reopen replicas between steps. A decoded state must
+    /// equal its original.
     ///
-    /// `decode` also gets the ID of the replica that encoded the bytes, for a type that does not
-    /// store it. Equal states may have different bytes; [`check_canonical`](super::check_canonical)
-    /// forbids that.
+    /// `decode` also gets the ID of the replica that encoded the bytes, in case the bytes do not
+    /// include that ID. Equal states may have different bytes here. To require equal bytes, use
+    /// [`check_canonical`](super::check_canonical).
     pub fn encoding<E: Debug>(
         mut self,
         encode: impl Fn(&T) -> Vec<u8> + 'static,
@@ -168,7 +170,8 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         self
     }
 
-    /// Checks 256 fixed scripts, without a test framework.
+    /// Checks the laws on 256 fixed [`Script`]s (sequences of changes and message deliveries). This
+    /// needs no property-testing framework.
     ///
     /// # Errors
     /// A violated law, with a script from which no single step can be removed.
@@ -192,8 +195,9 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
     /// Checks one script with operations from your own generator.
     ///
-    /// Each change selects one of `operations`, so an operation can run several times and on
-    /// several replicas. If there are no operations, only new replicas are checked.
+    /// Each change step of the script selects one of `operations`, so an operation can run several
+    /// times and on several replicas. If `operations` is empty, the check covers only replicas in
+    /// their initial state.
     ///
     /// # Errors
     /// A violated law, with a script from which no single step can be removed. Replay the script

@@ -133,10 +133,12 @@ impl<'a, O> History<'a, O> {
     /// Returns `true` if some visible event had seen `event` and has an operation for which
     /// `undoes` returns `true`.
     ///
-    /// `undoes` must accept **every operation that discards the event's tag**, not only removes. In
-    /// a set with a causal context, such as [`AddWinsSet`](crate::AddWinsSet), an add replaces the
-    /// adds that it has seen. An add therefore stands unless a later add or remove of its element
-    /// has seen it, as below. In a set with tombstones, whose adds keep all tags, only removes count.
+    /// `undoes` must return `true` for **every operation that discards the event's unique tag (its
+    /// dot)**, not only for removes. In a set with a causal context, such as
+    /// [`AddWinsSet`](crate::AddWinsSet), an add replaces the adds that it has seen. An add
+    /// therefore stays in effect unless a later add or remove of its element has seen it, as below.
+    /// In a set with tombstones, an add keeps the tags of earlier adds, so `undoes` must return
+    /// `true` only for removes.
     ///
     /// ```
     /// use crdt::laws::History;

@@ -47,7 +47,8 @@ pub enum Step {
 }
 
 impl Step {
-    /// Creates a step in which replica `at` performs the operation selected by `what` and `which`.
+    /// Creates a step in which replica `at` performs an operation. `what` selects the kind of
+    /// operation, and `which` selects its element, key or value.
     pub const fn change(at: u8, what: u8, which: u8) -> Self {
         Self::Change { at, what, which }
     }
@@ -117,7 +118,8 @@ impl fmt::Debug for Step {
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Script {
-    /// The number of replicas, from 2 to 5. Other values are mapped into that range modulo 4.
+    /// The number of replicas, from 2 to 5. Other values wrap around into that range: 6 means 2,
+    /// and 1 means 5.
     pub replicas: u8,
     /// The steps, in execution order. Changes after the 128th are skipped.
     pub steps: Vec<Step>,

@@ -20,16 +20,18 @@ pub struct Choice {
     pub which: u8,
     /// A Lamport timestamp that the operation may use.
     ///
-    /// It is larger than the timestamps of all operations that the replica has seen. Concurrent
-    /// operations often get equal timestamps. [`Subject::HOSTILE_CLOCKS`] lifts this guarantee.
+    /// It is larger than the timestamps of all operations that the replica has seen, unless
+    /// [`Subject::HOSTILE_CLOCKS`] is `true`. Concurrent operations often get equal timestamps.
     pub time: Timestamp,
 }
 
 impl Choice {
-    /// Generates a value from `what` and `which`, such as a whole operation.
+    /// Generates a pseudo-random `T`, such as a whole operation, from the fields `what` and
+    /// `which`.
     ///
-    /// Three in four numbers and strings come from a few small values, so that operations collide.
-    /// The others are edge values, such as `u64::MAX` and `""`, or random values of the full width.
+    /// Three quarters of the generated numbers and strings come from a set of a few small values,
+    /// so that operations often touch the same key or element. The others are edge values, such as
+    /// `u64::MAX` and `""`, or random values from the type's whole range.
     pub fn sample<T: Sample>(self) -> T {
         T::sample(&mut Choices::of_change(self.what, self.which))
     }

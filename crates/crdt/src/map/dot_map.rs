@@ -51,16 +51,16 @@ pub type OrMap<K, S> = DotMap<K, S>;
 ///
 /// **Order and join.** The values of each key are compared and joined by the rules of [`DotStore`].
 ///
-/// **Invariants.** No key has an empty store as its value. Each live dot occurs only once in the
+/// **Invariants.** No key has a value without live events. Each live dot occurs only once in the
 /// map.
 ///
 /// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
 /// proportional to the data that the delta affects. The first delta that removes something, or the
 /// first [`live_of`](DotStore::live_of), builds an index from dots to keys. The index stores one
-/// key and one dot per run of consecutive live events. A map with under 32 keys builds it only if
-/// its values hold many nested entries. Joining two full maps takes one ordered pass
-/// over both and discards the index. Removed keys leave no tombstones. Clones share their entries
-/// until one of them is modified (copy-on-write).
+/// key and one dot per run of consecutive live events. A map with under 32 keys builds the index
+/// only if its values hold many nested entries. Joining two full maps takes one ordered pass over
+/// both and discards the index. Removed keys leave no tombstones. Clones share their entries until
+/// one of them is modified (copy-on-write).
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
@@ -83,7 +83,7 @@ pub type OrMap<K, S> = DotMap<K, S>;
 ///
 /// **When not to use it.** If the last write to a key should replace all concurrent writes, use
 /// [`LwwMap`](crate::LwwMap). Alternatively, use [`LwwCell`](crate::LwwCell) values in this map.
-/// Their keys cannot be removed; you delete a value by writing a tombstone.
+/// Keys with such values cannot be removed; you delete a value by writing a tombstone.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 7.1 and
 /// 7.6.

@@ -24,23 +24,22 @@ use crate::store::Horizon;
 /// |---|---|
 /// | two inserts of one key | the higher timestamp wins; on a tie, the smaller value |
 /// | insert and remove of one key | the higher timestamp wins; on a tie, the insert |
-/// | a write, and a purge up to its timestamp or beyond | the purging replica's state wins; the write is dropped |
+/// | a write, and a purge up to its timestamp or beyond | the write is dropped, and the key keeps the state that it has on the purging replica |
 ///
 /// **Order and join.** Until a replica purges tombstones, each key behaves like an
 /// [`LwwRegister`](crate::LwwRegister). A map that has purged up to time `p` asserts that it
 /// reflects every write with a timestamp up to `p`. The join therefore takes the higher `p` of the
-/// two maps. A write at or below that `p` is considered only if the map with that `p` contains it.
-/// Of the remaining writes, the join keeps the winner for each key.
+/// two maps. The join drops a write at or below that `p` unless the map with that `p` contains the
+/// write. Of the remaining writes, the join keeps the winner for each key.
 ///
 /// **Invariants.** The map contains no tombstone at or below `p`. A new write at or below `p` has
 /// no effect.
 ///
-/// **Cost.** Lookups and writes take O(log n). A join makes one pass over both maps, or takes
-/// O(m log n) if the other map has a much smaller size m. Entries are stored in chunks that clones
+/// **Cost.** Lookups and writes take O(log n). A join makes one pass over both maps, or takes O(m
+/// log n) if the other map has a much smaller size m. Entries are stored in chunks that clones
 /// share, and a join skips shared chunks. The map stores a timestamp for each key, and a tombstone
-/// for each removed key until it is purged. After a purge, the
-/// [`difference`](Difference::difference) to a map that has purged less contains all entries from
-/// before the purge.
+/// for each removed key until it is purged. The [`difference`](Difference::difference) to a map
+/// with a lower `p` contains every entry at or below this map's `p`.
 ///
 /// ```
 /// use crdt::{Lattice, LwwMap, Timestamp};
@@ -88,7 +87,8 @@ pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
 pub struct Behind {
     /// The timestamp up to which this map has purged tombstones.
     pub purged_up_to: Timestamp,
-    /// The number of entries in the other map that caused the error.
+    /// The number of stale entries in the other map: entries at or below `purged_up_to` for whose
+    /// keys this map has no equal or newer entry.
     pub entries: usize,
 }
 

@@ -12,7 +12,7 @@ use crate::traits::{Choices, Generate};
 /// | two updates | the value's type resolves the conflict |
 /// | update and remove | the value is removed, and a value that is created later starts empty |
 /// | create, and a remove that did not observe it | the value is present |
-/// | create, and a remove followed by another create | the value that followed the remove wins |
+/// | one replica creates the value; another removes it and then creates it again | the value that was created after the remove wins |
 ///
 /// **Cost.** A removal leaves a marker of a few bytes. An update that was concurrent with the
 /// removal stays in the state, hidden, until the value is next created or removed.

@@ -20,7 +20,7 @@ use crate::traits::{Choices, Generate, Sample};
 /// | two updates of one entry | the value's type resolves the conflict |
 /// | update and remove of one entry | the entry is removed, and starts empty if it is created again |
 /// | create, and a remove that did not observe it | the entry is present |
-/// | create, and a remove followed by another create | the value that followed the remove wins |
+/// | one replica creates an entry; another removes it and then creates it again | the value that was created after the remove wins |
 ///
 /// In an [`OrMap`](crate::OrMap), an entry that is concurrently updated and removed survives with
 /// only that update. For example, a note whose body was edited survives without its title. Prefer

@@ -122,8 +122,9 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
     /// read returned.
     ///
     /// # Errors
-    /// [`PutError::Context`] if `seen` belongs to another object, is too old, or is ahead of this
-    /// replica. [`PutError::TooMany`] if the put would leave more than `limit` siblings.
+    /// [`PutError::Context`] if `seen` belongs to another object, lacks events that this replica
+    /// has since reported for garbage collection, or includes events that this replica has not
+    /// received. [`PutError::TooMany`] if the put would leave more than `limit` siblings.
     pub fn put(
         &mut self,
         seen: &ReadContext<Siblings<V>>,

@@ -44,16 +44,16 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 /// | update and remove of one item | the item stays, with only the updates that the remove did not observe, as in an [`OrMap`](crate::OrMap) |
 /// | insertion or update, and removal of the list from its container | only the inserted or updated items stay |
 ///
-/// **Order and join.** Positions and values are events, which are compared and joined by the rules
-/// of [`DotStore`].
+/// **Order and join.** The list stores each item's position (its place in the order) and its value
+/// as events with dots. These events are compared and joined by the rules of [`DotStore`].
 ///
 /// **Invariants.** Every item appears exactly once, and replicas with the same live events have the
 /// same order. An item whose position has not arrived, or was removed together with the list,
 /// appears at the end.
 ///
 /// **Cost.** Access by index or ID, an edit and the join of its delta take O(log n) time for n
-/// positions. The index of positions is rebuilt in the same cases as that of a
-/// [`Text`](super::Text).
+/// positions. As in a [`Text`](super::Text), the first read or edit has to sort the positions again
+/// after a delta that arrived out of order, after some large joins, and after decoding.
 ///
 /// **Metadata of deletions.** A removed item's value is not stored. Each removal and each move
 /// leaves one position behind, of at most about 200 bytes in memory and 5 bytes encoded.

@@ -21,8 +21,9 @@ use super::wire::{ToDevice, object_id};
 use super::{DocumentType, SyncError};
 use crate::causal::{Digest, Dot, Edit};
 
-/// Identifies a user of a [`Cache`]: a device's channel for the document, or one call of server
-/// code. An ID is never used twice.
+/// Identifies a client of a [`Cache`]: either a connected device that has opened the document, or
+/// one read or edit by application code on the node. A device gets a new ID each time that it opens
+/// the document. An ID is never used twice.
 pub type Member = u64;
 
 /// A task for the driver of a [`Cache`].
@@ -41,7 +42,8 @@ pub enum Output {
 /// A node's in-memory copy of an open document, which serves the devices that are connected to that
 /// node.
 ///
-/// After each input, call [`poll`](Self::poll) until it returns `None`.
+/// After passing the cache a message, a reply or a tick, call [`poll`](Self::poll) until it returns
+/// `None`.
 #[derive(Debug)]
 pub struct Cache {
     contents: Box<dyn AnyContents>,
@@ -99,15 +101,18 @@ impl Cache {
         }
     }
 
-    /// Returns whether the cache can be freed: it has no member, and nothing left to do.
+    /// Returns whether the cache can be freed: no [client](Member) has the document open, and no
+    /// request or output is pending.
     pub fn is_idle(&self) -> bool {
         let is_quiet = self.outputs.is_empty() && self.announcement.entries.is_empty();
         let is_stored = self.requests.in_flight.is_none() && self.requests.next().is_none();
         self.members.is_empty() && is_quiet && is_stored
     }
 
-    /// Adds an authorised member. The cache serves the member once a quorum read that starts after
-    /// this call has completed.
+    /// Opens the document for `member`, a client whose access the caller has already checked.
+    ///
+    /// The cache first reads the document from a quorum, in a request that starts after this call.
+    /// It then sends [`ToDevice::Opened`] to the client.
     pub fn open(&mut self, member: Member, digest: Option<Digest>, can_write: bool) {
         self.announcement.wants_reply |= digest.is_some() && !self.is_watched();
         self.members.entry(member).or_default().can_write = can_write;
@@ -147,12 +152,15 @@ impl Cache {
         Some(&self.contents_for::<T>(member)?.state)
     }
 
-    /// Applies an edit of server code as change number 0 of `member`, unless `member` has been
-    /// closed. An edit that fails, panics or is refused changes nothing.
+    /// Applies an edit that application code on the node makes as the client `member`. Returns
+    /// `None` if the document is not open for `member`. Once a write quorum holds the edit, the
+    /// cache sends [`ToDevice::Stored`] with the number 0 to `member`. An edit that fails, panics
+    /// or is refused changes nothing.
     ///
-    /// `writer` holds the last dot of the previous edit, and a new random number. The caller must
-    /// not give that dot to any other cache. The edit reuses the dot's replica ID if the dot is the
-    /// latest of that ID in the state. Otherwise the random number becomes the replica ID.
+    /// `writer` determines the replica ID of the edit. It holds the last dot of the caller's
+    /// previous edit, and a new random number. If that dot is still the latest one of its replica
+    /// ID in the document, the edit reuses that ID. Otherwise the random number becomes the replica
+    /// ID. The caller must not give the dot to any other cache.
     pub fn edit<T: DocumentType + Send, R, E>(
         &mut self,
         member: Member,
@@ -187,12 +195,17 @@ impl Cache {
         }
     }
 
-    /// Notes that the key that stores the document may have changed, so that the cache fetches it.
+    /// Tells the cache that the replicated copy of the document may have changed. If any client has
+    /// the document open, the cache then fetches the changes from one replica.
     pub fn handle_key_changed(&mut self) {
         self.requests.needs_fetch |= !self.members.is_empty();
     }
 
-    /// Makes up for lost notifications and announcements. Call this every few seconds.
+    /// Does the periodic work that recovers from lost messages between nodes. Call this every few
+    /// seconds.
+    ///
+    /// If a device is following the document, the cache reads the document again from a quorum. The
+    /// cache also resends its devices' [presence](Entry), and drops expired presence entries.
     pub fn tick(&mut self) {
         self.requests.needs_read |= self.is_watched();
         self.repeat_presence();
@@ -201,7 +214,8 @@ impl Cache {
         }
     }
 
-    /// Handles the reply to the request in flight. After an error, call [`fail`](Self::fail).
+    /// Handles the replicas' reply to the latest [`Output::Request`]. If this method returns an
+    /// error, call [`fail`](Self::fail).
     pub fn handle_reply(&mut self, reply: Reply) -> Result<(), SyncError> {
         let flight = self.requests.in_flight.take().unwrap_or_default();
         if flight.deletes {
@@ -227,7 +241,8 @@ impl Cache {
         opening.try_for_each(|(member, digest)| self.serve(member, digest.as_ref()))
     }
 
-    /// Closes all members and empties the cache. Drop the reply to any request in flight.
+    /// Closes the document for all clients with `error`, and empties the cache. If an
+    /// [`Output::Request`] is still in flight, the caller must discard its reply.
     pub fn fail(&mut self, error: &SyncError) {
         for (member, channel) in mem::take(&mut self.members) {
             let closed = ToDevice::Closed(error.clone());
@@ -240,7 +255,8 @@ impl Cache {
         self.contents.clear();
     }
 
-    /// Returns the next task for the driver. After an error, call [`fail`](Self::fail).
+    /// Returns the next task that the caller must perform, such as sending a message. If this
+    /// method returns an error, call [`fail`](Self::fail).
     pub fn poll(&mut self) -> Result<Option<Output>, SyncError> {
         let conflict = || self.contents.take_conflict().map(Output::Conflict);
         if let Some(output) = self.outputs.pop_front().or_else(conflict) {

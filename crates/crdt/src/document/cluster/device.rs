@@ -39,10 +39,11 @@ pub enum Action {
     Send(Bytes),
 }
 
-/// Syncs documents with any node of a cluster. Times are milliseconds of a monotonic clock.
+/// The client's state machine, which syncs documents with any node of a cluster. All times in its
+/// methods are milliseconds of a monotonic clock.
 ///
-/// Call [`poll`](Self::poll) until it returns `None` after each input, after each edit of a
-/// document, and at the [`deadline`](Self::deadline).
+/// Call [`poll`](Self::poll) until it returns `None` after passing in a frame, a token or a
+/// failure, after each edit of a document, and at the [`deadline`](Self::deadline).
 #[derive(Debug)]
 pub struct Device<H> {
     documents: BTreeMap<String, H>,
@@ -67,7 +68,8 @@ struct Connection {
 }
 
 impl<H: Handle> Device<H> {
-    /// Creates a device without documents. `random` chooses its first node and its jitter.
+    /// Creates a device without documents. The random number `random` selects the node that the
+    /// device tries first, and seeds the jitter of its retry delays.
     pub fn new(random: u64) -> Self {
         Self {
             documents: BTreeMap::new(),
@@ -111,7 +113,8 @@ impl<H: Handle> Device<H> {
         });
     }
 
-    /// Connects again at once, and asks again for the documents that were refused.
+    /// Drops the connection and reconnects without a back-off delay. The device also tries again to
+    /// open the documents that were closed with a permanent error.
     pub fn reconnect(&mut self) {
         self.disconnect(None);
         self.each(|it, _| it.retry());
@@ -169,7 +172,7 @@ impl<H: Handle> Device<H> {
         }
     }
 
-    /// Handles the end of the connection, or a failure to connect or to get a token.
+    /// Handles the end of the connection, or a failure to connect or to get an access token.
     pub fn handle_failure(&mut self, reason: impl Display, now_ms: u64) {
         self.outbox.now_ms = now_ms;
         self.disconnect(Some(&SyncError::unavailable(reason)));

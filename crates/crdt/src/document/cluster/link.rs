@@ -25,7 +25,8 @@ const MAX_UNCONFIRMED: usize = 16;
 /// The least time between two messages with presence, so that they cannot crowd out the edits.
 const PRESENCE_INTERVAL_MS: u64 = 30;
 
-/// A document with the state of its sync. Edit the document freely, and then poll its device.
+/// A document together with the state of its sync with the cluster. After editing the document,
+/// call `poll` on the `Device` that syncs it, so that the edits are sent.
 #[derive(Debug)]
 pub struct Synced<D: ?Sized> {
     pub(super) link: Link,
@@ -88,8 +89,10 @@ pub(super) enum Stage {
 }
 
 impl<D: Syncable> Synced<D> {
-    /// Starts to sync a document. `is_stored` is `None` if the device has never had the document,
-    /// and otherwise tells whether the cluster has confirmed all of its local edits.
+    /// Prepares `document` for syncing under `name`.
+    ///
+    /// Pass `None` as `is_stored` if this device has no earlier copy of the document. Otherwise
+    /// pass whether the cluster has confirmed all local edits in that copy.
     pub fn new(name: &str, document: D, is_stored: Option<bool>) -> Result<Self, SyncError> {
         check_name(name)?;
         let noticed = document.version();
@@ -121,7 +124,8 @@ impl<D: Syncable> Synced<D> {
 }
 
 impl<T: DocumentType> Synced<Document<T>> {
-    /// Lets the application edit the document, or replace it with a copy of any other.
+    /// Calls `update`, which may edit the document or assign a different [`Document`] to it. An
+    /// assigned document gets the synced document's ID and the compact format.
     pub fn update<R>(&mut self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
         let guard = Rebind {
             handle: self.document.replica.id(),
@@ -173,17 +177,20 @@ impl<D: Syncable + ?Sized> Synced<D> {
         }
     }
 
-    /// Returns a number that grows whenever the contents, the status or the presence may change.
+    /// Returns a number that grows whenever the document's contents, its [`Status`] or the
+    /// [presence of other copies](Self::others) may have changed.
     pub fn revision(&self) -> u64 {
         self.edit_count() + self.link.events
     }
 
-    /// Returns whether a document that the application has closed needs no further sync.
+    /// Returns whether sync can stop once the application has closed the document: either the
+    /// cluster has stored all local edits, or the document has been deleted.
     pub fn is_finished(&self) -> bool {
         self.link.stored >= self.edit_count() || self.link.error == Some(SyncError::Deleted)
     }
 
-    /// Returns whether a node has failed or refused this document, and not just the connection.
+    /// Returns whether the sync of this particular document has failed, for example because a node
+    /// could not open it or refused its changes. A lost connection alone does not count.
     pub fn has_failed(&self) -> bool {
         self.link.failures > 0 || self.link.stage == Stage::Ended
     }
@@ -210,7 +217,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
         }
     }
 
-    /// Returns the presence of the other handles, by their IDs. It is empty while offline.
+    /// Returns the presence (transient data, such as a cursor position) of the document's other
+    /// open copies, keyed by each copy's random ID. The map is empty while this device is offline.
     pub const fn others(&self) -> &BTreeMap<u64, Bytes> {
         &self.link.others
     }
@@ -224,14 +232,18 @@ impl<D: Syncable + ?Sized> Synced<D> {
         Ok(())
     }
 
-    /// Notes that the saved copy has only local edits, and never had the cluster's contents.
+    /// Sets [`Status::is_loaded`] to `false`. Call this after restoring a saved copy that holds
+    /// only local edits and has never received the document from the cluster.
     pub const fn set_loading(&mut self) {
         self.link.is_loaded = false;
     }
 
-    /// Merges changes that another handle on this device got from the cluster. A handle that may
-    /// write sends these changes to its node too, because its later edits depend on them. A
-    /// read-only handle does not count them as local edits.
+    /// Calls `merge` to add changes that another open copy of the document on this device, such as
+    /// one in another browser tab, has received from the cluster.
+    ///
+    /// If this copy has write access, it treats the changes as local edits and sends them to its
+    /// node, because its later edits depend on them. A read-only copy does not count them as local
+    /// edits.
     pub fn merge_received<R>(&mut self, merge: impl FnOnce(&mut D) -> R) -> R {
         let edits = self.edit_count();
         let result = merge(&mut self.document);
@@ -242,7 +254,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
         result
     }
 
-    /// Counts an edit that the document already includes, so that the cluster confirms it.
+    /// Increments the [edit count](Self::edit_count) without changing the document.
+    /// [`Status::is_stored`] is then `false` until the cluster confirms the current contents.
     pub const fn count_edit(&mut self) {
         self.link.edits += 1;
     }

@@ -19,14 +19,16 @@ const LIFETIME_TICKS: u32 = 3;
 pub struct Entry {
     /// The handle's random ID.
     pub handle: u64,
-    /// The sequence number of the handle's presence message. When an old connection closes, this
-    /// number keeps the node from removing an entry that came over a newer connection.
+    /// A number that grows with each presence update from this copy of the document. A node ignores
+    /// updates and removals with a lower number than the one that it holds, so closing an old
+    /// connection does not remove an entry that came over a newer connection.
     pub version: u64,
     /// The encoded presence, or `None` to remove the entry.
     pub value: Option<Bytes>,
 }
 
-/// A best-effort message to the other nodes that have the document open.
+/// A best-effort message in which a node sends its devices' [presence](Entry), such as cursor
+/// positions, to the other nodes that have the document open.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
     /// The presence of the devices that are connected to the sending node.

@@ -20,17 +20,22 @@ pub enum Request {
     Write,
 }
 
-/// A request from a node's cache to the key that stores the document as *chunks* (encoded deltas).
-/// It reads the chunks that the cache lacks, and then changes the key.
+/// A request from a node's in-memory copy of a document (its *cache*) to the document's replicas.
+///
+/// The replicas store the document under one key, as a set of *chunks* (encoded deltas). The
+/// operation reads the chunks that the cache lacks, and then applies any changes in its fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Operation {
-    /// The [frontier](Reply::frontier) of the previous reply. The request must fail unless its
-    /// coordinator has seen these dots.
+    /// The dots that tell which chunks (encoded deltas) the sender already has, copied from
+    /// [`Reply::frontier`] of the previous reply. A coordinator that has not seen all of these dots
+    /// must fail the request.
     pub known: Vec<Dot>,
-    /// A chunk to add, unless the key holds a document of another type.
+    /// An encoded delta to add to the stored document. It is not added if the stored document has a
+    /// different type.
     pub changes: Option<Bytes>,
-    /// The dots of chunks to replace, and the join of those chunks, which replaces them. Ignored if
-    /// another cache has already replaced one of them.
+    /// A request to replace several stored chunks (encoded deltas) with one: the dots of the old
+    /// chunks, and the new chunk, which is their join. Ignored if another node's compaction has
+    /// already replaced one of the old chunks.
     pub compaction: Option<(Vec<Dot>, Bytes)>,
     /// Whether to delete the document for ever.
     pub deletes: bool,

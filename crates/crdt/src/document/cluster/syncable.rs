@@ -83,7 +83,8 @@ impl<T: DocumentType> Syncable for Document<T> {
     }
 }
 
-/// The saved chunks of a closed document. A device uploads them without knowing their type.
+/// The saved bytes of a document that the application does not have open. With them, a device can
+/// upload the document's edits without knowing its Rust type.
 #[derive(Debug)]
 pub struct SavedCopy {
     shape: u32,

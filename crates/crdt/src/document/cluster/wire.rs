@@ -26,7 +26,8 @@ pub const PROTOCOL: &str = "crdt-sync.1";
 /// The channel of the messages that concern no single document.
 pub const CONNECTION: u64 = 0;
 
-/// The stream travels in frames of at most this size, so a slow transfer still shows signs of life.
+/// The size limit of a frame between a device and a node. A larger message is split into several
+/// frames, so that the receiver does not mistake a slow transfer for a dead connection.
 pub const MAX_FRAME_BYTES: usize = 32 << 10;
 
 /// Each end drops a connection that is silent for this many heartbeat intervals.
@@ -60,8 +61,8 @@ pub struct Open {
     pub name: String,
     /// The schema fingerprint ([`Shape`]) of the document's state.
     pub shape: u32,
-    /// The digest of the device's copy. A device without one gets no changes, and sends saved files
-    /// in place of deltas.
+    /// The digest of the device's copy. `None` means that the device only uploads: it receives no
+    /// changes, and sends whole saved documents instead of deltas.
     pub digest: Option<Digest>,
 }
 
@@ -118,7 +119,8 @@ pub fn object_id(name: &str) -> ObjectId {
 }
 
 /// Returns the size limit of a device's message. The limit exceeds that of a document, because a
-/// message can carry a saved file, which can be several times as large as its document.
+/// message can carry a saved file with a history of appended changes, which can be several times as
+/// large as the document's current state.
 pub const fn max_message_bytes(max_document_bytes: usize) -> usize {
     max_document_bytes
         .saturating_mul(4)

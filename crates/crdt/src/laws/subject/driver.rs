@@ -48,8 +48,9 @@ pub fn check_script<S: Subject>(script: &Script) -> Result<(), LawViolation> {
 
 /// Checks a script like [`check_script`], and shrinks it if it fails.
 ///
-/// Use this function in a fuzz target, because a fuzzer does not shrink scripts. It is also not
-/// bound by proptest's limit on shrinking, which is four attempts per configured case.
+/// Use this function in a fuzz target, because a fuzzer does not shrink scripts. The function also
+/// helps under proptest, whose own shrinking stops after a number of attempts equal to four times
+/// the configured number of test cases. This function has no such limit.
 ///
 /// # Errors
 /// A violated law, with a script from which no single step can be removed.

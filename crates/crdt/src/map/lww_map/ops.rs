@@ -56,9 +56,9 @@ where
 
     /// Joins `other`, like [`join`](Lattice::join), and reports which keys changed.
     ///
-    /// The report never lists a conflicting key, because each key has one winner. In addition to
-    /// the join, this costs one O(log n) search for each local value whose timestamp is covered by
-    /// a newer purge in `other`.
+    /// The report never lists a conflicting key, because each key has one winner. If `other` has
+    /// purged tombstones up to a later timestamp than this map, the report costs one extra O(log n)
+    /// search for each local value at or below that timestamp.
     ///
     /// ```
     /// use crdt::{LwwMap, Timestamp};
@@ -152,10 +152,10 @@ where
     /// [`difference`](crate::Difference::difference).
     ///
     /// `horizon` is the garbage-collection watermark. It is computed from the replicas' promises,
-    /// which are lower bounds on their future timestamps. The promises must be about this map:
-    /// their counters must count this map's writes, and their times must refer to this map's
-    /// timestamps. The map does not count its writes, so the caller must track a dot for each
-    /// write:
+    /// which are lower bounds on their future timestamps. Each [`Promise`](crate::Promise) must
+    /// describe this map: its `counter` must be the number of writes that the replica has made to
+    /// this map, and its `time` must bound the timestamps of the replica's later writes to this
+    /// map. The map does not count its writes, so the caller must track a dot for each write:
     ///
     /// ```
     /// use crdt::{CausalContext, Dot, Lattice, LwwMap, OwnerView, Promise, Promises, ReplicaId, Timestamp};
@@ -186,8 +186,9 @@ where
     /// ```
     ///
     /// A promise with counter 0 states that the replica had written nothing when it made the
-    /// promise. If that is false, the horizon covers writes that have not arrived. After the purge,
-    /// the map drops any write that arrives with a timestamp at or below the horizon.
+    /// promise. If the replica had in fact written, the horizon can pass writes that have not
+    /// arrived yet. After the purge, the map drops any write that arrives with a timestamp at or
+    /// below the horizon.
     #[doc(alias = "garbage collection")]
     pub fn purge(&mut self, horizon: &Horizon) -> usize {
         if self.is_past(horizon.time()) {
