@@ -33,7 +33,8 @@ use crate::traits::view::ops::EMBED;
 /// [filled](crate::view::View::fill) from such a delta, a bare array of operations, or a string.
 ///
 /// A format has a key and a JSON value. As in Quill, the line feed at the end of a line has the
-/// formats of that line, and an embed takes one position. The plain text has U+FFFC there.
+/// formats of that line, and an embed takes one position. In the plain text, each embed appears as
+/// the character U+FFFC.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -43,17 +44,18 @@ use crate::traits::view::ops::EMBED;
 /// | a format, and typing in or after its range | the format's [`Expand`] decides |
 ///
 /// **Order and join.** The state is a `Text` and a set of *marks*, joined by the rules of
-/// [`DotStore`](crate::DotStore). A mark has two cursors, a format and a logical time. For each
-/// character and key, the covering mark with the greatest time and author wins.
+/// [`DotStore`](crate::DotStore). A mark applies one format to the range between two cursors, and
+/// has a logical time. For each character and key, the covering mark with the greatest time and
+/// author wins.
 ///
 /// **Invariants.** A new mark has a greater time than all marks at its replica, and replaces the
 /// marks of its key that it covers. A mark has no effect until its characters have arrived.
 ///
-/// **Cost.** With m marks and n runs of text, an edit or a patch adds O(m log n) time to that of
-/// `Text`, and sorts the marks in the changed range. Neither reads the unchanged characters. A
-/// whole Quill delta counts as one edit. A join visits each mark. Typing adds a mark only where the
-/// format changes. Embeds and line formats are deleted with their characters; other marks stay
-/// until a new mark covers them.
+/// **Cost.** With m marks and n runs of consecutively typed characters, making an edit or computing
+/// a patch for an observer takes O(m log n) more time than in a `Text`, and sorts the marks in the
+/// changed range. Neither operation reads the unchanged characters. A whole Quill delta counts as
+/// one edit. A join visits each mark. Typing adds a mark only where the format changes. Embeds and
+/// line formats are deleted with their characters; other marks stay until a new mark covers them.
 ///
 /// ```
 /// use crdt::view::View;
@@ -100,7 +102,8 @@ pub enum RichTextError {
 impl RichText {
     /// Returns the formats of the character at `position`, or `None` if there is no such character.
     ///
-    /// Each call visits all marks. To render the text, use its [view](crate::view::View::to_json).
+    /// Each call visits every formatted range (mark) that the text stores. To render the text, use
+    /// its [view](crate::view::View::to_json).
     pub fn attributes_at(&self, position: usize) -> Option<Map<String, Value>> {
         (position < self.len()).then(|| {
             let spans = Spans::new(&self.placed(), position..position + 1);

@@ -53,9 +53,10 @@ use crate::traits::{Choices, Generate, Sample as _};
 ///
 /// **Cost.** Characters that a writer types or deletes in a row are stored as one run of up to 512
 /// events. An edit, or a join of its delta, takes O(log n) time for n runs; a join also skips over
-/// the runs that other writers inserted concurrently at the same position. The first read or edit
-/// orders the runs in O(n log n) time after a delta that arrived out of order, after some large
-/// joins, and after decoding. A compact document saves that order, and loads it in linear time.
+/// the runs that other writers inserted concurrently at the same position. The reading order of the
+/// runs must be rebuilt after a delta that arrived out of order, after some large joins, and after
+/// decoding. The next read or edit does so in O(n log n) time. A document in the compact format
+/// saves the order, and loads it in linear time.
 ///
 /// **Metadata of deletions.** Deleted characters are not stored. Each deleted run leaves a
 /// tombstone with its place in the order, of about 40 bytes in memory and 5 bytes encoded.
@@ -133,8 +134,9 @@ impl Text {
 
     /// Returns a copy of the characters in `range`.
     ///
-    /// Takes O(log n) time for each run in the range, plus the time to copy the characters. Deleted
-    /// characters and those outside the range are not visited.
+    /// The text is stored as n runs of consecutively typed characters. This call takes O(log n)
+    /// time for each run in the range, plus the time to copy the characters. Deleted characters and
+    /// those outside the range are not visited.
     ///
     /// ```
     /// # use crdt::{CausalReplica, ObjectId, ReplicaId, Text, sequence::Unit};
@@ -202,7 +204,8 @@ impl Text {
         }
     }
 
-    /// Returns a cursor at `position`, attached to the character on the side `bias`.
+    /// Returns a cursor at `position`, which follows a neighbouring character as the text changes.
+    /// `bias` selects the character before or after the position.
     ///
     /// # Errors
     /// [`PositionError::OutOfRange`] if the position is beyond the end of the text.
@@ -272,11 +275,11 @@ impl Edit<'_, Text> {
     /// Makes the text equal to `text`. Only the characters that differ change, so cursors and
     /// concurrent edits elsewhere keep their places.
     ///
-    /// The change is the smallest possible one if that inserts and deletes at most 256 characters.
-    /// Otherwise the texts are aligned at their unique words, and passages with little in common
-    /// are replaced. For n characters this takes O(n log n) time and O(n) memory, so prefer
-    /// [`splice`](Self::splice) if you know the position. Derive `text` from the current text: an
-    /// older copy reverts the edits that have arrived since.
+    /// If inserting and deleting at most 256 characters is enough, this makes the smallest possible
+    /// edit. Otherwise the old and new texts are aligned at their unique words, and passages with
+    /// little in common are replaced. For n characters this takes O(n log n) time and O(n) memory,
+    /// so prefer [`splice`](Self::splice) if you know the position. Derive `text` from the current
+    /// text: an older copy reverts the edits that have arrived since.
     ///
     /// ```
     /// # use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
@@ -299,8 +302,10 @@ impl Edit<'_, Text> {
 
     /// Replaces the characters in `range` with `text`.
     ///
-    /// The range refers to the current text. Characters in it that this change has not
-    /// [observed](crate::CausalReplica::change_seen) stay, after the inserted text.
+    /// The range refers to the current text. Inside
+    /// [`change_seen`](crate::CausalReplica::change_seen), which edits on behalf of an earlier
+    /// read, characters that the read did not include are not removed. They follow the inserted
+    /// text.
     ///
     /// # Errors
     /// [`PositionError`] if the range is reversed or extends beyond the end of the text.
@@ -345,7 +350,10 @@ impl Edit<'_, Text> {
         self.insert_at(self.len(), text);
     }
 
-    /// Removes the characters in `range` that this change has observed.
+    /// Removes the characters in `range`.
+    ///
+    /// Inside [`change_seen`](crate::CausalReplica::change_seen), which edits on behalf of an
+    /// earlier read, characters that the read did not include stay.
     ///
     /// # Errors
     /// [`PositionError`] if the range is reversed or extends beyond the end of the text.

@@ -57,11 +57,14 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// "later" refers to a logical clock, with dots breaking ties. To keep nodes that others move out
 /// of a deleted folder, move the folder to a trash node instead of removing it.
 ///
-/// **Order and join.** Placements and values are events, which are compared and joined by the rules
-/// of [`DotStore`]. The reader resolves cycles, so there is no log of moves.
+/// **Order and join.** Each placement of a node (by an insertion or a move) and each write to a
+/// node's value is an event. The state consists of these events, which are compared and joined by
+/// the rules of [`DotStore`]. Cycles are resolved when the tree is read, so the state needs no log
+/// of moves.
 ///
 /// **Invariants.** Every node appears exactly once, and replicas with the same live events have the
-/// same tree. A local edit moves no unrelated node. No operation recurses over the depth.
+/// same tree. A local edit moves no unrelated node. No operation uses recursion to walk the tree,
+/// so a deep tree cannot overflow the stack.
 ///
 /// **View.** `{"roots": [id], "nodes": {id: {"parent": id, "children": [id], "value": view}}}`,
 /// with IDs as strings. `View::fill` assigns new IDs. It accepts this form with any names as IDs,
@@ -84,8 +87,9 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// | one batch of patches with insertions, moves or removals | O(n log n), and `insert` for each |
 /// | recording a change with moves or removals in a `History` | O(n log n) |
 ///
-/// Each insertion and move leaves one character of a [`Text`] behind. An update or move that was
-/// concurrent with a removal stays in the state, hidden, until the tree itself is removed.
+/// Each insertion and move leaves as much metadata behind as one character of a [`Text`]. An update
+/// or move that was concurrent with a removal stays in the state, hidden, until the tree itself is
+/// removed.
 ///
 /// ```
 /// use crdt::{CausalReplica, ObjectId, ReplicaId, Text, Tree};

@@ -133,8 +133,8 @@ impl<'a, E: Ord> IntoIterator for &'a RemoveWinsSet<E> {
 }
 
 impl<E: Ord + Clone + Debug + Hash> Edit<'_, RemoveWinsSet<E>> {
-    /// Adds `element`. The element stays absent if there is a concurrent remove, one that this
-    /// change has not observed.
+    /// Adds `element`. The element stays absent if it is also removed concurrently, that is, by a
+    /// remove that this add has not observed.
     pub fn add(&mut self, element: E) {
         self.inner().update(element, |marks| marks.add());
     }

@@ -44,9 +44,10 @@ use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 ///   and neither has additional context for any key range.
 /// - I5: The visible cell of a key is the result of resolving all known events of that key.
 ///
-/// The delta of a write to a [totally ordered](Cell::PROVES_ITSELF) cell adds the cell's live dot
-/// to the receiver's context for all keys. The writer may know that dot for one key only, so the
-/// delta can carry more causal information than the writer's full state.
+/// Joining a write's delta can leave the receiver with a larger causal context than joining the
+/// writer's full state would. This happens with [totally ordered](Cell::PROVES_ITSELF) cells, such
+/// as last-writer-wins cells: the receiver records the cell's live dot as seen for all keys, while
+/// the writer may have recorded it for that key only.
 ///
 /// **Cost.** Looking up or updating a key takes constant time. Inserting a new key takes
 /// logarithmic time, or constant time if keys arrive in ascending order. Joining a [`Listing`]
@@ -54,7 +55,8 @@ use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 ///
 /// A snapshot (`clone`) takes constant time and shares memory with the map. While a snapshot
 /// exists, the first change copies one pointer per 4 KiB of entries, and each change copies the
-/// block that it modifies. A snapshot has no hash index, so its lookups take logarithmic time.
+/// block of entries that it modifies. A snapshot has no hash index, so its lookups take logarithmic
+/// time.
 ///
 /// Each live key uses memory for the key, the cell and its dot, plus about 30 bytes. A deleted key
 /// uses no memory once its tombstone is purged. Multi-value maps have no tombstones and free a
@@ -78,7 +80,7 @@ use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** sequences or text. Use a dedicated library for those.
+/// **Not for** sequences or text. Use [`List`](crate::List) or [`Text`](crate::Text) for those.
 ///
 /// Sources: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018; Gonçalves et al.,
 /// *DottedDB*, SRDS 2017; Novik et al., *Peer-to-Peer Replication in WinFS*, 2006.

@@ -77,11 +77,12 @@ impl Closed {
         &self.left
     }
 
-    /// Records that `writer` is closed and that its events in `left` survived. Returns `true` if
-    /// the set changed.
+    /// Records that `writer` is closed (will never write again), and that its events in `left`
+    /// survived the loss of its data. Returns `true` if the set changed.
     ///
-    /// Events of other writers, and ranges that end at `u64::MAX`, are ignored.
-    /// [`MapReplica::close`](crate::MapReplica::close) calls this method for its own map.
+    /// Events of other writers in `left` are ignored. So are ranges of counters that end at
+    /// `u64::MAX`: closing a writer adds such a range to a causal context, so it does not list real
+    /// events. [`MapReplica::close`](crate::MapReplica::close) calls this method for its own map.
     pub fn record(&mut self, writer: ReplicaId, left: &CausalContext) -> bool {
         let is_new = self.writers.insert(writer);
         let runs = left.ranges();

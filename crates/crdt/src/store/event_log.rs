@@ -12,8 +12,9 @@ use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
 ///
 /// A replica uses the log during anti-entropy to find the keys of the events that a peer lacks.
 ///
-/// **Invariants.** I4: The log has the key of every event in the map's base causal context, except
-/// for trimmed events. If a peer lacks a trimmed event, the lookup fails and the peer needs a full
+/// **Invariants.** The log has the key of every event in the map's base causal context (the part
+/// common to all keys), except for events that were trimmed from the log. Other types refer to this
+/// invariant as I4. If a peer lacks a trimmed event, the lookup fails and the peer needs a full
 /// state transfer. Trimming can therefore cause transfers, but never affects correctness.
 ///
 /// **Cost.** The log stores one entry per event until the event is trimmed. Insertion and lookup

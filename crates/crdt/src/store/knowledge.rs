@@ -186,9 +186,10 @@ impl<K: Ord + Clone> Knowledge<K> {
         self.base.last_counter(replica).max(beyond)
     }
 
-    /// Returns a copy in which `events` are known for all keys.
+    /// Returns a copy of this causal context in which `events` count as seen for all keys.
     ///
-    /// A replica that sends some events to a peer by other means passes the result to
+    /// Use this to avoid sending events twice. Call it on a peer's context with the events that are
+    /// already on their way to that peer, and pass the result to
     /// [`delta_since`](crate::MapReplica::delta_since), which then leaves those events out.
     #[must_use = "this returns a new context and does not modify the original"]
     pub fn with_events(&self, events: &CausalContext) -> Self {

@@ -33,9 +33,10 @@ pub enum Claim {
 /// context contain only the events of one change. A replica may join it only after seeing every
 /// event of the key that the sender had seen before that change.
 ///
-/// **Invariants.** The [`Claim`] contains all live and covered dots. [`Claim::Itself`] is used only
-/// with a non-empty cell whose writes are totally ordered. The constructor and deserialisation
-/// reject any other listing.
+/// **Invariants.** The [`Claim`] (the sender's causal context) contains the cell's live dots and
+/// the [`covered`](Self::covered) dots, which the receiver may record as seen for all keys.
+/// [`Claim::Itself`] is used only with a non-empty cell whose writes are totally ordered. The
+/// constructor and deserialisation reject any other listing.
 #[doc(alias = "key delta")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -96,7 +97,8 @@ impl<K, C: Cell> KeyListing<K, C> {
     /// all keys. Each must be an event that affected `key`.
     ///
     /// # Errors
-    /// The [`InvalidBytes`] variant for the violated invariant.
+    /// [`InvalidBytes`] if the arguments violate an invariant of this type, for example if the
+    /// causal context lacks a live dot of a cell.
     pub fn new(
         key: K,
         cell: C,
@@ -129,8 +131,8 @@ impl<K, C: Cell> KeyListing<K, C> {
         &self.claim
     }
 
-    /// Returns the covered dots: events that affected this key and that the receiver may add to its
-    /// causal context for all keys.
+    /// Returns the dots of events on this key whose effects the delta includes. The receiver may
+    /// record them as seen for all keys, so that anti-entropy does not send them again.
     pub fn covered(&self) -> &[Dot] {
         &self.covered
     }
@@ -182,7 +184,8 @@ impl<K: Ord, C: Cell> IntervalListing<K, C> {
     /// key in the interval.
     ///
     /// # Errors
-    /// The [`InvalidBytes`] variant for the violated invariant.
+    /// [`InvalidBytes`] if the arguments violate an invariant of this type, for example if the
+    /// causal context lacks a live dot of a cell.
     pub fn new(
         interval: Interval<K>,
         cells: Vec<(K, C)>,

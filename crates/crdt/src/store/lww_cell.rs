@@ -63,13 +63,15 @@ impl<V: Ord> LwwEntry<V> {
 /// **Order and join.** The cell follows the rules of [`DotStore`], and a join keeps only the
 /// winning write.
 ///
-/// The delta that `Difference::difference` computes is minimal: it omits the dots of writes that
-/// lose to the write in the delta, and no other dot can be left out. It is not always the smallest
-/// state with the same effect. Suppose that a peer has seen neither of two losing writes, so the
-/// delta marks both as obsolete. A state that stores one of them and marks only the other as
-/// obsolete is smaller in the lattice order, and has the same effect. There are two such states,
-/// and no state below both has that effect. No replica can build either one, because the values of
-/// losing writes are discarded.
+/// The delta that `Difference::difference` computes for a peer has no unnecessary dots: it omits
+/// the dots of writes that lose to the write in the delta, and no other dot can be left out.
+///
+/// That delta is not always the least state, in the lattice order, that brings the peer up to date.
+/// Suppose that the peer holds the winning write but has not seen the losing writes A and B, so the
+/// delta marks both as obsolete. A state that stores A and marks only B as obsolete is lower in the
+/// order, and has the same effect on the peer. So does the state with A and B swapped, and no state
+/// below both has that effect. No replica can build either state, because the values of losing
+/// writes are discarded.
 ///
 /// **Invariants.** At most one write is live. Of two concurrent writes, the greater one by
 /// [`LwwEntry::event_order`] stays.

@@ -248,13 +248,14 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         &self.closed
     }
 
-    /// Records the surviving events of writers that a replica has [closed](Self::close). Returns
-    /// `true` if any of this information was new.
+    /// Records which writers are [closed](Self::close) (will never write again), and which of their
+    /// events were not lost. Returns `true` if any of this information was new.
     ///
     /// This method does not close the writers on this replica. You must call it when you join
-    /// entries from a replica that has closed writers, and when you restore such a replica. Until
-    /// then, this replica treats every possible dot of a closed writer as a real event, and
-    /// [`delta_since`](Self::delta_since) fails with [`Truncated`](crate::Truncated).
+    /// entries from a replica that has closed writers, and when you restore such a replica. The
+    /// causal context of such a replica contains every possible dot of each closed writer. Until
+    /// you call this method, this replica takes all those dots for real events that its log lacks,
+    /// so [`delta_since`](Self::delta_since) fails with [`Truncated`](crate::Truncated).
     pub fn note_closed(&mut self, closed: &Closed) -> bool {
         *closed != *self.closed && Arc::make_mut(&mut self.closed).join(closed)
     }
@@ -262,10 +263,11 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Adds the live events of the writers selected by `is_one` to the base causal context, which
     /// applies to all keys.
     ///
-    /// This is safe because each event affects only one key. Call this method before a writer is
-    /// [closed](Self::close).
+    /// Call this method before a writer is [closed](Self::close). Anti-entropy then reports the
+    /// writer's live events as seen for all keys, so that closing does not count them as lost.
+    /// Marking an event as seen for other keys is safe, because each event affects only one key.
     ///
-    /// Returns the added events with their keys, or an empty list if there are more than 1,000.
+    /// Returns the added events with their keys, or an empty list if more than 1,000 were added.
     /// Takes time linear in the number of entries in key ranges that have context in addition to
     /// the base.
     pub fn base_live_of(&mut self, is_one: impl Fn(ReplicaId) -> bool) -> Vec<(Dot, K)> {
@@ -286,9 +288,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// that have context in addition to the base.
     ///
     /// The caller must ensure that the writer has stopped permanently. The caller must also ensure
-    /// that each of the writer's events that any replica has held is either live here or in the
-    /// base context here. Any other event would be discarded by every replica that receives this
-    /// replica's context. Before you close a writer, each replica that may hold its events must
+    /// that this replica knows each of the writer's events that any replica has held: the event
+    /// must be live here, or in this replica's base context (the causal context common to all
+    /// keys). Otherwise the event counts as lost, and every replica that receives this replica's
+    /// context discards it. Before you close a writer, each replica that may hold its events must
     /// therefore:
     ///
     /// 1. Stop accepting messages from the writer.
@@ -353,8 +356,11 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.purge_if(horizon, |_| true)
     }
 
-    /// Removes the tombstones at or below `horizon` for which `is_free` returns `true`, and returns
-    /// their keys.
+    /// Removes tombstones like [`purge`](Self::purge), but lets the caller keep some. Returns the
+    /// keys of the removed tombstones.
+    ///
+    /// `is_free` receives the cell of each tombstone whose timestamp is at or below `horizon`. The
+    /// tombstone is removed only if `is_free` returns `true`.
     pub fn purge_if(&mut self, horizon: Horizon, mut is_free: impl FnMut(&C) -> bool) -> Vec<K> {
         let old = self.tombstones.iter();
         let old = old.take_while(|(time, _)| *time <= horizon.time());

@@ -7,7 +7,9 @@ use crate::causal::{CausalContext, ReplicaId};
 use crate::clock::Timestamp;
 use crate::lattice::{Difference, Lattice};
 
-/// A membership view: the incarnations that have occupied each position in a replica set.
+/// A membership view: the incarnations that have occupied each position in a replica set. A
+/// *position* is the number of one member of the set, and an *incarnation* is one replica ID under
+/// which that member has written.
 ///
 /// The highest replica ID at a position is the current incarnation. The lower IDs are previous
 /// incarnations. They block the garbage collection of tombstones until they are *retired*, which
@@ -86,7 +88,8 @@ impl OwnerView {
 }
 
 impl OwnerView {
-    /// Returns a copy of the view without its retired incarnations.
+    /// Returns a copy of the view without its retired incarnations: the previous incarnations from
+    /// which no more writes can arrive.
     ///
     /// `retired` maps a position to the first replica ID to keep; lower IDs at that position are
     /// omitted. A replica that can receive no more writes from those incarnations may use the
@@ -233,9 +236,10 @@ impl Promises {
     /// Computes the garbage-collection watermark: the timestamp up to which replica `own` may purge
     /// tombstones.
     ///
-    /// `base` is that replica's base causal context, and `clock` is its current clock value.
-    /// `owners` is the number of positions in the replica set. The result is the minimum of `clock`
-    /// and the times promised by all other incarnations in `view`.
+    /// `base` is that replica's base causal context (the events that it has seen for all keys), and
+    /// `clock` is its current clock value. `owners` is the size of the replica set, in which each
+    /// member has one position. The result is the minimum of `clock` and the low watermarks
+    /// ([`Promise`]s) of all other incarnations in `view`.
     ///
     /// Returns `None` in any of these cases:
     ///

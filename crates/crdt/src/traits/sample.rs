@@ -12,7 +12,8 @@ pub(crate) const WIDE: u8 = 0x80;
 /// Vectors at this depth are empty, so that a value of a recursive type is finite.
 const MAX_DEPTH: u8 = 6;
 
-/// A seeded source of pseudo-random numbers, from which a law check generates one change.
+/// A seeded source of pseudo-random numbers, from which the property checks in
+/// [`laws`](crate::laws) generate one random edit of a CRDT.
 #[derive(Debug, Clone)]
 pub struct Choices {
     state: u64,
@@ -96,10 +97,10 @@ impl Choices {
 /// collide. With the feature `derive`, `#[derive(Sample)]` implements this trait for a struct or an
 /// enum.
 ///
-/// The built-in numbers and strings have three small values each. Under
-/// [`Choice::sample`](crate::laws::Choice::sample) and a [`Harness`](crate::laws::Harness) they
-/// also take edge cases and, for integers, values from the type's full range. Floats are never NaN,
-/// because a state must equal itself.
+/// The implementations for numbers and strings choose from three small values each. In changes that
+/// come from [`Choice::sample`](crate::laws::Choice::sample) or a
+/// [`Harness`](crate::laws::Harness), they also generate edge cases and, for integers, values from
+/// the type's full range. Floats are never NaN, because a state must equal itself.
 #[diagnostic::on_unimplemented(
     message = "the law kit has no sample values of `{Self}`",
     note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`"

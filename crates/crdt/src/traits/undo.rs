@@ -34,7 +34,8 @@ type Revert<T> = Box<dyn FnOnce(&mut Edit<'_, T>) + Send + Sync>;
 
 /// An edit that reverts a change to a `T`. See [`Undo`].
 ///
-/// The default does nothing. Collect several inverses to apply them in order.
+/// `Inverse::default()` changes nothing. Collecting an iterator of inverses gives one inverse that
+/// applies them in order.
 #[must_use = "an inverse does nothing unless it is applied"]
 pub struct Inverse<T>(Vec<Revert<T>>);
 
@@ -44,7 +45,8 @@ impl<T: DotStore + 'static> Inverse<T> {
         Self(vec![Box::new(revert)])
     }
 
-    /// Turns the inverse of a field into an inverse of the store that has the field.
+    /// Turns this inverse, which reverts a change to a field of type `T`, into one that reverts the
+    /// same change in the enclosing struct `S`. `field` selects the field.
     pub fn in_field<S: DotStore + 'static>(self, field: fn(&mut S) -> &mut T) -> Inverse<S> {
         self.nested(move |inverse, edit: &mut Edit<'_, S>| {
             let (store, delta, events) = edit.parts();

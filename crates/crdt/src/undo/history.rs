@@ -31,8 +31,8 @@ type Scope<T> = Box<dyn Fn(&T, &CausalContext) -> Option<CausalContext> + Send +
 /// Steps stay in memory and belong to one `Document` instance. If you pass another instance, such
 /// as the reopened document, the history discards all its steps.
 ///
-/// After an undo, store the state with [`Document::save`] or in chunks. Other serde formats refuse
-/// restored text and positions.
+/// After an undo, store the state with [`Document::save`] or in chunks. An undo can restore deleted
+/// text and list positions, and serialising such a state in another serde format fails.
 ///
 /// **Cost.** A history keeps a second copy of the state, and the content that its steps removed.
 #[doc(alias("undo manager", "undo stack"))]
@@ -52,7 +52,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     ///
     /// # Errors
     /// [`DocumentError::NeedsCompactFormat`] unless the document has [`Format::Compact`], the only
-    /// format that holds restored text and positions. Every device that receives them needs it too.
+    /// format that can encode the text and list positions that an undo restores. Every device that
+    /// receives such an undo must use that format too.
     pub fn new(document: &Document<T>) -> Result<Self, DocumentError> {
         if document.format() != Format::Compact {
             return Err(DocumentError::NeedsCompactFormat);
@@ -78,8 +79,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// Records only the edits inside the value that `part` selects, such as
     /// `|note| Some(&note.body)`.
     ///
-    /// Select an item by its ID, because its index can change. A change is not recorded if `part`
-    /// returns `None` before or after it, or if the change replaces an `Optional` around the value.
+    /// If `part` selects a list item, it should look the item up by ID, because its index can
+    /// change. A change is not recorded if `part` returns `None` before or after it, or if the
+    /// change replaces an `Optional` that contains the selected value.
     #[must_use = "this returns the history"]
     pub fn with_scope<P: Crdt>(
         mut self,
@@ -101,10 +103,10 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         self.undone.len()
     }
 
-    /// Edits the document like [`Document::change`], as a new step.
+    /// Edits the document like [`Document::change`], and records the edit as a new undo step.
     ///
-    /// The step discards the steps that could be redone. A change that leaves the stored events as
-    /// they were, such as adding and removing a new element of a set, records no step.
+    /// Recording a step clears the redo stack. No step is recorded if the edit has no net effect on
+    /// the stored writes, for example if it adds a new element to a set and removes it again.
     pub fn change<R>(
         &mut self,
         document: &mut Document<T>,
@@ -114,7 +116,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         self.amend(document, change)
     }
 
-    /// Edits the document like [`Document::try_change`], as a new step if the closure succeeds.
+    /// Edits the document like [`Document::try_change`], and records the edit as a new undo step if
+    /// the closure succeeds.
     ///
     /// # Errors
     /// The error of the closure.
@@ -142,7 +145,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
 
     /// Reverts the last step. Returns `false` if there is none.
     ///
-    /// The document stays the same if other users have overwritten or removed all of the step.
+    /// The document stays the same if other users have overwritten or removed everything that the
+    /// step wrote.
     pub fn undo(&mut self, document: &mut Document<T>) -> bool {
         self.catch_up(document);
         let Some(step) = self.done.pop_back() else {

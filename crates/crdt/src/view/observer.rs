@@ -32,12 +32,14 @@ use crate::sequence::Unit;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// Patches cover local changes too. Take them after each `receive` or `merge`. After a change that
-/// the editor has already made to its own copy, call [`skip`](Self::skip) instead.
+/// Call [`patches`](Self::patches) after each `receive` or `merge` on the document. Patches cover
+/// local changes too. After a change that the editor has already made to its own copy, call
+/// [`skip`](Self::skip) instead.
 ///
 /// **Cost.** An observer keeps a second copy of the state. In a long text, list or map, a patch
-/// takes O(log n) time. The patch for a changed set contains the whole set. An observer that is
-/// more than 1,024 changes or 1 MiB behind compares the two states once.
+/// takes O(log n) time. The patch for a changed set contains the whole set. If more than 1,024
+/// changes or 1 MiB of changes accumulate between two calls, the observer finds them by comparing
+/// its copy with the document's whole state.
 #[derive(Debug)]
 pub struct Observer<T> {
     unit: Unit,
@@ -51,7 +53,8 @@ impl<T: View + Serialize> Observer<T> {
         Self { unit, seen }
     }
 
-    /// Returns the patches that turn the view of the previous call into the current view.
+    /// Returns the changes to the document's JSON view since the observer was created or last
+    /// called, as patches to apply in order.
     ///
     /// If `document` is a different `Document` instance than in the previous call, the result is
     /// one patch that replaces the whole view.

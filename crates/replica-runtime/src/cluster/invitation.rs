@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, StoreTerms};
 
-/// The identity, the settings and the members of a cluster, as one member reports them.
+/// The ID, the settings and the members of a cluster, which a member sends to a node that wants to
+/// join.
 ///
-/// A node that stores an invitation belongs to the cluster. It forwards all requests until the
-/// [layout](replica::layout) gives it partitions. An invitation is not a secret: the transport
-/// decides which nodes may connect.
+/// A node that stores an invitation belongs to the cluster. It forwards all requests to other nodes
+/// until the [layout](replica::layout) assigns partitions to it. An invitation is not a secret: the
+/// transport decides which nodes may connect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Invitation {

@@ -127,8 +127,10 @@ impl StoreTerms {
 
     /// Returns whether reads could miss a write that was acknowledged under the `earlier` terms.
     ///
-    /// This is the case if the read quorum `R` has shrunk so far that `R + W > K` holds for the
-    /// current write quorum `W`, but not for the earlier one. `K` is the replication factor.
+    /// This is the case if the read quorum `R` has shrunk so far that `R + W > K` holds when `W` is
+    /// the current write quorum, but not when `W` is the earlier write quorum. A read quorum then
+    /// need not overlap the replicas that acknowledged an earlier write. `K` is the replication
+    /// factor.
     pub const fn misses_writes_under(&self, earlier: &Self) -> bool {
         let unasked = self.replication_factor.saturating_sub(self.read_quorum);
         self.read_quorum < earlier.read_quorum

@@ -22,7 +22,8 @@ pub(super) fn private_directory() -> DirBuilder {
     builder
 }
 
-/// Creates a private file, or empties an existing file.
+/// Creates a file, or empties an existing file. On Unix, only the owner can access a new file (mode
+/// 0600).
 ///
 /// # Errors
 /// Returns the operating system's error if the file cannot be opened.
@@ -30,7 +31,8 @@ pub fn create_file(path: &Path) -> io::Result<File> {
     private_file().create(true).truncate(true).open(path)
 }
 
-/// Creates a private directory and its missing parents, durably.
+/// Creates a directory and its missing parents, and syncs their entries to disk. On Unix, only the
+/// owner can access the new directories (mode 0700).
 ///
 /// # Errors
 /// Returns the operating system's error if a directory cannot be created or synced.

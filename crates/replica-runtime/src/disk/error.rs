@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use super::options::StoreOwner;
 use replica::StorageError;
 
-/// The maximum number of quarantined stores. A disk that has corrupted this many needs an
-/// operator's attention.
+/// The maximum number of corrupt store files that a node keeps in quarantine, renamed with the
+/// suffix `damaged-N`. At this limit, quarantining another file fails until an operator moves the
+/// old files away.
 pub const DAMAGED_STORES: u32 = 4;
 
 /// An error from opening, copying or quarantining a store. The store's data is preserved.

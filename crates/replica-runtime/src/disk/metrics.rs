@@ -20,7 +20,8 @@ pub struct StoreMetrics {
     pub commits_failed: u64,
     /// The number of commits that were synced to disk before they completed.
     pub syncs: u64,
-    /// The number of partitions that were lost from a corrupt store when the node started.
+    /// The number of partitions whose local data could not be salvaged when the node found its
+    /// store file corrupt at start-up.
     pub partitions_lost: u64,
 }
 

@@ -87,8 +87,9 @@ impl NodeDir {
     /// Opens and locks the data directory of a node, and creates the directory if it is missing.
     ///
     /// # Errors
-    /// Fails if the directory is in use, belongs to another node or has no valid manifest although
-    /// it holds files, or if an I/O operation fails.
+    /// Fails if the directory is in use or belongs to another node, or if an I/O operation fails.
+    /// Also fails if the directory holds files but no valid manifest, the file that records its
+    /// cluster and node.
     pub fn open(path: &Path, node: NodeId) -> Result<Self, NodeDirError> {
         create_directory(path).map_err(|e| io_error(path, e))?;
         let manifest = read_manifest(path)?;
@@ -122,8 +123,8 @@ impl NodeDir {
         })
     }
 
-    /// Returns the node that the directory belongs to, or `None` if the directory is missing or has
-    /// no cluster yet. Does not lock the directory.
+    /// Returns the node that the directory belongs to, or `None` if the directory is missing or its
+    /// node has not joined a cluster yet. Does not lock the directory.
     ///
     /// # Errors
     /// Fails if the manifest cannot be read or is invalid.
@@ -288,7 +289,8 @@ impl NodeDir {
         self.write(manifest)
     }
 
-    /// Returns the node's store file. `configure` receives the default options and can change them.
+    /// Returns a [`StoreFile`], which holds the path and options of the node's store, without
+    /// opening the store. `configure` receives the default options and can change them.
     ///
     /// # Errors
     /// Fails if the node has no cluster yet.

@@ -102,7 +102,8 @@ pub struct StoreSettings {
 }
 
 impl StoreSettings {
-    /// Syncs every commit, with 4 MiB of cache, a log of 64 MiB and a reserve of 256 MiB.
+    /// Syncs every commit, with 4 MiB of cache and a write-ahead log of 64 MiB. Rejects writes when
+    /// less than 256 MiB of disk space is free.
     pub const DEFAULT: Self = Self {
         policy: SyncPolicy::Always,
         cache_bytes: 4 << 20,

@@ -18,7 +18,8 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     result.map_err(|payload| message(&*payload).to_owned())
 }
 
-/// Returns whether the store will report a panic of the current thread as an error.
+/// Returns whether the current thread is inside a store operation that catches panics and returns
+/// them as errors. The storage engine panics on some corrupt files.
 ///
 /// A panic hook can call this to avoid reporting the panic twice.
 pub fn is_panic_caught() -> bool {

@@ -72,18 +72,18 @@ pub enum RestoreError {
 /// - **Enough other nodes are running.** The restored node catches up and then serves. No write is
 ///   lost and no deleted key reappears, however old the snapshot is.
 /// - **Only restored nodes are left.** They wait, because none of them knows which writes were
-///   acknowledged. An operator accepts the loss on one node at a time, starting with the newest
-///   snapshot. The cluster then holds the data of all snapshots, except values that one of them
-///   records as deleted or overwritten. Writes made after the snapshots are lost. A write that `W`
-///   replicas acknowledged survives if `K - W + 1` of its key's `K` replicas began their snapshots
-///   after the acknowledgement.
+///   acknowledged. An operator must tell the nodes to accept the possible loss of such writes, one
+///   node at a time, starting with the node that has the newest snapshot. The cluster then holds
+///   the data of all snapshots, except values that any snapshot records as deleted or overwritten.
+///   Writes made after the snapshots are lost. A write that `W` replicas acknowledged survives if
+///   `K - W + 1` of its key's `K` replicas began their snapshots after the acknowledgement.
 /// - **The nodes form a new cluster.** This works like the previous case, but the new cluster ID
 ///   makes the nodes reject members of the old cluster. If every node holds every key, one snapshot
 ///   can be restored for all nodes. The new cluster has the members of the snapshots' layout.
 ///
 /// # Errors
-/// Fails if the target is not empty, if the snapshot is corrupt or lacks keys of the target node,
-/// or if an I/O operation fails.
+/// Fails if `data_dir` is not empty, if the snapshot is corrupt or lacks keys that the restored
+/// node must hold, or if an I/O operation fails.
 pub fn restore_snapshot(
     snapshot: &Path,
     data_dir: &Path,

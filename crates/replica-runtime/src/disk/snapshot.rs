@@ -50,8 +50,9 @@ pub struct SnapshotManifest {
     /// The owner of the store from which the snapshot was taken.
     #[serde(flatten)]
     pub owner: StoreOwner,
-    /// The cluster-wide settings under which the data was written. Early snapshots and snapshots of
-    /// a single-process cluster lack them.
+    /// The cluster-wide settings under which the data was written. `None` if the snapshot does not
+    /// record them, as in snapshots from early versions or from a cluster whose nodes all run in
+    /// one process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<StoreTerms>,
     /// When the snapshot was taken, in milliseconds since the Unix epoch.

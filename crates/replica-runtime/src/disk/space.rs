@@ -3,10 +3,12 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One of the two keyspaces of a store. The same key in both is two entries.
+/// One of the two keyspaces of a store. The keyspaces are independent: a key can have a separate
+/// entry in each.
 ///
-/// The store treats both alike, and commits changes of both in one transaction. Their names are
-/// part of the file format. A node with one value type uses only the first keyspace.
+/// The store treats both alike, and commits changes of both in one transaction. The keyspaces'
+/// names are part of the file format. A node that replicates only one value type uses only
+/// [`Strings`](Self::Strings), whatever that type is.
 #[doc(alias = "keyspace")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Space {

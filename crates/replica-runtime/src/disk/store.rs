@@ -68,7 +68,8 @@ impl Store {
         Ok(Self { engine })
     }
 
-    /// Opens a store on a custom backend, which must hold a store or be empty. The store has no log.
+    /// Opens a store on the custom storage backend `medium` instead of a file. The backend must
+    /// hold a store or be empty. A store opened this way has no write-ahead log.
     ///
     /// `path` appears in errors, and selects the file system that [`has_room`](Self::has_room)
     /// checks.
@@ -84,7 +85,7 @@ impl Store {
     }
 
     /// Opens a store like [`open_medium`](Self::open_medium), with a second backend for its
-    /// [log](Self::start_log).
+    /// [write-ahead log](Self::start_log).
     ///
     /// # Errors
     /// Fails in the same cases as [`open`](Self::open).
@@ -108,10 +109,11 @@ impl Store {
         Ok(Self { engine })
     }
 
-    /// Returns the unused space of the store at `path` to the file system.
+    /// Shrinks the store file at `path` by releasing its unused space to the file system.
     ///
-    /// This first applies and removes any log. The data and the start-up state do not change. The
-    /// time is linear in the size of the file.
+    /// If a write-ahead log exists, this first applies its commits to the store and removes the
+    /// log. The data and the [start-up state](Self::standing) do not change. Takes time linear in
+    /// the size of the file.
     ///
     /// # Errors
     /// Fails in the same cases as [`open`](Self::open).
@@ -127,7 +129,8 @@ impl Store {
         self.engine.found.standing()
     }
 
-    /// Returns whether the last run shut down cleanly, or the store has never run.
+    /// Returns `true` if the store was [closed](Self::close) cleanly after it was last
+    /// [started](Self::start), or if it has never been started.
     pub fn was_closed_properly(&self) -> bool {
         !self.engine.found.is_running()
     }
@@ -152,12 +155,14 @@ impl Store {
     }
 
     /// Begins a *run*, the period until [`close`](Self::close) in which the store accepts commits.
-    /// `batches` must hold the initial changes of *all* partitions of both keyspaces.
+    /// `batches` must hold the changes that the node made while starting up, for *all* partitions
+    /// of both keyspaces.
     ///
-    /// The transaction is synced under every policy, and also records that a run has begun. A crash
-    /// before the transaction completes leaves the start-up state unchanged. Once it has completed,
-    /// a restarted node may keep the replica IDs that `batches` stored, if the
-    /// [start-up state](Self::standing) allows the node to keep its incarnation.
+    /// The batches are written in one transaction, which is synced under every sync policy and also
+    /// records that a run has begun. A crash before the transaction completes leaves the start-up
+    /// state unchanged. Once it has completed, a restarted node may keep the replica IDs that
+    /// `batches` stored, if the [start-up state](Self::standing) allows the node to keep its
+    /// incarnation.
     ///
     /// # Errors
     /// Fails if the state could not be made durable.
@@ -180,20 +185,21 @@ impl Store {
         self.engine.start(batches, true)
     }
 
-    /// Sends the later commits of this run to a write-ahead log, the file with the suffix `.log`.
+    /// Writes all further commits, until the store is closed, to a write-ahead log: the file with
+    /// the suffix `.log`.
     ///
     /// A commit is then one append, and a background thread updates the tables. Without the log,
     /// each commit is a transaction of the database. [`close`](Self::close) removes the log. If the
-    /// log is left behind, for example by a crash, the next run continues it. While the log exists,
-    /// version 0.1.0 refuses to open the store. Version 0.1.1 refuses too if a later version
-    /// created the store.
+    /// log is left behind, for example by a crash, the store continues to use it after the next
+    /// start. While the log exists, version 0.1.0 of this project refuses to open the store.
+    /// Version 0.1.1 refuses too if a later version created the store.
     ///
     /// Does nothing if the log is already in use, or if the store was opened with
     /// [`open_medium`](Self::open_medium), which provides no backend for a log.
     ///
     /// # Errors
-    /// Fails if the run was not started, or if the log cannot be created. In the second case, the store
-    /// accepts no more commits until it is reopened.
+    /// Fails if the store has not been [started](Self::start), or if the log cannot be created. In
+    /// the second case, the store accepts no more commits until it is reopened.
     #[doc(alias = "write-ahead log")]
     pub fn start_log(&mut self) -> Result<(), StorageError> {
         self.engine.start_log()
@@ -209,7 +215,8 @@ impl Store {
         }
     }
 
-    /// Commits changes to any number of partitions in one transaction, under the sync policy.
+    /// Commits changes to any number of partitions in one transaction. The store's sync policy
+    /// decides whether the commit is synced to disk before this call returns.
     ///
     /// # Errors
     /// Fails if the changes were not committed or the outcome is unknown. The store then accepts no
@@ -249,9 +256,10 @@ impl Store {
 
     /// Commits changes, and starts to sync all commits in the background.
     ///
-    /// The store accepts further commits during the sync. No new sync starts while an earlier one
-    /// is running, and if the earlier sync has already run for 10 s, this call waits for it to
-    /// finish. If the sync fails, the next commit returns the error.
+    /// The store accepts further commits during the sync. If an earlier sync is still running, this
+    /// call commits the changes without starting another sync. If that earlier sync has already run
+    /// for 10 s, this call waits for it to finish. If the sync fails, the next commit returns the
+    /// error.
     ///
     /// # Errors
     /// Fails if an earlier sync has failed, or if the changes had to wait for the disk and could

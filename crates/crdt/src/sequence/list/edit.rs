@@ -69,7 +69,8 @@ impl<T: Crdt> Edit<'_, List<T>> {
 
     /// Moves the item at index `from` so that its index becomes `to`. The item keeps its ID.
     ///
-    /// A move of the item that this change has not observed is concurrent, and may win.
+    /// If the same item is moved concurrently, only one of the moves decides its position, and that
+    /// may be the other move.
     ///
     /// # Errors
     /// [`PositionError::OutOfRange`] if there is no item at `from` or at `to`.

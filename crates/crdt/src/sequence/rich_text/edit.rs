@@ -27,9 +27,10 @@ impl Edit<'_, RichText> {
 
     /// Replaces the characters in `range` with `text`.
     ///
-    /// The new text continues the formats of the first replaced character, or of the preceding one
-    /// if the range is empty. It gets an [`Expand::Inside`] format only if the character after the
-    /// range has that format too.
+    /// The new text inherits the formats of the first replaced character, or of the character
+    /// before the range if the range is empty. It inherits a format with the rule
+    /// [`Expand::Inside`], such as a link, only if the character after the range has that format
+    /// too.
     ///
     /// # Errors
     /// [`PositionError`] if the range is reversed or extends beyond the end of the text.
@@ -73,7 +74,10 @@ impl Edit<'_, RichText> {
         self.insert(self.len(), text).expect(CHECKED);
     }
 
-    /// Removes the characters and embeds in `range` that this change has observed.
+    /// Removes the characters and embeds in `range`.
+    ///
+    /// Inside [`change_seen`](crate::CausalReplica::change_seen), which edits on behalf of an
+    /// earlier read, those that the read did not include stay.
     ///
     /// # Errors
     /// [`PositionError`] if the range is reversed or extends beyond the end of the text.
@@ -84,7 +88,8 @@ impl Edit<'_, RichText> {
     /// Inserts the embed `{kind: value}`, without formats, before the character at `position`.
     ///
     /// # Errors
-    /// [`RichTextError`] if the position is beyond the end of the text, or the value is too deep.
+    /// [`RichTextError`] if the position is beyond the end of the text, or `value` is nested too
+    /// deeply (see [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH)).
     pub fn insert_embed(
         &mut self,
         position: usize,
@@ -103,7 +108,8 @@ impl Edit<'_, RichText> {
     /// For the format of a line, such as `header`, pass only the line feed that ends the line.
     ///
     /// # Errors
-    /// [`RichTextError`] if the range is not within the text, or the value is too deep.
+    /// [`RichTextError`] if the range is not within the text, or `value` is nested too deeply (see
+    /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH)).
     #[doc(alias = "mark")]
     pub fn format(
         &mut self,
@@ -115,10 +121,12 @@ impl Edit<'_, RichText> {
     }
 
     /// Sets the format `key` of the characters in `range`. `expand` decides whether text that is
-    /// typed there later gets the format too. The value `null` removes such a format.
+    /// typed there later gets the format too. A `value` of `null` removes the format from the
+    /// range.
     ///
     /// # Errors
-    /// [`RichTextError`] if the range is not within the text, or the value is too deep.
+    /// [`RichTextError`] if the range is not within the text, or `value` is nested too deeply (see
+    /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH)).
     pub fn format_with(
         &mut self,
         range: impl RangeBounds<usize>,
@@ -147,7 +155,8 @@ impl Edit<'_, RichText> {
     /// Applies a Quill delta, given as `{"ops": [..]}` or as an array. Lengths count UTF-16 units.
     ///
     /// Inserted text gets exactly the attributes of its operation. An empty Quill editor contains
-    /// one line feed, so start its document from the template `"\n"`.
+    /// one line feed, so initialise a document for Quill by passing `"\n"` to
+    /// `Document::fill_template`.
     ///
     /// ```
     /// # use crdt::{Document, RichText};

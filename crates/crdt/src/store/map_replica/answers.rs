@@ -22,7 +22,8 @@ use crate::store::map_replica::MapReplica;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Budget {
-    /// The limit on the number of events in a delta, or on the number of keys in a key range.
+    /// The limit on the number of missing events that one anti-entropy reply covers. For a transfer
+    /// chunk or another delta of a key range, it limits the number of keys instead.
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]
     pub events: usize,
     /// The limit on the total size of the entries, as measured by the caller's `weigh` function.

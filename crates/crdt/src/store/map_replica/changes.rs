@@ -103,9 +103,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// `seen` that has not reached this replica yet is not superseded when it arrives.
     ///
     /// `seen` must come from [`events_of_key`](Self::events_of_key) on a replica of this same map,
-    /// because another map can use the same dots. This is not checked. `seen` is a plain context
-    /// rather than a [`ReadContext`](crate::ReadContext) because it comes from the clients of a
-    /// store that identifies its keys itself.
+    /// because another map can use the same dots. This is not checked. Unlike a
+    /// [`ReadContext`](crate::ReadContext), `seen` does not identify the object that was read,
+    /// because this method is meant for key-value stores whose clients name the key in each
+    /// request.
     ///
     /// # Panics
     /// In the same cases as [`write`](Self::write), except that `change` may add any dot that it
@@ -144,11 +145,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// contains only the change instead of the whole cell. Takes time proportional to the change.
     ///
     /// A replica may join the listing only if it has seen every event of `key` that this replica
-    /// had seen before the change. Otherwise it could mark a removed event as seen without having
-    /// that event's effects.
+    /// had seen before the change. Otherwise the receiver could record an event that this change
+    /// removed as seen, and so never receive that event's own effects, such as the removal of an
+    /// older value.
     ///
-    /// The cell is not copied, so a change cannot be discarded. This method returns `None` only if
-    /// `change` returns `false` and has modified nothing.
+    /// The cell is not copied, so modifications are kept even if `change` returns `false`. This
+    /// method returns `None` only if `change` returns `false` and has modified nothing.
     ///
     /// # Panics
     /// If `change` stores a dot that it did not generate. After a panic, including a panic inside
@@ -267,9 +269,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 
     /// Joins a delta from another replica, and calls `see` for each key that the delta applies to.
     ///
-    /// These are the listed keys and, for a key range, the local keys in the range that the delta
-    /// omits. `see` receives the key, the change (if any) and the resulting cell, which is empty if
-    /// the key has no entry.
+    /// A delta applies to the keys that it contains. A delta for a key range also applies to this
+    /// replica's other keys in that range. `see` receives the key, the change (if any) and the
+    /// resulting cell, which is empty if the key has no entry.
     ///
     /// This avoids looking up each cell after the join. [`Joined::changed`] is left empty to avoid
     /// copying the keys.

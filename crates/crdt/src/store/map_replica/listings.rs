@@ -28,13 +28,14 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Listing::Key(listing.expect("a listing of a valid map is valid"))
     }
 
-    /// Returns a delta with the current state of `key` that also covers the event `dot`.
+    /// Returns a delta with the current state of `key` that also tells the receiver to record the
+    /// write `dot` as seen.
     ///
     /// Use this to retransmit a write whose original delta may have been lost.
     ///
-    /// Returns `None` if `dot` is not in this replica's causal context for `key`, or if the log has
-    /// a different key for `dot`. Sending the dot in those cases would make the receiver mark the
-    /// write as seen, and never apply it.
+    /// Returns `None` if `dot` is not in this replica's causal context for `key`, or if the event
+    /// log has a different key for `dot`. Sending the dot in those cases would make the receiver
+    /// mark the write as seen, and never apply it.
     pub fn list_written(&self, key: K, dot: Dot) -> Option<Listing<K, C>> {
         let is_of_key = self.log.key(dot).is_none_or(|named| *named == key);
         let is_held = is_of_key && self.knowledge().of_key(&key).knows(dot);

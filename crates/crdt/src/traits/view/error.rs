@@ -6,12 +6,13 @@ use core::fmt::Display;
 
 use crate::causal::path::escape;
 
-/// The error returned when plain data does not fit a CRDT, or a view does not fit plain data.
+/// The error returned when a conversion between a CRDT and plain data, such as JSON or an ordinary
+/// struct, fails because the data does not match the target type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the value at {pointer:?} does not fit: {reason}")]
 #[non_exhaustive]
 pub struct ViewError {
-    /// A JSON Pointer to the value, or to a value that contains it.
+    /// A JSON Pointer to the value that caused the error, or to a value that contains that value.
     pub pointer: String,
     /// What was found, and what was expected.
     pub reason: String,

@@ -18,8 +18,11 @@ use crate::traits::Unit;
 pub struct Patch {
     /// The path of the changed value. It identifies list items by their IDs.
     pub path: Path,
-    /// The changed value as a JSON Pointer into the view, with list items by their indices.
-    /// A `~` in the ID of a tree node is escaped, so use `path` to select a node.
+    /// The location of the changed value, as a JSON Pointer into the document's JSON view. It
+    /// identifies list items by their indices.
+    ///
+    /// JSON Pointer escapes `~`, so a tree node's ID can be spelled differently here than in the
+    /// view. Use `path` to get the ID of a node.
     pub pointer: String,
     /// The change.
     pub action: Action,
@@ -128,7 +131,8 @@ impl Patch {
     /// Applies the patch to the view of the whole document.
     ///
     /// # Errors
-    /// If `view` has no such value or position, because it has missed a patch. It is then unchanged.
+    /// [`ViewError`] if `view` lacks the value or position that the patch changes, for example
+    /// because an earlier patch was not applied. `view` is then unchanged.
     pub fn apply(&self, view: &mut Value) -> Result<(), ViewError> {
         self.try_apply(view).ok_or_else(|| ViewError {
             pointer: self.pointer.clone(),
