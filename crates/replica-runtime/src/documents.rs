@@ -20,12 +20,12 @@ use crate::system::random;
 const CELL_FACTOR: usize = 16;
 const MIN_CELL_BYTES: usize = 256 << 10;
 
-/// Stores a document under each name. This is the way to replicate a struct with
+/// A value type that stores a CRDT [`Document`] under each key. Use it to replicate a struct with
 /// `#[derive(Crdt)]`. It needs the feature `documents`.
 ///
-/// The cost of a write depends on the size of the change, a struct can gain fields, and documents
-/// can have different types. With the feature `websocket`, `Node::sync_server` lets devices, such
-/// as browsers, edit the documents too, also offline.
+/// The cost of a write depends on the size of the change, a later version of a struct can add
+/// fields, and documents can have different types. With the feature `websocket`,
+/// `Node::sync_server` lets devices, such as browsers, edit the documents too, also offline.
 ///
 /// ```
 /// use crdt::{Counter, Crdt, Text}; // with the feature `derive`
@@ -49,18 +49,21 @@ const MIN_CELL_BYTES: usize = 256 << 10;
 /// ```
 ///
 /// A document's key is its name, so [`Node::subscribe`] and [`Node::local_keys`] report names.
-/// [`max_value_bytes`](replica::Config::max_value_bytes) limits a document's encoded size. The key
-/// holds the document's changes until they are compacted, so the node raises `max_cell_bytes` to at
-/// least 16 times that limit. Reads and writes use [`Level::Quorum`](crate::Level::Quorum), so a
-/// gossip cluster refuses them.
+/// [`max_value_bytes`](replica::Config::max_value_bytes) limits a document's encoded size. A
+/// document is stored as a series of changes, which can be larger than the document until they are
+/// compacted. The node therefore raises the size limit of a key's state, `max_cell_bytes`, to at
+/// least 16 times `max_value_bytes`. Reads and writes use [`Level::Quorum`](crate::Level::Quorum),
+/// so a gossip cluster refuses them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Documents;
 
-/// One document of a cluster, for server code. See [`Documents`].
+/// A handle through which code in the node's own process reads and edits one document. See
+/// [`Documents`].
 ///
-/// The node keeps the decoded document for 10 to 20 seconds after a call. The closures that you
-/// pass to this handle's methods run while the document is locked, so keep them short.
+/// The node caches the decoded document for 10 to 20 seconds after each call on the handle. The
+/// closures that you pass to this handle's methods run while the document is locked, so keep them
+/// short.
 #[derive(Debug, Clone)]
 pub struct DocumentHandle<T> {
     node: Node<Documents>,
@@ -100,7 +103,8 @@ impl Node<Documents> {
         }
     }
 
-    /// Returns the number of documents that this node keeps decoded, for devices or server code.
+    /// Returns the number of documents that this node currently keeps decoded in memory, for
+    /// WebSocket clients (devices) or for calls on a [`DocumentHandle`].
     pub fn open_documents(&self) -> usize {
         self.engine.documents().len()
     }
@@ -108,8 +112,8 @@ impl Node<Documents> {
     /// Deletes a document for ever, together with all concurrent and later changes to it.
     ///
     /// A small tombstone stays under the name, and later reads and changes fail with
-    /// [`SyncError::Deleted`]. Devices keep their copies. Repeating the call is safe, and it takes
-    /// no idempotency key.
+    /// [`SyncError::Deleted`]. WebSocket clients (devices) keep their local copies. Repeating the
+    /// call is safe, and it takes no idempotency key.
     pub fn delete<'a>(&self, name: impl AsRef<str>) -> Call<'a, ()> {
         let operation = Operation {
             deletes: true,
@@ -164,8 +168,9 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         Ok(result)
     }
 
-    /// Adds initial content like [`Document::fill_template`], and returns once it is stored. If
-    /// server code and devices apply the same template, the document gets its content only once.
+    /// Adds the plain data `plain` to the document as its initial content (a *template*), and
+    /// returns once it is stored. However many nodes and WebSocket clients add the same template,
+    /// the document gets one copy of it. See [`Document::fill_template`].
     ///
     /// # Errors
     /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if `plain` does not

@@ -67,7 +67,8 @@ use wire::InvalidMessage;
 /// The most bootstrap events that are queued. Further events are dropped, and peers repeat them.
 const MAX_EVENTS: usize = 1 << 10;
 
-/// The parts of a node that depend on its [`Machine`] and its wire format.
+/// The callbacks through which a [`Host`] starts a node's state machine ([`Machine`]), and encodes
+/// and decodes the node's messages.
 pub trait Service: Send + Sync + 'static {
     /// Loads the node's state machine from `home`, and spawns the event loop ([`Actor`]) that
     /// drives it. Returns the event loop's [`Control`] and the store's [reader](Disk::reader). The
@@ -307,11 +308,11 @@ impl Host {
         cluster
     }
 
-    /// Shuts the node down. Its [`Home`] is dropped when this returns, which unlocks a data
-    /// directory.
+    /// Shuts the node down. Its storage ([`Home`]) has been dropped when this returns, which
+    /// unlocks the node's data directory if it has one.
     ///
-    /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to it.
-    /// It then processes its inbox, closes its store and stops its transport.
+    /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to
+    /// it. It then processes its queued inputs, closes its store and stops its transport.
     pub async fn stop(&self, timeout: Duration) {
         self.is_stopping.send_replace(true);
         let mut startup = self.startup.lock().await;

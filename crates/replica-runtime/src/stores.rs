@@ -24,7 +24,8 @@ use replica::{Command, Floor, Level, Lww, LwwWrite, MultiValue};
 
 use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 
-/// The majority store: strings on every node, with Lamport clocks and requests at level `Quorum`.
+/// The majority store: a last-writer-wins store of strings that keeps every key on every node. It
+/// uses Lamport clocks, and requests run at level `Quorum`.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Majority;
@@ -41,20 +42,23 @@ pub struct Majority;
 #[non_exhaustive]
 pub struct Timestamped;
 
-/// The causal store: bytes on three nodes, with hybrid logical clocks and requests at level `One`.
+/// The causal store: a last-writer-wins store of bytes that keeps each key on up to three nodes by
+/// default. It uses hybrid logical clocks, and requests run at level `One`.
 ///
-/// Run each client's requests in a [session](Call::session) for the causal guarantees.
+/// Run each client's requests in a [session](Call::session) to get read-your-writes, monotonic
+/// reads, monotonic writes and writes-follow-reads.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Causal;
 
-/// The sibling store: all concurrent values with their vector clocks, and requests at level `One`.
+/// The sibling store: each key keeps all concurrently written values, each with a vector clock.
+/// Requests run at level `One`.
 ///
 /// Entry `i` of a clock belongs to the node with the ID `i + 1`. Each node counts its writes in an
 /// update counter. A new value's clock is the entry-wise maximum of the clocks of the values that
 /// it replaced, with the writing node's entry set to that node's update counter. The store has one
-/// partition unless you shard it; a node then has one update counter for each partition. Under
-/// gossip, a node counts from 1 again after each restart.
+/// partition unless you shard it. In a sharded store, a node has one update counter for each
+/// partition. Under gossip, a node counts from 1 again after each restart.
 ///
 /// Replicas detect concurrency by the unique ID (dot) of each write, and not by these clocks. They
 /// therefore also keep concurrent values whose clocks look ordered, for example because a node lost
@@ -65,7 +69,8 @@ pub struct Causal;
 #[non_exhaustive]
 pub struct Sibling;
 
-/// The gossip store: bytes on every node, with Lamport clocks and local requests.
+/// The gossip store: a last-writer-wins store of bytes that keeps every key on every node. It uses
+/// Lamport clocks, and requests complete without contacting other nodes.
 ///
 /// The [fanout](Builder::gossip) is 5 by default. To see concurrent values, start a [`Sibling`]
 /// store with gossip instead.
@@ -120,7 +125,8 @@ impl Node<Timestamped> {
             .level(self.level())
     }
 
-    /// Writes the value of a key. Succeeds once enough nodes hold this write or a newer one.
+    /// Writes the value of a key. Succeeds once a write quorum of nodes holds this write or a newer
+    /// one.
     pub fn put<'a>(
         &self,
         key: impl AsRef<[u8]>,

@@ -102,8 +102,9 @@ impl Node<Documents> {
     /// document types that it serves with [`Server::documents`].
     ///
     /// The server calls `authorise` whenever a device opens a document, and again at the interval
-    /// [`Limits::reauthorise`]. If the answer changes, the device opens the document again with a
-    /// fresh token.
+    /// [`Limits::reauthorise`]. If `authorise` then returns a different [`Access`], the server
+    /// closes the document, and the device opens it again with a fresh
+    /// [token](AccessRequest::token).
     pub fn sync_server<F: Future<Output = Access> + Send + 'static>(
         &self,
         authorise: impl Fn(AccessRequest) -> F + Send + Sync + 'static,
@@ -120,8 +121,8 @@ impl Node<Documents> {
 }
 
 impl Server {
-    /// Serves the names that start with `prefix` as documents of type `T`. The longest prefix
-    /// decides, and `""` matches all names.
+    /// Serves the documents whose names start with `prefix`, as type `T`. If several registered
+    /// prefixes match a name, the longest decides the type, and `""` matches all names.
     pub fn documents<T: DocumentType + Send>(mut self, prefix: impl Into<String>) -> Self {
         let (shape, join) = (Causal::<T>::SHAPE, Registry::join::<T>);
         self.types.insert(prefix.into(), Served { shape, join });

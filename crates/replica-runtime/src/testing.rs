@@ -65,8 +65,9 @@ impl<V: Value> Cluster<V> {
         cluster
     }
 
-    /// Starts a node with the next ID, waits until it is ready, and returns the ID. The node forwards
-    /// all requests until a [plan](Node::plan) adds it.
+    /// Starts a node with the next ID, waits until it is ready, and returns the ID. The node
+    /// forwards all requests to the members until a [layout change](Self::change) makes it a
+    /// member.
     pub async fn join(&mut self) -> u32 {
         self.listeners.push(bind());
         self.nodes.push(None);
@@ -114,7 +115,8 @@ impl<V: Value> Cluster<V> {
 
     /// Returns the builder of a node, for example to start a stopped node with another value type.
     ///
-    /// Once the cluster has grown, the node joins through a running member.
+    /// Once [`join`](Self::join) has started a further node, the returned builder
+    /// [joins](Builder::join) the cluster through a running member.
     pub fn builder(&self, id: u32) -> Builder {
         let listener = self.listeners[self.index(id)]
             .try_clone()

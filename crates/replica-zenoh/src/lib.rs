@@ -36,7 +36,8 @@ pub enum Error {
     Join(#[from] JoinError),
 }
 
-/// One cluster in a zenoh network. Clusters with different names can share a session.
+/// A handle for running the nodes of one named cluster over a zenoh network. Clusters with
+/// different names can share a zenoh session.
 #[derive(Debug, Clone)]
 pub struct Network {
     session: Session,
@@ -62,10 +63,11 @@ impl Network {
         builder.transport(peers, start)
     }
 
-    /// Starts the transport of `node`. [`node`](Self::node) calls this when its node starts.
+    /// Starts the zenoh transport for the node with the ID `node`. A builder from [`Network::node`]
+    /// calls this when it starts its node.
     ///
     /// # Errors
-    /// Fails if the session is closed, or the system refuses a thread.
+    /// Fails if the session is closed, or the operating system cannot start a thread.
     pub fn transport(&self, node: NodeId, handler: Arc<dyn Handler>) -> io::Result<ZenohTransport> {
         ZenohTransport::start(self, node, handler).map_err(io::Error::other)
     }
@@ -85,7 +87,8 @@ impl Network {
         Ok(nodes)
     }
 
-    /// Asks the running members of a quorum cluster to invite the node `id`. Changes nothing.
+    /// Asks the running members of the cluster to invite the node `id`. A gossip cluster issues no
+    /// invitations. Changes nothing.
     ///
     /// Pass the result to [`Builder::invitation`]. The node stores the invitation with its data, so
     /// it does not need a new one to restart.

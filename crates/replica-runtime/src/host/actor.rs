@@ -166,9 +166,10 @@ impl<M: Machine> Actor<M> {
     /// Starts the event loop: on its own thread if every commit waits for the disk, and otherwise
     /// as a task of the current tokio runtime.
     ///
-    /// A task receives requests without a thread switch, and handles everything that the other
-    /// tasks have queued in one batch. But a task must hand its worker thread over whenever it
-    /// blocks on the disk. If every commit blocks, those handovers cost more than the task saves.
+    /// As a task, the event loop receives requests without a thread switch, and handles everything
+    /// that the other tasks have queued in one batch. But whenever it blocks on the disk, tokio
+    /// must move the worker thread's other tasks to another thread (`block_in_place`). If every
+    /// commit blocks, those moves cost more than the avoided thread switches.
     ///
     /// # Errors
     /// Fails if the operating system cannot start a thread.

@@ -51,7 +51,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Creates the admission for an input that has not waited, on a node with enough disk space.
+    /// Creates an `Admission` for a request or message that arrives at `now`. It assumes that the
+    /// input has spent no time in a queue, and that the disk has enough space.
     pub const fn at(now: Now) -> Self {
         Self {
             now,
@@ -97,7 +98,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Passes a peer's message to `node`, unless the disk has no space for its entries.
+    /// Passes a peer's message to `node`, unless the disk has no space for the data that the
+    /// message carries.
     pub fn message<P: Policy>(self, node: &mut Node<P>, from: NodeId, message: MessageOf<P>) {
         let refusal = self.refusal(node.config().node, || self.is_exempt(node, &message));
         if refusal.is_none() || !carries_entries(&message) {

@@ -144,7 +144,8 @@ impl Control {
         self.signals.send(command).is_ok() && applied.await.is_ok()
     }
 
-    /// Returns the node's layout, or `None` if the layout is fixed and cannot be changed.
+    /// Returns the node's layout, or `None` if the node does not support layout changes, as in
+    /// gossip mode.
     ///
     /// The node publishes its layout after each commit to its store, so a new layout appears here
     /// only once it has been committed.
@@ -156,7 +157,8 @@ impl Control {
     /// follow each other quickly may be skipped.
     ///
     /// # Errors
-    /// Fails if the layout is fixed, or if the node stops first.
+    /// Fails if the node does not support layout changes, as in gossip mode, or if the node stops
+    /// first.
     pub async fn layout_when(
         &self,
         mut is_wanted: impl FnMut(&Layout) -> bool,
@@ -178,15 +180,16 @@ impl Control {
     /// Returns the progress of the running layout change, as far as this node has heard of it.
     ///
     /// # Errors
-    /// Fails if the layout is fixed, or if the node has failed or stopped.
+    /// Fails if the node does not support layout changes, as in gossip mode, or if the node has
+    /// failed or stopped.
     pub async fn layout_status(&self) -> Result<LayoutStatus, LayoutError> {
         let (reply, status) = oneshot::channel();
         let _stopped = self.signals.send(Command::Status(reply));
         status.await.map_err(|_| LayoutError::NotRunning)?
     }
 
-    /// Asks the cluster to agree on `plan`, and returns the new layout version. The change itself is
-    /// then still running.
+    /// Asks the cluster to agree on `plan`, and returns the new layout version. The call does not
+    /// wait for the nodes to move the data.
     ///
     /// # Errors
     /// Fails if the plan is refused, the nodes do not agree in time, or this node fails or stops.

@@ -58,8 +58,9 @@ impl Membership {
 impl Host {
     /// Returns the node's layout.
     ///
-    /// Returns `None` if the layout is fixed, or if the node has not started yet. A joining node
-    /// also returns `None` until it has learned the layout version that its invitation names.
+    /// Returns `None` if the node does not support layout changes, as in gossip mode, or if the
+    /// node has not started yet. A joining node also returns `None` until its layout is at least as
+    /// new as the one under which it was [invited](Self::invite).
     pub fn layout(&self) -> Option<Arc<Layout>> {
         let layout = self.control()?.layout()?;
         (layout.version() >= self.membership.invited_at).then_some(layout)
@@ -138,12 +139,12 @@ impl Host {
         Ok(change)
     }
 
-    /// Returns what `node` needs to join the cluster. `cluster` is the cluster of the data that the
-    /// node already has. Changes nothing.
+    /// Returns the invitation that `node` needs to join this cluster. If `node` already has stored
+    /// data, `cluster` is the ID of the cluster that the data belongs to. Changes nothing.
     ///
     /// # Errors
-    /// Fails if this node is not running, if a member may still run version 0.1.0, if the clusters
-    /// differ, or if the ID is invalid, was removed or belongs to a running node.
+    /// Fails if this node is not running, if a member may still run version 0.1.0, if `cluster` is
+    /// not this cluster, or if the ID `node` is invalid, was removed or belongs to a running node.
     pub fn invite(
         &self,
         node: NodeId,

@@ -34,8 +34,9 @@ pub struct Source<'a> {
     stored: &'a dyn Fn(Space, PartitionId) -> Option<Box<dyn Storage>>,
 }
 
-/// Builds a state machine from a [`Source`], and returns its initial changes. It is called again if
-/// the store turns out to be corrupt.
+/// A callback that builds a node's state machine from its stored data ([`Source`]), and returns the
+/// changes that must be committed before the node runs. The callback is called again if the store
+/// turns out to be corrupt.
 pub type Build<'a> = dyn FnMut(&Source<'_>) -> Result<Batches, StorageError> + 'a;
 
 /// The reason why a node could not start from its store file.
@@ -70,8 +71,9 @@ impl<'a> Source<'a> {
         self
     }
 
-    /// Creates the [`replica::Node`] of the first keyspace from the stored data. This keyspace
-    /// manages the cluster's layout.
+    /// Creates the [`replica::Node`] of the keyspace `space` from the stored data. Use this for a
+    /// node's first or only keyspace, which manages the cluster's layout. For a second keyspace,
+    /// use [`follower`](Self::follower).
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.

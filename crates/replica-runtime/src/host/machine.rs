@@ -129,7 +129,8 @@ pub enum Flush {
     Optional,
 }
 
-/// The operations of a [`replica::Node`] that do not depend on its policy.
+/// One keyspace of a node, as the event loop sees it: the operations of a [`replica::Node`] that do
+/// not depend on its conflict resolution [`Policy`].
 pub trait Keyspace {
     /// Returns the node's configuration.
     fn config(&self) -> &Config;
@@ -296,7 +297,7 @@ pub(super) fn worst(states: impl Iterator<Item = State>) -> State {
     lasting.max_by_key(severity).unwrap_or(State::Up)
 }
 
-/// Stops every partition of `node` because a commit failed.
+/// Stops every partition of `node` because a commit to its store failed.
 ///
 /// `unsent` holds the messages that were waiting for that commit. If one of them is a reply to a
 /// forwarded request, the node sends an error instead.

@@ -176,8 +176,8 @@ impl<M: Machine> Mailbox<M> {
     /// is available, all of the state is durable, and the node is running.
     ///
     /// All of the state must be durable even to read one key. A read returns a causal context,
-    /// which also covers writes to other keys, and a crash must not lose a write that a client has
-    /// seen there.
+    /// which also covers writes to other keys, and a crash must not lose any write in a context
+    /// that a client has received.
     pub fn read_durable(&self) -> Option<RwLockReadGuard<'_, M>> {
         let machine = self.shared.machine.try_read().ok()?;
         let is_current = self.shared.is_durable.load(Ordering::Acquire) && !self.inbox.is_closed();

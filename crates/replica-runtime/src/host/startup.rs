@@ -34,8 +34,9 @@ impl Host {
     /// Joins the cluster, loads the store and starts the node's event loop. Call this once, after
     /// [`connect`](Self::connect).
     ///
-    /// A node that belongs to no cluster yet waits until a peer reports its cluster, or until all
-    /// nodes have agreed to create one. If `proposes` is true, this node proposes the new cluster.
+    /// A node that belongs to no cluster yet waits until a peer reports that it belongs to one, or
+    /// until all nodes have agreed to create one. If `proposes` is true, this node proposes the new
+    /// cluster.
     ///
     /// # Errors
     /// Fails if the node's stored state cannot be used, or the host is stopped first.

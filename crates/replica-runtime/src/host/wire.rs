@@ -79,10 +79,10 @@ pub fn decode<T: WireFormat>(frame: &Bytes) -> Result<T, InvalidMessage> {
     sliced.flatten().map_or_else(|| decode_copied(frame), Ok)
 }
 
-/// Decodes a frame of any size. A value that fills more than half of the frame shares the frame's
-/// buffer instead of being copied.
+/// Decodes a frame like [`decode`], but avoids the copy even in a frame below 64 KiB: a value that
+/// fills more than half of the frame shares the frame's buffer instead of being copied.
 ///
-/// Returns `None` if the frame is invalid or cannot be decoded this way. Then call
+/// Returns `None` if the frame is invalid or if the large value cannot share the buffer. Then call
 /// [`decode_copied`], which also reports any error.
 pub fn decode_sliced<T: WireFormat>(frame: &Bytes) -> Option<T> {
     slices::decode(frame)
@@ -126,8 +126,9 @@ impl<T> Default for LastFrame<T> {
     }
 }
 
-/// Returns whether two messages are equal replication messages. Other kinds of message never count
-/// as equal, because only replication messages go to several peers.
+/// Returns whether two messages are equal, so that [`LastFrame::encode`] can reuse one encoding for
+/// both. Only messages between the replicas of a partition are compared, because only they go to
+/// several peers. Returns `false` for any other kind, such as a forwarded request.
 pub fn is_same<C: crdt::Cell, W>(a: &NodeMessage<C, W>, b: &NodeMessage<C, W>) -> bool {
     let header = |message: &NodeMessage<C, W>| match message {
         NodeMessage::Replication { header, .. } => Some(*header),
@@ -163,8 +164,8 @@ pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
     }
 }
 
-/// Estimates the memory of a decoded protocol message, in bytes. A set or map of small elements
-/// takes many times its [`weight`].
+/// Estimates the memory that a decoded protocol message occupies, in bytes. For a set or map of
+/// small elements, this is many times the size on the wire that [`weight`] estimates.
 pub fn memory_bytes<P: Policy>(message: &MessageOf<P>) -> usize {
     let of_entry = |cell: &P::Cell| size_of::<StoreListing<P::Cell>>() + cell.heap_bytes();
     let of_listing = |listing: &StoreListing<P::Cell>| match listing {

@@ -167,8 +167,9 @@ impl Authority {
     /// `hosts`, which are DNS names or IP addresses.
     ///
     /// # Errors
-    /// Fails if the CA has expired, a host is not allowed, or a file already exists or cannot be
-    /// written.
+    /// Fails if the CA has expired, or a file already exists or cannot be written. Also fails if a
+    /// host is malformed, has a wildcard, or ends in `.replicad`, which is reserved for node
+    /// identities.
     pub fn make_node(
         &self,
         directory: &Path,

@@ -2,7 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 
-/// The size from which a part of a message should be a separate piece of its [`Frame`].
+/// The minimum size in bytes at which a part of a message, such as a value, should stay in its own
+/// buffer (a *piece* of the [`Frame`]) instead of being copied.
 ///
 /// Smaller parts are copied together when they are written, which is cheaper than passing each to
 /// the operating system as a separate buffer.

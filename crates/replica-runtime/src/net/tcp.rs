@@ -141,10 +141,10 @@ impl TcpTransport {
     /// in its list of peers, and redials a peer at its new address if that address changes.
     ///
     /// Both ends of a connection must be started with this function. Each node announces its
-    /// `address` in the handshake. If the host is `0.0.0.0` or `[::]`, the receiver uses the IP
-    /// address that the connection came from. The handshake of release 0.1.0 has no address, so a
-    /// node announces its address only once its [minimum wire version](Self::require_version) is 6,
-    /// which excludes that release.
+    /// `address` in the handshake. If the host in that address is `0.0.0.0` or `[::]`, the receiver
+    /// uses the IP address that the connection came from. The handshake of release 0.1.0 has no
+    /// address, so a node announces its address only once its
+    /// [minimum wire version](Self::require_version) is 6, which excludes that release.
     ///
     /// # Errors
     /// Fails in the same cases as [`start_on`](Self::start_on).
@@ -255,8 +255,8 @@ impl TcpTransport {
     ///
     /// For an unknown node, or before the first connection, this is the oldest version that this
     /// node supports. The peer may restart with an older release after the caller has encoded a
-    /// frame for this version. That frame is then dropped with the old connection, or the peer
-    /// counts it as malformed.
+    /// frame for this version. Such a frame is lost: either it is dropped when the old connection
+    /// closes, or the restarted peer discards it as malformed.
     pub fn version(&self, node: NodeId) -> u16 {
         let earliest = self.shared.options.versions.min;
         self.shared.peers.get(node).map_or(earliest, Peer::version)
@@ -310,7 +310,9 @@ impl TcpTransport {
         &self.shared.counters
     }
 
-    /// Iterates over the listed peers and the connected guests, with their counters.
+    /// Iterates over the nodes in this transport's list of peers, with their counters. A transport
+    /// from [`start_open`](Self::start_open) also yields the unlisted nodes that are connected to
+    /// it.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerCounters)> {
         self.shared
             .peers
@@ -321,7 +323,8 @@ impl TcpTransport {
 
     /// Returns whether messages flow in both directions between this node and `node`.
     ///
-    /// Sending can still work if this is false, because it needs only the outgoing lanes.
+    /// Sending can still work if this is false, because sending needs only the connections from
+    /// this node to `node`.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         self.shared.peers.get(node).is_some_and(Peer::is_reachable)
     }

@@ -146,7 +146,8 @@ impl Trust<'_> {
     }
 }
 
-/// Checks the certificate of an established connection against a [`Trust`] that was loaded later.
+/// Checks whether the certificate of an established connection is still trusted after the CA
+/// certificate or the revocation list ([`Trust`]) has been reloaded.
 #[derive(Debug, Clone)]
 pub struct Verifier(Arc<dyn ClientCertVerifier>);
 

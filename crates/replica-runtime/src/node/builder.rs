@@ -93,9 +93,9 @@ impl Builder {
     /// Joins the running cluster that has a member at the `host:port` address `seed`.
     ///
     /// The node learns the members and the replication settings from that member, and ignores its
-    /// own [`peers`](Self::peers) and replication settings. It forwards all requests until a
-    /// [plan](super::Node::plan) adds it. A member that has lost its data joins in the same way under
-    /// its old ID, and recovers without a plan.
+    /// own [`peers`](Self::peers) and replication settings. It forwards all requests to the members
+    /// until a [layout change](super::Node::plan) makes it a member. A member that has lost its
+    /// data joins in the same way under its old ID, and recovers without a layout change.
     ///
     /// The node stores what it has learned with its data, so it restarts even if `seed` is gone.
     ///
@@ -161,7 +161,8 @@ impl Builder {
     /// The node reads the whole backend at start-up, and briefly holds the data twice in memory. It
     /// cannot tell whether the backend was restored from a backup, in which case its old replica ID
     /// could give two writes the same ID. The node therefore takes a new replica ID at each start.
-    /// After 512 replica IDs, it keeps the last one across restarts, unless it uses gossip.
+    /// Replicas can record only a limited number of previous IDs, so a node that has had 512
+    /// replica IDs keeps the last one across restarts, unless it uses gossip.
     pub fn storage(mut self, storage: impl Storage + 'static) -> Self {
         self.place = Place::Storage(Box::new(storage));
         self
@@ -235,9 +236,9 @@ impl Builder {
         self
     }
 
-    /// Lets `update`, `update_as` and `edit` discard fields that a stored value has, but that are
-    /// lost when the value is deserialised into the value type and serialised again. Call this if
-    /// you have removed a field, or made serde skip it.
+    /// Lets `update`, `update_as` and `edit` discard the fields of a stored value that the node's
+    /// value type does not preserve, that is, fields that are lost when the value is deserialised
+    /// and serialised again. Call this if you have removed a field, or made serde skip it.
     ///
     /// By default, an update that would discard a field fails with
     /// [`Error::Decode`](crate::Error::Decode), because the field may come from a newer version of

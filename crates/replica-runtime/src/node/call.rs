@@ -61,8 +61,9 @@ struct Options<'a> {
 /// operations of [`LastWriterWins`](crate::LastWriterWins), which fail with
 /// [`RequestError::ExecuteNotOffered`](replica::RequestError::ExecuteNotOffered).
 ///
-/// A retry succeeds if a reachable replica knows an earlier attempt, or if all replicas confirm that
-/// there was none. See [`Request::retry_of`].
+/// If a reachable replica has a record of an earlier attempt, a retry returns that attempt's
+/// result. Otherwise the retry executes the write, but only if all replicas confirm that they have
+/// no such record. See [`Request::retry_of`].
 #[derive(Debug)]
 pub struct IdempotencyKey {
     id: OperationId,
@@ -77,9 +78,9 @@ impl IdempotencyKey {
         Self { id, is_used: false }
     }
 
-    /// Returns the key with the given ID, for a write that may have been attempted elsewhere or
-    /// before a restart. The write is treated as a retry. If there was in fact no earlier attempt,
-    /// all replicas of the key must be reachable to confirm that.
+    /// Returns the idempotency key with the given ID, for a write that may have been attempted
+    /// elsewhere or before a restart. The write is treated as a retry. If there was in fact no
+    /// earlier attempt, all replicas of the written key must be reachable to confirm that.
     pub const fn resume(id: u128) -> Self {
         Self {
             id: OperationId::new(id),

@@ -18,7 +18,8 @@ pub struct Status {
     pub state: NodeState,
     /// The node's cluster, once it has joined one.
     pub cluster: Option<ClusterId>,
-    /// Why this node or a peer needs an upgrade, if recent data did not fit this node's value type.
+    /// A description of why this node or a peer needs an upgrade. It is set if data that this node
+    /// recently received could not be decoded as its value type.
     ///
     /// This field and `Error::Outdated` clear once no such data has arrived for the request timeout
     /// plus four sync intervals, which is 7 seconds by default.

@@ -40,10 +40,12 @@ pub trait Value: 'static {
     }
 }
 
-/// Runs any [`Policy`] of the `replica` crate, with that crate's commands and outcomes.
+/// A value type that exposes any conflict resolution [`Policy`] of the `replica` crate directly:
+/// requests are that crate's commands, and results are its outcomes.
 ///
-/// Use `Raw<Lww>` or `Raw<MultiValue>` for plain bytes. Use `Raw<CausalValue<W>>` for a causal type
-/// with an enum of operations, which executes in one round trip on a replica of the key.
+/// Use `Raw<Lww>` or `Raw<MultiValue>` for plain bytes. Use `Raw<CausalValue<W>>` for a causal CRDT
+/// whose operations are the variants of an enum `W`. Each operation executes on a replica of the
+/// key, in one round trip.
 #[derive(Debug)]
 pub struct Raw<P>(PhantomData<fn() -> P>);
 

@@ -49,12 +49,14 @@ impl Node<Sibling> {
         get.level(Level::One)
     }
 
-    /// Replaces the values that a read at the call's level finds. Concurrent writes are kept.
+    /// Reads the key at the call's consistency level, and replaces the values found with `value`.
+    /// Concurrent writes are kept.
     pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Call<'a, ()> {
         self.overwrite(key, Some(value.into()))
     }
 
-    /// Deletes the values that a read at the call's level finds. Concurrent writes are kept.
+    /// Reads the key at the call's consistency level, and deletes the values found. Concurrent
+    /// writes are kept.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
         self.overwrite(key, None)
     }

@@ -27,10 +27,11 @@ const SIZES: [usize; 5] = [1, 100, 65_535, 65_537, 3 << 20];
 
 type Text = LastWriterWins<String>;
 
-/// Runs all checks on the nodes 1 to 4.
+/// Checks that a [`Transport`] implementation meets the trait's contract, using nodes with the IDs
+/// 1 to 4.
 ///
 /// `start` gets a node's ID, the IDs of the peers that the node lists, and its handler. It must
-/// start the node's transport, and is called again for a node that has stopped.
+/// start the node's transport, and is called again whenever a check restarts a node.
 ///
 /// # Panics
 /// Panics with a description of the first check that fails.

@@ -98,7 +98,8 @@ impl<W: CausalWrite<Store: Clear>> Node<Edits<W>> {
         self.write_steps(key, vec![Step::Apply(operation), expire])
     }
 
-    /// Deletes the value that a read at the call's level finds. Concurrent operations are kept.
+    /// Reads the key at the call's consistency level, and deletes the value found. Concurrent
+    /// operations are kept.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
         self.write_steps(key, vec![Step::Key(KeyStep::Delete)])
     }

@@ -21,7 +21,8 @@ use crate::node::{Call, Context, Error, Node, Value, key as to_key};
 /// [clock](crate::Builder::configure) to [`ClockKind::Caller`](replica::ClockKind::Caller), and write
 /// with [`put_at`](Node::put_at) and [`delete_at`](Node::delete_at).
 ///
-/// On equal timestamps, a value wins over a delete, and the smaller encoding wins over the larger.
+/// On equal timestamps, a value wins over a delete, and of two values, the one whose encoded bytes
+/// sort first wins.
 ///
 /// With timestamps from the nodes, a value can [expire](Node::put_with_ttl), and a write can be
 /// [conditional](Node::compare_and_set). [`Register`] has the rules for concurrent operations and for

@@ -73,9 +73,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// deleted, the node restarts, or a layout change moves the key to or from the node. A node
     /// that is not a replica of the key also takes a new ID after a failed update.
     ///
-    /// Each new ID is random. After a delete or a restore from a backup, an increment therefore
-    /// cannot be hidden by an older, higher count under the same ID. Each ID adds an entry to a
-    /// counter, and about 32 bytes to the key, until the key is deleted.
+    /// Each new ID is random, so IDs are not reused after a delete or a restore from a backup. With
+    /// a reused ID, a counter's older, higher count for that ID could hide a new increment. Each ID
+    /// adds an entry to a counter, and about 32 bytes to the key, until the key is deleted.
     pub fn update_as<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,
@@ -86,7 +86,7 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
         })
     }
 
-    /// Deletes the value that a read at the call's level finds.
+    /// Reads the key at the call's consistency level, and deletes the value found.
     ///
     /// A concurrent update that changes the value wins over the delete. An update writes the whole
     /// value, so the key then also keeps everything that the update had read. If no concurrent
@@ -118,7 +118,8 @@ impl<S: DotStore + 'static> Node<Causal<S>>
 where
     Causal<S>: Serialize + DeserializeOwned,
 {
-    /// Changes a causal value with its mutators, like [`update_as`](Self::update_as).
+    /// Changes the causal CRDT under a key, like [`update_as`](Self::update_as). `change` gets an
+    /// [`Edit`], on which it calls the CRDT's mutating methods.
     ///
     /// The node reads and writes the whole value. For a large value, use [`Edits`](crate::Edits).
     ///

@@ -59,7 +59,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
         self.put_after(read.key.clone(), read.seen.clone(), value)
     }
 
-    /// Deletes the values that a read at the call's level finds. Concurrent writes are kept.
+    /// Reads the key at the call's consistency level, and deletes the values found. Concurrent
+    /// writes are kept.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
         let key = to_key(key);
         Call::new(&self.engine, true, |mut call| async move {

@@ -96,7 +96,7 @@ pub struct Config {
     /// The maximum number of ticks by which a session token's timestamp may be ahead of the node's
     /// Lamport clock.
     ///
-    /// No token issued by the store gets this far ahead. The limit stops a forged token from
+    /// The limit is meant to be out of reach of genuine tokens. It stops a forged token from
     /// advancing every node's clock arbitrarily.
     pub max_token_lead: u64,
     /// The maximum number of in-flight requests. Further requests fail with
@@ -123,8 +123,8 @@ pub struct Config {
     /// data is current, in milliseconds.
     ///
     /// The check detects a disk that was rolled back and lacks writes the node had acknowledged.
-    /// The node does not serve until [`confirmations_needed`](Self::confirmations_needed) replicas
-    /// have confirmed, or all replicas that still have their data.
+    /// The node starts to serve once [`confirmations_needed`](Self::confirmations_needed) replicas
+    /// have confirmed, or once every replica that still has its data has confirmed.
     ///
     /// If the timeout expires first, the node serves the data it has. A rollback is then detected
     /// only at the first contact with another replica.
@@ -160,8 +160,8 @@ pub struct Config {
     /// The maximum number of key ranges that have an *exception*: causal context in addition to the
     /// context that all keys share.
     ///
-    /// Above this limit the node runs a full state transfer. The transfer removes the exceptions
-    /// whose writes another replica has.
+    /// Above this limit the node runs a full state transfer. The transfer fetches another replica's
+    /// writes for all keys. Those writes then belong to the shared context, and need no exception.
     pub max_exceptions: usize,
     /// The maximum approximate encoded size in bytes of all exceptions (see
     /// [`max_exceptions`](Self::max_exceptions)). Above this limit the node runs a full state
@@ -482,16 +482,16 @@ impl Config {
     /// node serves again.
     ///
     /// The number is `K - W + 1`, capped at the `K - 1` other replicas. For `W > 1`, any group of
-    /// that size includes a replica of each quorum write that this node acknowledged. See
-    /// [`restart_patience_ms`](Self::restart_patience_ms).
+    /// that size includes, for each quorum write that this node acknowledged, another replica that
+    /// stored the write. See [`restart_patience_ms`](Self::restart_patience_ms).
     pub const fn confirmations_needed(&self) -> usize {
         let (k, w) = (self.replication_factor, self.write_quorum);
         let (meet_all, others) = (k - w + 1, k - 1);
         (if meet_all < others { meet_all } else { others }) as usize
     }
 
-    /// Returns the other replicas of the configured partition, in ascending order. In gossip mode,
-    /// returns the peers that this node knows at start-up.
+    /// Returns the other replicas of the partition that the field `partition` names, in ascending
+    /// order. In gossip mode, returns the peers that this node knows at start-up.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
         let mut owners = match &self.gossip {
             Some(gossip) if !gossip.peers.is_empty() => gossip.peers.clone(),

@@ -64,7 +64,8 @@ pub struct Execution {
     pub timestamp: Timestamp,
     /// The coordinator's wall-clock time in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// The reply for the client, in an encoding of the policy's choice. It is empty initially.
+    /// The operation's reply to the client. It starts empty, and
+    /// [`Policy::execute`](crate::Policy::execute) can set it, in any encoding.
     pub reply: Bytes,
 }
 

@@ -51,9 +51,9 @@ pub fn incarnation(node: NodeId, number: u16, random: u16) -> ReplicaId {
 
 /// Extracts the node ID from the replica ID of one of its incarnations.
 ///
-/// The node ID is the lowest 10 bits of the replica ID's upper half. If a [layout
-/// change](crate::layout) has made the node a replica, the other 22 bits of that half hold the
-/// version of that layout.
+/// The node ID is the lowest 10 bits of the replica ID's upper half. If the node became a replica
+/// of the partition through a [layout change](crate::layout), the other 22 bits of that half hold
+/// the layout version in which it did.
 pub fn node_of(replica: ReplicaId) -> NodeId {
     node_at(position_of(replica))
 }

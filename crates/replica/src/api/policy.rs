@@ -24,8 +24,9 @@ pub type StoredCell = LwwCell<Bytes>;
 /// of one that keeps concurrent writes.
 ///
 /// A panic while a write or a query executes fails that request with
-/// [`RequestError::Panicked`](crate::RequestError::Panicked). Replication depends on the cell's
-/// join and on the methods that only describe a cell, so those must not panic.
+/// [`RequestError::Panicked`](crate::RequestError::Panicked). The cell's join and the methods that
+/// only inspect a cell, such as [`weight`](Self::weight) and [`time_of`](Self::time_of), must not
+/// panic, because replication depends on them.
 #[doc(alias = "conflict resolution")]
 #[expect(unused_variables, reason = "the default methods name their arguments")]
 pub trait Policy: Debug + Send + Sync + 'static {

@@ -185,7 +185,9 @@ impl<W> Command<W> {
         }
     }
 
-    /// Creates a command that executes `write` on `key` and returns its reply.
+    /// Creates a command that executes the operation `write` on `key`. The command's outcome
+    /// carries the operation's reply. `mode` sets what the coordinator must know about the key
+    /// first.
     pub const fn execute(key: Bytes, write: W, mode: Mode) -> Self {
         Self::Execute { key, write, mode }
     }
@@ -274,13 +276,13 @@ impl<W> Request<W> {
     /// - Otherwise the retry fails with [`RequestError::OutcomeUnknown`], because a replica that
     ///   did not reply may have executed the write.
     ///
-    /// Any `R` replicas find a write that was acknowledged at `Quorum`, provided that fewer than
-    /// [`Config::operation_memory`](crate::Config::operation_memory) writes with idempotency keys
-    /// have followed it.
+    /// If the write was acknowledged at `Quorum`, at least one of any `R` replicas has a record of
+    /// it, provided that fewer than [`Config::operation_memory`](crate::Config::operation_memory)
+    /// writes with idempotency keys have followed it.
     ///
     /// An error from a retry describes only that retry, not earlier attempts. If a first attempt
     /// fails with an error that guarantees that nothing was changed, it does not count as an
-    /// attempt.
+    /// attempt, so the next request can again be a [first attempt](Self::named).
     #[doc(alias = "idempotency key", alias = "idempotent retry")]
     #[must_use]
     pub const fn retry_of(mut self, id: OperationId) -> Self {
@@ -310,8 +312,8 @@ impl<W> Request<W> {
 /// A session's causal dependencies in one partition: the writes that a request must observe.
 ///
 /// A read from a replica that lacks these writes could return older data than the session has
-/// already seen. A floor comes from a client, so a node only compares it with its own causal
-/// context and never merges it into that context.
+/// already seen. A floor comes from a client, so a node does not trust it: the node only compares
+/// the floor with its own causal context, and never merges the floor into that context.
 #[doc(alias = "causal dependencies", alias = "session dependencies")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Floor {

@@ -61,10 +61,10 @@ impl Guarantees {
 /// Nodes only check their state against a token and never merge it into their causal context.
 ///
 /// **Size.** A token holds two timestamps, plus the dots of the observed writes that are not yet
-/// known to be on every replica. The dots take a few ranges per affected partition: one for each
-/// incarnation of a replica, and one for each gap. [`Session::note`] automatically removes the
-/// writes that every replica has ([`Outcome::stable`]). [`prune`](Self::prune) removes writes
-/// explicitly.
+/// known to be on every replica. The dots take a few ranges per affected partition: one range of
+/// consecutive dots for each incarnation of a replica, and one more for each gap in that sequence.
+/// [`Session::note`] automatically removes the writes that every replica has ([`Outcome::stable`]).
+/// [`prune`](Self::prune) removes writes explicitly.
 #[doc(alias = "session token", alias = "causal token")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Token {
@@ -185,8 +185,8 @@ impl Token {
         self.partitions.keys().copied()
     }
 
-    /// Returns the number of dot ranges in this token. A session's size limit applies to this
-    /// number.
+    /// Returns the size of this token, as the number of ranges of consecutive dots (write IDs) that
+    /// it holds. [`Session::with_max_ranges`] sets the limit for this number.
     pub fn range_count(&self) -> usize {
         let contexts = self.partitions.values();
         contexts

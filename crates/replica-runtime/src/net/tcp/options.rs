@@ -21,8 +21,8 @@ pub struct TransportOptions {
     /// The cluster ID, or `None` if the node does not know it yet. Nodes with different IDs reject
     /// each other.
     pub cluster: Option<ClusterId>,
-    /// The cluster-wide settings, or `None` if the transport serves no store. Peers with different
-    /// settings are rejected.
+    /// The replication settings that all nodes must share, or `None` if the transport is used
+    /// without a replicated store. Peers with different settings are rejected.
     pub terms: Option<StoreTerms>,
     /// The host and port on which to listen for peers.
     pub listen: String,

@@ -57,7 +57,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
 
     /// Writes `value` if the key's value equals `expected`. Returns whether it did.
     ///
-    /// The new value expires after `ttl`. With `None`, the key keeps its deadline.
+    /// The new value expires after `ttl`. If `ttl` is `None`, the key keeps its current expiry
+    /// time, if any.
     #[doc(alias = "cas", alias = "compare_and_swap")]
     pub fn compare_and_set<'a>(
         &self,
