@@ -176,7 +176,8 @@ impl Layout {
         }
     }
 
-    /// Returns the version. A plan raises it by one, and so does each later step of the change.
+    /// Returns the layout's version number. Applying a [`Plan`] raises it by one. The nodes raise
+    /// it again each time they move partitions to the next [`Stage`] of that layout change.
     pub const fn version(&self) -> u32 {
         self.version
     }
@@ -208,8 +209,11 @@ impl Layout {
         self.removed.iter().copied()
     }
 
-    /// Returns the quorums that the latest plan aims for. While a change runs, and after it was
-    /// cancelled, [a partition's quorums](Self::quorums_of) can differ.
+    /// Returns the replication factor and the quorum sizes that the latest applied [`Plan`] sets
+    /// for all partitions.
+    ///
+    /// A partition may still [use other values](Self::quorums_of) while the layout change runs, or
+    /// if the change was cancelled before the partition switched to the new values.
     pub const fn quorums(&self) -> Quorums {
         self.quorums
     }
@@ -224,8 +228,8 @@ impl Layout {
         (0..self.partitions.len() as u32).map(PartitionId)
     }
 
-    /// Returns the replicas that count in the quorums of `partition`, most preferred first. The
-    /// list is empty if the partition does not exist.
+    /// Returns the replicas that count in the quorums of `partition`, in the order in which a node
+    /// tries them when it forwards a request. The list is empty if the partition does not exist.
     #[doc(alias = "replicas")]
     pub fn owners(&self, partition: PartitionId) -> Vec<NodeId> {
         let assignment = self.assignment(partition).into_iter();
@@ -237,7 +241,8 @@ impl Layout {
         Some(self.assignment(partition)?.set.quorums())
     }
 
-    /// Returns how far a change of `partition` has come, or `None` if it does not exist.
+    /// Returns the stage that `partition` has reached in a layout change, or `None` if the
+    /// partition does not exist.
     pub fn stage(&self, partition: PartitionId) -> Option<Stage> {
         self.assignment(partition).map(Assignment::stage)
     }

@@ -89,7 +89,8 @@ pub enum Violation {
     },
 }
 
-/// Checks `history` against all five session guarantees.
+/// Checks `history` against every [`Guarantee`]: read your writes, monotonic reads, monotonic
+/// writes, writes follow reads, and causality.
 ///
 /// # Errors
 /// Returns every violation found.

@@ -86,8 +86,8 @@ pub enum Violation {
     },
 }
 
-/// Checks every multi-value key in `history` for lost, revived or invented values, and for
-/// divergence between nodes.
+/// Checks every multi-value key in `history` for acknowledged values that were lost, replaced
+/// values that reappear, values that were never written, and nodes that end with different values.
 ///
 /// # Errors
 /// Returns every violation found.

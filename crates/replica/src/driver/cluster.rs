@@ -40,8 +40,8 @@ use latency::Latency;
 
 /// A cluster whose nodes all run in this process and keep their data in memory.
 ///
-/// All nodes start up and empty. Cloning a `Cluster` creates another handle to the same nodes. The
-/// nodes stop when the last `Cluster` or [`NodeHandle`] is dropped.
+/// Initially, every node serves requests and holds no data. Cloning a `Cluster` creates another
+/// handle to the same nodes. The nodes stop when the last `Cluster` or [`NodeHandle`] is dropped.
 ///
 /// # Threading
 ///
@@ -225,8 +225,9 @@ impl<P: Policy> Cluster<P> {
     ///
     /// - In gossip mode the node serves immediately. Writes that it accepts before it has
     ///   [caught up](Self::wait_until_settled) may lose to older writes.
-    /// - With a write quorum of 1, acknowledged writes that only this node stored are lost, and
-    ///   this method does not ask you to accept the loss.
+    /// - With a write quorum of 1, acknowledged writes that only this node stored are lost, but
+    ///   this method still succeeds: you need not call
+    ///   [`recover_accepting_loss`](Self::recover_accepting_loss).
     /// - With a replication factor of 1, the node's
     ///   [garbage-collection watermark](Self::raise_horizon) is lost as well.
     ///
@@ -338,7 +339,8 @@ impl<P: Policy> Cluster<P> {
     }
 
     /// Returns the mapping of keys to partitions, and of partitions to the nodes that the cluster
-    /// started with. After a change, [`layout`](Self::layout) has the current replicas.
+    /// started with. The mapping ignores later [layout changes](Self::apply):
+    /// [`layout`](Self::layout) returns the current replicas.
     pub fn placement(&self) -> Placement {
         self.inner.engine.placement()
     }
@@ -487,8 +489,9 @@ impl<P: Policy> NodeHandle<P> {
     /// Shrinks a session token by removing the writes that all replicas already have.
     ///
     /// For each partition in the token, this removes the [`Partition::stable`] writes reported by
-    /// the replicas that are up. A session already prunes a partition whenever it gets a reply from
-    /// that partition. This method also covers partitions that the session has not used recently.
+    /// the replicas that are up. A session does the same automatically, but only for the partition
+    /// from which it has just received a reply. This method also covers partitions that the session
+    /// has not used recently.
     pub fn prune(&self, token: &mut Token) {
         let engine = &self.inner.engine;
         let layout = engine.layout();

@@ -125,7 +125,8 @@ pub struct PhiConfig {
     /// any it has sampled.
     pub acceptable_pause_ms: u64,
     /// The heartbeat interval to assume until the first one has been measured, in milliseconds. The
-    /// default is 500, which is the default sync interval.
+    /// default is 500, like that of the anti-entropy interval,
+    /// [`Config::sync_interval_ms`](crate::Config::sync_interval_ms).
     pub expected_interval_ms: u64,
     /// The shortest heartbeat interval that is sampled, in milliseconds. The default is 20.
     ///

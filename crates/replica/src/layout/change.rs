@@ -46,16 +46,19 @@ impl Change {
     /// Creates an empty change. If you add nothing to it, its plan rebalances the partitions among
     /// all nodes.
     ///
-    /// Any other change leaves an existing imbalance in place.
+    /// A change that is not empty does not rebalance the whole cluster, so nodes that held uneven
+    /// shares of the partitions may still do so afterwards.
     #[doc(alias = "rebalance")]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Creates a change that stops the running one in every partition that is still copying.
+    /// Creates a change that cancels the running layout change in every partition whose new
+    /// replicas are still copying data.
     ///
-    /// Partitions that have switched keep their new replicas. Added nodes stay members. A leaving
-    /// or dead node that is still a replica of a partition becomes an ordinary member again.
+    /// Partitions that have already switched to their new replicas keep them. Added nodes stay
+    /// members. A leaving or dead node that is still a replica of a partition becomes an ordinary
+    /// member again.
     pub fn cancel() -> Self {
         Self {
             cancels: true,
@@ -87,8 +90,9 @@ impl Change {
 
     /// Declares that `node` is gone for good, and removes it without waiting for it.
     ///
-    /// Writes that only `node` has are lost. While partitions are copying, only a node that is
-    /// already leaving can be declared dead; for any other, [cancel](Self::cancel) first.
+    /// Writes that only `node` has are lost. While a running layout change is still copying data to
+    /// new replicas, you can declare a node dead only if that change already removes the node. For
+    /// any other node, [cancel](Self::cancel) the running change first.
     pub fn dead(mut self, node: impl Into<NodeId>) -> Self {
         self.dead.push(node.into());
         self

@@ -56,13 +56,14 @@ impl Plan {
         &self.next
     }
 
-    /// Returns the copies that this plan moves, creates or removes, in order of partition. The
-    /// list covers the partitions that hold keys.
+    /// Returns the partition replicas that this plan moves, creates or removes, in order of
+    /// partition. The list omits the internal partition that stores the layout itself.
     pub fn moves(&self) -> &[Move] {
         &self.moves
     }
 
-    /// Returns the number of copies of all partitions once the change is complete.
+    /// Returns the number of replicas, summed over all partitions that hold keys, once the change
+    /// is complete.
     pub fn copies(&self) -> usize {
         let sets = self.next.partitions.iter().map(|a| a.target());
         sets.map(|set| set.seats.len()).sum()

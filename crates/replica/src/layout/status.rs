@@ -7,8 +7,8 @@ use crate::api::{NodeId, PartitionId};
 
 /// The progress of the running layout change, according to the reports that one node has received.
 ///
-/// The counts cover the partitions that hold keys. The partition that stores the layout appears
-/// only in `waits`.
+/// The counts `settled`, `copying` and `switched` cover the partitions that hold clients' keys. The
+/// cluster stores the layout itself in one more, internal partition, which appears only in `waits`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LayoutStatus {

@@ -18,7 +18,8 @@ const MIN_BASE_BYTES: usize = 16 << 10;
 /// it at once. A reader has this last rank.
 const LAST_RANK: usize = 4;
 
-/// The policy of a key that holds the chunks of a document and a deletion marker.
+/// The policy that stores one CRDT document under each key. The key holds the encoded document as
+/// opaque byte strings (*chunks*), and a marker if the document was deleted.
 #[derive(Debug)]
 pub struct Chunks;
 

@@ -55,7 +55,8 @@ pub use write::RegisterWrite;
 /// **Cost.** A key holds one entry. Every write, including a deadline change, sends the whole value
 /// to the replicas. [`RegisterWrite::mode`] determines the number of round trips.
 ///
-/// Steps need a store whose nodes assign the timestamps. A store with
+/// An operation made of [`Step`]s, such as a conditional put, an increment or a deadline change,
+/// needs a store whose nodes assign the timestamps. A store with
 /// [`ClockKind::Caller`](crate::ClockKind::Caller) accepts only plain puts and deletes.
 ///
 /// ```

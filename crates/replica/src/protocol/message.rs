@@ -36,8 +36,8 @@ pub type StoreListing<C = StoredCell> = Listing<Bytes, C>;
 pub struct Envelope<C = StoredCell> {
     /// The sender's replica ID, or `None` if the sender is recovering and has not chosen one yet.
     ///
-    /// A node without an ID may only send [`Message::Hello`], or reply to one by reporting that it
-    /// has not caught up.
+    /// A node without an ID may only send [`Message::Hello`], or reply to a peer's `Hello` by
+    /// reporting that its own recovery has not finished.
     pub from: Option<ReplicaId>,
     /// The sender's membership view, which records the known incarnations of each replica.
     ///
@@ -202,8 +202,9 @@ pub enum Message<C = StoredCell> {
         /// The lower bound of the next chunk, or `None` if this chunk is the last.
         next: Option<Cut<Bytes>>,
         /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
-        /// writes have reached every replica. The causal contexts of the deltas may include every
-        /// possible dot of these incarnations.
+        /// writes have reached every replica. Their other writes are permanently lost, so the
+        /// causal contexts in `listings` may cover every dot of these incarnations, even dots that
+        /// were never generated.
         closed: Arc<Closed>,
     },
     /// A message to or from a stand-in. Only requests at [`Level::Sloppy`](crate::Level::Sloppy)
@@ -379,7 +380,8 @@ pub struct SyncAnswer<C = StoredCell> {
     pub returning: bool,
     /// The sender's causal context.
     pub knowledge: Arc<Knowledge<Bytes>>,
-    /// Deltas with the writes that the requester lacks. `extent` says whether they are complete.
+    /// Deltas with the writes that the requester lacks. The field `extent` says whether the deltas
+    /// contain all of those writes.
     #[serde(with = "runs")]
     pub listings: Vec<StoreListing<C>>,
     /// How much of the requester's missing data is in `listings`.
@@ -387,18 +389,23 @@ pub struct SyncAnswer<C = StoredCell> {
     /// The low watermarks of the sender and of the other replicas that it has heard from. Each is a
     /// lower bound on a replica's future timestamps. Present only in a complete reply.
     pub promises: Option<Promises>,
-    /// Maps each replica to one of its incarnations. The sender holds all surviving writes of the
-    /// incarnations that came before that one.
+    /// Reports which previous incarnations the sender has fully received. Each value is the replica
+    /// ID of an incarnation. The sender holds every write of the same replica's earlier
+    /// incarnations, except permanently lost writes.
+    ///
+    /// The map's key is the upper 32 bits of the replica ID, which all incarnations of one replica
+    /// share.
     pub retired: BTreeMap<u32, ReplicaId>,
     /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
-    /// writes have reached every replica. The causal contexts of the deltas may include every
-    /// possible dot of these incarnations.
+    /// writes have reached every replica. Their other writes are permanently lost, so the causal
+    /// contexts in `listings` may cover every dot of these incarnations, even dots that were never
+    /// generated.
     pub closed: Arc<Closed>,
-    /// The idempotency keys that the sender remembers, each with the dot of its write. A key
-    /// without a dot is one that the sender has reported to another node as not executed.
+    /// The idempotency keys that the sender remembers, each with the dot of its write. The dot is
+    /// `None` if the sender has told another node that the write with this key was not executed.
     ///
-    /// The list is filled only if the request asked for the causal context alone, as a recovering
-    /// node does.
+    /// The list is filled only if the requester asked for the causal context without any entries. A
+    /// recovering node sends such requests.
     pub operations: Vec<(OperationId, Option<Dot>)>,
     /// The sender's current clock reading, in milliseconds since the Unix epoch. It is 0 if the
     /// sender's clock does not follow physical time.
@@ -440,8 +447,9 @@ impl<C> Message<C> {
         }
     }
 
-    /// Returns whether a replica sends this message only after its driver has reported that
-    /// [no node runs version 0.1.0](crate::Partition::handle_upgraded).
+    /// Returns whether this kind of message is too new for release 0.1.0 of this crate. A replica
+    /// sends such a message only after its driver has reported that [no node runs that
+    /// release](crate::Partition::handle_upgraded).
     pub const fn needs_upgrade(&self) -> bool {
         matches!(
             self,

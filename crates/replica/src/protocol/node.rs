@@ -174,8 +174,8 @@ impl<P: Policy> Node<P> {
     /// Returns the number of times this node retransmitted a forwarded request because no reply
     /// arrived in time.
     ///
-    /// Each partition counts its own retransmissions in
-    /// [`Counters::messages_sent_again`](crate::Counters::messages_sent_again).
+    /// The number excludes retransmitted messages between the replicas of a partition, which each
+    /// partition counts in [`Counters::messages_sent_again`](crate::Counters::messages_sent_again).
     pub const fn forwards_sent_again(&self) -> u64 {
         self.forwards.sent_again()
     }
@@ -255,9 +255,9 @@ impl<P: Policy> Node<P> {
 
     /// Makes a write fail if its change cannot be encoded in the postcard format.
     ///
-    /// A [durable](Config::durable) node always rejects such writes. Call this on any other node
-    /// whose driver encodes messages with postcard. The writes of a
-    /// [trusted](crate::Policy::IS_TRUSTED) policy are never checked.
+    /// A [durable](Config::durable) node always rejects such writes. Call this on a node that is
+    /// not durable if its driver encodes messages with postcard. The node never checks the writes
+    /// of a policy that sets [`IS_TRUSTED`](crate::Policy::IS_TRUSTED).
     pub fn require_encoding(&mut self) {
         self.is_encoded = true;
         self.partitions
@@ -435,8 +435,8 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Reports to all partitions that no node runs version 0.1.0. See
-    /// [`Partition::handle_upgraded`].
+    /// Reports to all partitions that no node runs release 0.1.0 of this crate, so that they may
+    /// use newer message and storage formats. See [`Partition::handle_upgraded`].
     pub fn handle_upgraded(&mut self) {
         self.upgrade(self.partitions.values().any(Partition::is_whole));
     }

@@ -176,10 +176,11 @@ impl<P: Policy> Partition<P> {
     /// Turns hedged reads on or off. They are off by default, and a quorum read then queries all
     /// replicas.
     ///
-    /// A hedged read queries only as many replicas as its quorum needs: those that recently replied
-    /// first. It queries the others if no reply has arrived after twice the usual response time,
-    /// plus 2 ms. The guarantees are the same, with fewer messages. Read repair reaches only the
-    /// queried replicas, and anti-entropy updates the others.
+    /// A hedged read queries only as many replicas as its quorum needs. It chooses the replicas
+    /// that were fastest to reply to the latest read that queried all of them. It queries the
+    /// others if no reply has arrived after twice the usual response time, plus 2 ms. The
+    /// guarantees are the same, with fewer messages. Read repair reaches only the queried replicas,
+    /// and anti-entropy updates the others.
     #[doc(alias = "speculative retry")]
     pub fn hedge_reads(&mut self, is_hedging: bool) {
         self.coordinator.hedge_reads(is_hedging);
@@ -246,7 +247,7 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Reports that no node of the cluster runs version 0.1.0, or ever will again.
+    /// Reports that no node of the cluster runs version 0.1.0 of this crate, or ever will again.
     ///
     /// Until this call, the partition sends and stores only data that version 0.1.0 can read,
     /// unless a client uses [`Level::Sloppy`](crate::Level::Sloppy). Afterwards the partition

@@ -111,7 +111,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Starts a last-writer-wins cluster with all nodes up and empty.
+    /// Starts a last-writer-wins cluster. Every node serves requests at once and holds no data.
     ///
     /// # Errors
     /// Fails if the configuration is invalid or the background thread cannot be started.
@@ -119,7 +119,8 @@ impl ClusterBuilder {
         self.build_for::<Lww>()
     }
 
-    /// Starts a cluster that resolves conflicts with the policy `P`, with all nodes up and empty.
+    /// Starts a cluster that resolves conflicts with the policy `P`. Every node serves requests at
+    /// once and holds no data.
     ///
     /// # Errors
     /// Fails if the configuration is invalid or the background thread cannot be started.

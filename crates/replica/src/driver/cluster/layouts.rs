@@ -70,7 +70,7 @@ impl<P: Policy> Cluster<P> {
         self.inner.engine.apply(plan)
     }
 
-    /// Returns the progress of the running change, and the nodes that it waits for.
+    /// Returns the progress of the running layout change, and the nodes that the change waits for.
     pub fn layout_status(&self) -> LayoutStatus {
         let engine = &self.inner.engine;
         let (topology, layout) = (lock(&engine.topology), engine.layout());

@@ -92,7 +92,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
     /// The limit must be large enough for each of the following, once encoded with this codec:
     ///
     /// - a value of [`Config::max_value_bytes`](crate::Config::max_value_bytes);
-    /// - if the policy keeps or merges concurrent writes, a key that every replica has grown by
+    /// - if the policy keeps or merges concurrent writes, the merged state of one key, which can
+    ///   reach the replication factor times
     ///   [`Config::max_cell_bytes`](crate::Config::max_cell_bytes);
     /// - a chunk of [`Config::chunk_bytes`](crate::Config::chunk_bytes).
     #[must_use]

@@ -10,7 +10,8 @@ use std::borrow::Cow;
 
 use super::{Condition, Lifetime};
 
-/// A causal store whose value expires at a deadline.
+/// The state of one key: a causal CRDT value, held in the dot store `S`, that can expire at a
+/// deadline.
 ///
 /// Use this type to write your own [`Policy`](crate::Policy).
 /// [`ExpiringValue`](super::ExpiringValue) is a complete policy for it. All times are milliseconds
@@ -21,7 +22,7 @@ use super::{Condition, Lifetime};
 /// | two new deadlines | the later deadline applies |
 /// | a new deadline and [`persist`](Self::persist) | no deadline |
 /// | a new deadline, and a write before that deadline | the write expires with the value |
-/// | a new deadline, and a write at or after that deadline | the events of that writer that the deadline's author had not seen survive without a deadline; all others expire |
+/// | a new deadline, and a write at or after that deadline | the late writer's events survive, without a deadline, if the replica that set the deadline had not seen them; all other events expire |
 /// | a new deadline and [`delete`](Self::delete) | no value; a write that has seen both has no deadline |
 /// | a write before the deadline, and a write to the expired value | both survive, without the old deadline |
 /// | `persist` or a later deadline, and the removal of the expired value | no value |
@@ -77,7 +78,8 @@ pub struct Expiring<S> {
 }
 
 impl<S> Expiring<S> {
-    /// Creates a cell from the parts of another cell, for example after decoding them.
+    /// Creates a cell from its value (`store`) and its deadline state (`lifetime`). Both must come
+    /// from the same cell, for example one whose fields were encoded separately.
     pub const fn new(store: S, lifetime: Lifetime) -> Self {
         Self { store, lifetime }
     }
@@ -90,10 +92,11 @@ impl<S: Clear> Expiring<S> {
         self.lifetime.deadline().filter(|_| self.store.has_value())
     }
 
-    /// Returns what a reader finds at the time `unix_ms`. Implements
-    /// [`Policy::as_of`](crate::Policy::as_of).
+    /// Returns the cell as a read at the time `unix_ms` sees it: without the writes that have
+    /// expired by then. Implements [`Policy::as_of`](crate::Policy::as_of).
     ///
-    /// Takes constant time, unless the value is expired and a later write survives.
+    /// Takes constant time, unless the deadline has passed and some writes survive it because they
+    /// were made at or after the deadline.
     pub fn as_of(&self, unix_ms: u64) -> Cow<'_, Self> {
         let store = match self.survivors(unix_ms) {
             None => return Cow::Borrowed(self),
@@ -103,16 +106,19 @@ impl<S: Clear> Expiring<S> {
         Cow::Owned(Self::new(store, Lifetime::default()))
     }
 
-    /// Returns `true` if the cell has events but no value. Implements
+    /// Returns `true` if the cell has no value but still holds metadata (*remains*), such as the
+    /// deadline of an expired value. Implements
     /// [`Policy::has_remains`](crate::Policy::has_remains).
     pub fn has_remains(&self) -> bool {
         !self.store.has_value() && !self.is_bottom()
     }
 
-    /// Applies `change` to the store at the time `unix_ms`. Returns `true` if the cell changed.
+    /// Applies `change` to the cell's value, and records the current time `unix_ms` as the time of
+    /// the write. Returns `true` if the cell changed.
     ///
-    /// `change` returns whether it changed the store. An expired value is removed first. A write to
-    /// a cell without a value starts without a deadline; any other write keeps the deadline.
+    /// `change` returns whether it changed the value. An expired value is removed first. If the
+    /// cell then has no value, the new value has no deadline. Otherwise the value keeps its
+    /// deadline.
     pub fn write(
         edit: &mut Edit<'_, Self>,
         unix_ms: u64,
@@ -137,8 +143,8 @@ impl<S: Clear> Expiring<S> {
     /// An empty [`Lifetime`] stays empty, so the result can be sent to peers that store a plain `S`
     /// without expiry. If another replica concurrently sets a deadline, the write counts as made
     /// before that deadline, and expires with the value. The exception is a writer that has also
-    /// called `write` on the value: the time of its last such call can make its unstamped writes
-    /// survive too.
+    /// called `write` on the value. If its last such call was concurrent with setting the deadline,
+    /// and at or after that deadline, the writer's `write_unstamped` changes can survive too.
     pub fn write_unstamped(
         edit: &mut Edit<'_, Self>,
         unix_ms: u64,
@@ -153,8 +159,8 @@ impl<S: Clear> Expiring<S> {
         changed || expired
     }
 
-    /// Gives the value the deadline `deadline` at the time `unix_ms`. A deadline that has passed
-    /// deletes the value.
+    /// Makes the value expire at `deadline`. `unix_ms` is the current time, and a deadline at or
+    /// before it deletes the value.
     ///
     /// Returns `false` and changes nothing if there is no value or `condition` does not hold.
     pub fn set_deadline(
@@ -176,7 +182,7 @@ impl<S: Clear> Expiring<S> {
         true
     }
 
-    /// Removes the deadline at the time `unix_ms`.
+    /// Removes the deadline, so that the value never expires. `unix_ms` is the current time.
     ///
     /// Returns `false` and changes nothing if there is no deadline or it has passed.
     pub fn persist(edit: &mut Edit<'_, Self>, unix_ms: u64) -> bool {
@@ -187,10 +193,11 @@ impl<S: Clear> Expiring<S> {
         is_pending
     }
 
-    /// Deletes the value and its deadline at the time `unix_ms`. The deletion stores no event in
-    /// the cell's [`Lifetime`].
+    /// Deletes the value and its deadline, and leaves no record of the deletion in the cell's
+    /// [`Lifetime`]. `unix_ms` is the current time.
     ///
-    /// Returns `false` and changes nothing if a reader finds no value.
+    /// Returns `false` and changes nothing if there is no value, or if all of it has expired by
+    /// `unix_ms`.
     pub fn delete(edit: &mut Edit<'_, Self>, unix_ms: u64) -> bool {
         let exists = edit.as_of(unix_ms).store.has_value();
         if exists {
@@ -201,7 +208,7 @@ impl<S: Clear> Expiring<S> {
         exists
     }
 
-    /// Removes what is expired at the time `unix_ms`. Implements
+    /// Removes the writes that have expired by the time `unix_ms`. Implements
     /// [`Policy::expire`](crate::Policy::expire).
     ///
     /// Returns `false` and changes nothing if the value is not expired.
@@ -217,9 +224,9 @@ impl<S: Clear> Expiring<S> {
         true
     }
 
-    /// Empties a cell that [has remains](Self::has_remains). Implements
-    /// [`Policy::forget`](crate::Policy::forget), and is safe only under the conditions that are
-    /// documented there.
+    /// Empties a cell that has no value but [still holds metadata](Self::has_remains), such as the
+    /// deadline of an expired value. Implements [`Policy::forget`](crate::Policy::forget), and is
+    /// safe only under the conditions that are documented there.
     pub fn forget(edit: &mut Edit<'_, Self>) {
         if edit.has_remains() {
             remove_observed(edit, &CausalContext::default());

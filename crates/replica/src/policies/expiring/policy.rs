@@ -57,7 +57,8 @@ pub struct ExpiringValue<W>(PhantomData<fn() -> W>);
 
 /// A list of steps that the coordinator applies to one key, in order and as one atomic write.
 ///
-/// If a write modifies the value and then returns `false`, no step has an effect.
+/// If the [`CausalWrite::apply`] of a [`Step::Apply`] modifies the value but returns `false`
+/// ("unchanged"), the whole operation is undone, and no step has an effect.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Operation<W> {
@@ -98,7 +99,8 @@ impl<W> Operation<W> {
         Command::execute(key.into(), self, mode)
     }
 
-    /// Returns [`Mode::Read`] if no step writes, and [`Mode::AfterRead`] otherwise.
+    /// Returns the mode in which the coordinator executes this operation: [`Mode::Read`] if no step
+    /// writes, and [`Mode::AfterRead`] otherwise.
     ///
     /// An operation that only adds to the value can use [`Mode::Blind`], which saves a round trip
     /// because the coordinator does not read the other replicas first. The risk is that the

@@ -96,7 +96,8 @@ pub enum Expiry {
     After(u64),
 }
 
-/// A condition on the deadline of a value. No deadline counts as later than every deadline.
+/// A condition on the deadline of a value. A value without a deadline counts as having an
+/// infinitely late one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DeadlineCondition {

@@ -73,13 +73,16 @@ impl RegisterWrite {
         }
     }
 
-    /// Returns the weakest mode in which the operation is correct. The first matching row applies.
+    /// Returns the cheapest [`Mode`] in which the operation is correct. The mode decides whether
+    /// the coordinator only reads the key (`Read`), only writes it (`Blind`), reads and then writes
+    /// it (`AfterRead`), or does both in one linearizable step (`Atomic`). The first matching row
+    /// applies.
     ///
     /// | Operation | Mode |
     /// |---|---|
     /// | a plain put or delete | `Blind` |
     /// | only reads | `Read` |
-    /// | starts with an unconditional put that neither keeps nor returns anything | `Blind` |
+    /// | starts with an unconditional put that neither keeps the old deadline nor returns the old value | `Blind` |
     /// | only reads and deadline changes | `AfterRead` |
     /// | only [`Step::Exists`] and [`Step::delete`] | `AfterRead` |
     /// | any other | `Atomic` |

@@ -8,8 +8,9 @@ use crate::api::{Command, Mode, Outcome};
 use crate::policies::expiring::{Expiring, KeyStep, Ttl};
 use crate::policies::replies;
 
-/// A list of steps that the coordinator applies to one partition key, in order and as one atomic
-/// write. Each step sees the effects of the steps before it.
+/// A list of steps that the coordinator applies to the entries under one key of a [`Table`] (its
+/// *partition key*), in order and as one atomic write. Each step sees the effects of the steps
+/// before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Operation {

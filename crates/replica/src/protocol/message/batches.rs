@@ -29,9 +29,10 @@ pub(crate) enum BatchKind {
 }
 
 impl<C> Message<C> {
-    /// Returns the single writes of a [`Message::Writes`], or nothing for any other message.
+    /// Splits a batch of writes ([`Message::Writes`]) into one message per write. The iterator is
+    /// empty for any other kind of message.
     ///
-    /// A driver can use this to treat the writes differently, for example to accept only deletes
+    /// A driver can use this to handle each write separately, for example to accept only deletes
     /// when its disk is full.
     pub fn single_writes(&self) -> impl Iterator<Item = Self> + '_
     where

@@ -8,16 +8,17 @@ use crate::protocol::Envelope;
 use crate::protocol::message::{BatchKind, batch_kind, extend_batch};
 
 impl<P: Policy> Node<P> {
-    /// Turns batching on or off. It is off by default.
+    /// Turns the batching of replicated writes on or off. It is off by default.
     ///
     /// With batching, the small writes of one partition that are pending when the driver takes the
     /// outputs become one [`Message::Writes`](crate::Message::Writes) per peer. Their
     /// acknowledgements become one message too. No write waits for a batch to fill, so a driver
     /// gains only if it passes in several inputs before it takes the outputs.
     ///
-    /// Batching starts once [all nodes are upgraded](Self::handle_upgraded). A batch can serve
-    /// several requests, so [`requester_of_question`](Self::requester_of_question) cannot attribute
-    /// it to one.
+    /// Batching starts only after the driver has called [`handle_upgraded`](Self::handle_upgraded),
+    /// because release 0.1.0 cannot read batches. A batch can serve several requests, so
+    /// [`requester_of_question`](Self::requester_of_question) cannot trace a batch back to a single
+    /// request.
     pub const fn batch_writes(&mut self, is_batching: bool) {
         self.is_batching = is_batching;
     }

@@ -49,8 +49,8 @@ impl Layouts {
 }
 
 impl<P: Policy> Node<P> {
-    /// Passes this node's layout to `follower`, a [second keyspace](Self::open_following) on the
-    /// same machine.
+    /// Passes this node's layout to `follower`, another `Node` on the same machine that stores a
+    /// separate set of keys and was started with [`open_following`](Self::open_following).
     ///
     /// During a layout change, the progress that this node reports to the other nodes then includes
     /// the progress of `follower`. Takes constant time if no layout change is running.
@@ -79,12 +79,16 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Returns the latest layout that this node knows, or `None` if the node has a fixed layout.
+    /// Returns the latest layout that this node knows, or `None` if its layout cannot change. That
+    /// is the case in gossip mode, and for a node that was started with neither
+    /// [`open`](Self::open) nor [`open_following`](Self::open_following).
     pub fn layout(&self) -> Option<&Arc<Layout>> {
         self.layouts.as_ref().map(|layouts| &layouts.known.layout)
     }
 
-    /// Returns the progress of the running layout change, or `None` if this node manages no layout.
+    /// Returns the progress of the running layout change, or `None` if this node does not manage
+    /// the layout. Only a node that was started with [`open`](Self::open), and is not in gossip
+    /// mode, manages it.
     pub fn layout_status(&self, now: Now) -> Option<LayoutStatus> {
         self.agent().map(|agent| agent.status(now))
     }
@@ -108,7 +112,9 @@ impl<P: Policy> Node<P> {
 
     /// Replaces [`Config::max_cell_bytes`](crate::Config::max_cell_bytes) in all partitions.
     ///
-    /// A driver whose messages have a fixed size limit lowers it when the replication factor grows.
+    /// One message must be able to carry a key's merged state, which can reach `bytes` times the
+    /// replication factor. If the driver's messages have a fixed size limit, the driver must
+    /// therefore lower `bytes` when the replication factor grows.
     pub fn set_max_cell_bytes(&mut self, bytes: usize) {
         self.config.max_cell_bytes = bytes;
         for partition in self.partitions.values_mut() {

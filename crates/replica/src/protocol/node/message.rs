@@ -109,8 +109,11 @@ impl Header {
 }
 
 impl<C, W> NodeMessage<C, W> {
-    /// Returns the partition and the envelope, if this is a replication message for a partition
-    /// that holds clients' keys.
+    /// Returns the partition's ID and the [`Envelope`] if this is a message between replicas of a
+    /// partition that holds clients' keys. The envelope holds the message with the sender's replica
+    /// ID and membership view.
+    ///
+    /// Returns `None` for other messages, such as forwarded requests and layout messages.
     pub const fn envelope(&self) -> Option<(PartitionId, &Envelope<C>)> {
         match self {
             Self::Partition {
@@ -126,8 +129,9 @@ impl<C, W> NodeMessage<C, W> {
         }
     }
 
-    /// Returns whether a node sends this message only after its driver has reported that
-    /// [no node runs version 0.1.0](Node::handle_upgraded).
+    /// Returns whether this kind of message is too new for release 0.1.0 of this crate. A node
+    /// sends such a message only after its driver has reported that [no node runs that
+    /// release](Node::handle_upgraded).
     pub const fn needs_upgrade(&self) -> bool {
         match self {
             Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),

@@ -111,9 +111,9 @@ impl<P: Policy> Node<P> {
     /// that keeps each client's writes in order across keys therefore calls this method before it
     /// submits that client's next write.
     ///
-    /// The started writes could also overtake the client's own operations on `key`. Such a driver
-    /// must therefore hold back a client's write while an earlier operation of that client has yet
-    /// to read the same key.
+    /// A write that this method starts could also overtake an earlier read-modify-write operation
+    /// of the same client on `key`. To keep the client's order, the driver must not submit a write
+    /// while an earlier operation of that client has yet to read the same key.
     pub fn stop_yielding(&mut self, key: &Bytes, now: Now) {
         self.now = now;
         self.release_yielding(key, now);

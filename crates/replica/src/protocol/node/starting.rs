@@ -39,11 +39,12 @@ impl<P: Policy> Node<P> {
     /// changes and on nodes that are added later. An added node has an ID above [`Config::nodes`],
     /// and forwards all requests until a plan gives it partitions.
     ///
-    /// The node asks for the storage of every partition and of [`PartitionId::LAYOUT`], and may
-    /// return batches for any of them. When the node stops being a replica of a partition, it
-    /// returns a batch that removes all rows of that partition. The batch of the layout comes
-    /// first. If its commit fails, the driver MUST NOT commit the others. A node that is not
-    /// [durable](Config::durable) has no storage.
+    /// The node calls `storage` for every partition and for [`PartitionId::LAYOUT`], the internal
+    /// partition that stores the layout. [`take_ready`](Self::take_ready) may later return write
+    /// batches for any of these partitions. When the node stops being a replica of a partition, it
+    /// returns a batch that removes all rows of that partition. Among the batches that are returned
+    /// together, the layout's batch comes first. If its commit fails, the driver MUST NOT commit
+    /// the other batches. A node that is not [durable](Config::durable) has no storage.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or if a storage is unreadable or holds invalid data.

@@ -29,11 +29,13 @@ pub struct Explanation<C> {
     pub live: Vec<Dot>,
     /// The timestamp of the stored write. Set only in a last-writer-wins store.
     pub time: Option<Timestamp>,
-    /// The causal context of the key: the dots of this partition that a read of the key at this
-    /// node observes.
+    /// The causal context of the key: the dots that this node counts as seen for the key. It also
+    /// contains dots of writes to the partition's other keys. A write to this key is obsolete if
+    /// its dot is in `known` but not in `live`.
     pub known: CausalContext,
-    /// The dots in `known` that apply only to a key range around this key, and not yet to all keys
-    /// of the partition.
+    /// The dots in `known` that this node counts as seen only for a key range that contains this
+    /// key, and not yet for the whole partition. Such dots come from deltas that cover only one key
+    /// or key range.
     pub beyond_base: CausalContext,
     /// The reasons why the key's tombstone has not been purged, or `None` if the key has no
     /// tombstone.
@@ -49,12 +51,13 @@ pub struct TombstoneReport {
     /// The incarnations that block the purge, each with the reason. Such an incarnation may still
     /// issue a write with a lower timestamp, or has issued writes that this node has not received.
     pub held_back_by: Vec<(ReplicaId, HeldBack)>,
-    /// The replicas that have an incarnation unknown to this node, in ascending order. The unknown
-    /// incarnation is either the replica's first one in a new cluster, or a previous one.
+    /// The nodes that block the purge because this node does not know all of their incarnations
+    /// (replica IDs), in ascending order. This node either has not heard of the listed node's first
+    /// incarnation in a new cluster, or has missed one of its previous incarnations.
     pub unheard_of: Vec<NodeId>,
-    /// This node's clock value, if the clock has not yet passed the tombstone's timestamp. In a
-    /// store whose clients supply the timestamps, the value is the node's garbage-collection
-    /// watermark.
+    /// This node's clock value, if the clock blocks the purge because it has not yet passed the
+    /// tombstone's timestamp. In a store whose clients supply the timestamps, the value is the
+    /// node's garbage-collection watermark.
     pub own_clock: Option<Timestamp>,
     /// Whether clients supply the timestamps and this node has no garbage-collection watermark. The
     /// node keeps all tombstones until [`Partition::handle_horizon`] sets one.

@@ -23,8 +23,8 @@ impl Partition {
 }
 
 impl<P: Policy> Partition<P> {
-    /// Returns the configuration that this partition was started with. Its replication factor and
-    /// quorums follow the [layout](crate::layout).
+    /// Returns the configuration that this partition was started with. A [layout
+    /// change](crate::layout) updates the replication factor and the quorums in it.
     pub const fn config(&self) -> &Config {
         &self.cx.config
     }
@@ -77,8 +77,8 @@ impl<P: Policy> Partition<P> {
         self.cx.members.stable()
     }
 
-    /// Returns the nodes whose clocks are ahead by more than the drift bound, each with its lead in
-    /// milliseconds.
+    /// Returns the nodes whose clocks are ahead by more than the drift bound (`drift_bound_ms` of
+    /// [`ClockKind::Hybrid`](crate::ClockKind::Hybrid)), each with its lead in milliseconds.
     ///
     /// A peer is listed if its clock is that far ahead of this node's clock. This node is listed if
     /// its clock is that far ahead of a majority of the replicas. In that case this node rejects
@@ -91,8 +91,9 @@ impl<P: Policy> Partition<P> {
     /// Serves a read at level `One` from local state, without modifying the partition.
     ///
     /// `floor` holds the session's causal dependencies. Returns `None` if this node has not
-    /// received all of them, or if the key has a [deadline](Policy::deadline). The read then needs
-    /// other replicas or the time, so pass it to [`handle_request`](Self::handle_request).
+    /// received all of them, or if the key has a [deadline](Policy::deadline). In the first case
+    /// the read needs other replicas, and in the second it needs the current time to check for
+    /// expiry. After `None`, pass the read to [`handle_request`](Self::handle_request).
     ///
     /// # Errors
     /// Fails if the node is not serving requests, or if the session depends on writes that are

@@ -36,16 +36,17 @@ pub struct Counters {
     pub tombstones_purged: u64,
     /// Number of times this node took a new replica ID.
     pub incarnations: u64,
-    /// Number of times this node abandoned its replica ID although its data was known to be
-    /// complete. This happens when peers report writes or incarnations of this node of which the
-    /// node has no record.
+    /// Number of times this node gave up its replica ID and rejoined without a full recovery,
+    /// because it had lost no data. The node does this when a message attributes to it a write that
+    /// it did not issue, or a later incarnation than its current one.
     pub names_given_up: u64,
-    /// Number of merged deltas that left a key range with more causal context than the rest of the
-    /// map.
+    /// Number of merged deltas that increased [`Status::exceptions`]: the number of key ranges for
+    /// which this node has seen dots that it has not yet seen for the whole partition.
     pub exceptions_left: u64,
     /// Number of linearizable reads that wrote their result back to a quorum before replying.
     pub write_backs: u64,
-    /// Number of gossip probes whose digest differed from the digest of this node's causal context.
+    /// Number of times a gossip peer sent a digest of its causal context (a *probe*) that differed
+    /// from this node's digest. The node then requests the entries that it lacks from that peer.
     pub probes_differed: u64,
     /// Number of times this node established that it holds all surviving writes of the replicas'
     /// previous incarnations.
@@ -63,8 +64,8 @@ pub struct Counters {
     /// on a different checksum.
     pub damages_given_up: u64,
     /// Number of times this node discarded all its data because it had started from an outdated
-    /// disk. Such a disk predates a data loss, and holds writes that the cluster has since declared
-    /// lost.
+    /// disk. Such a disk holds writes that the cluster has since declared permanently lost, for
+    /// example because the disk was thought to be destroyed.
     pub old_disks_given_up: u64,
     /// Number of acknowledgements discarded because the replica that sent them has since lost its
     /// data.
@@ -89,22 +90,29 @@ pub struct Counters {
     pub session_waits: u64,
     /// Number of request messages retransmitted because no reply arrived in time.
     pub messages_sent_again: u64,
-    /// Number of received timestamps, from peers' clocks or from entries, that were ahead by more
-    /// than the drift bound. The local clock did not advance to them.
+    /// Number of received timestamps, from peers' clocks or from entries, that were ahead of this
+    /// node's wall clock by more than the [drift bound](crate::ClockKind::Hybrid). The local clock
+    /// did not advance to them.
     pub times_ahead: u64,
     /// Number of writes rejected because this node's clock was too far ahead of a majority of the
     /// replicas.
     pub refused_by_clock: u64,
-    /// Number of rounds of atomic operations that this node completed as their coordinator.
+    /// Number of consensus rounds for [atomic operations](crate::Mode::Atomic), such as
+    /// compare-and-set, that this node completed as the coordinator. One round can serve several
+    /// operations on the same key.
     pub atomic_rounds: u64,
-    /// Number of rounds of atomic operations that this node restarted because of contention.
+    /// Number of consensus rounds for [atomic operations](crate::Mode::Atomic), such as
+    /// compare-and-set, that this node restarted as the coordinator because of competing
+    /// operations.
     pub ballots_refused: u64,
-    /// Number of writes and write-backs that this replica did not confirm because an atomic
-    /// operation had started.
+    /// Number of writes and write-backs that this replica did not acknowledge because it had
+    /// promised an [atomic operation](crate::Mode::Atomic), such as a compare-and-set, to
+    /// acknowledge no write ordered before that operation.
     pub fenced_writes: u64,
     /// Number of writes to large values that this node sent as a delta.
     pub deltas_sent: u64,
-    /// Number of deltas that this replica could not join because it lacked an earlier write.
+    /// Number of writes to large values that arrived as a delta, and that this replica rejected
+    /// because it lacked an earlier write on which the delta depends.
     pub deltas_refused: u64,
     /// Number of expired keys that this node removed.
     pub keys_expired: u64,
@@ -197,7 +205,8 @@ pub struct Status {
     /// The dots in `context` that every replica has received, excluding permanently lost writes.
     /// See [`Partition::stable`].
     pub stable: crdt::CausalContext,
-    /// Number of key ranges for which the node has causal context in addition to `context`.
+    /// Number of key ranges for which the node has seen dots that are not yet in
+    /// [`context`](Self::context), the causal context common to all keys.
     pub exceptions: usize,
     /// Number of keys that hold a value or a tombstone.
     pub entries: usize,
