@@ -311,13 +311,14 @@ pub trait Backend: Send + Sync + 'static {
 /// The result of [`Backend::raise_horizon`]: which nodes now reject writes at or below a timestamp.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HorizonReport {
-    /// The requested timestamp. A node that already had a later horizon keeps that one.
+    /// The requested garbage-collection watermark (the *horizon*). A node whose watermark was
+    /// already higher keeps its own.
     #[serde(serialize_with = "as_number")]
     pub horizon: Timestamp,
     /// The nodes that confirmed the horizon.
     pub raised: Vec<NodeId>,
-    /// The nodes that did not confirm the horizon. No tombstone is purged until these nodes have
-    /// raised their horizon too.
+    /// The nodes that did not confirm the new garbage-collection watermark. Tombstones up to that
+    /// watermark are purged only once these nodes have raised theirs too.
     pub silent: Vec<NodeId>,
 }
 
@@ -415,13 +416,16 @@ pub struct NodeStatus {
     /// The number of deleted keys that are still stored as tombstones.
     pub tombstones: usize,
     /// A description of the writes that the node has seen. With one partition, it is the causal
-    /// context, such as `<1:500, 2:20>`. With more partitions, it is a count.
+    /// context, such as `<1:500, 2:20>`: writes 1 to 500 of replica 1 and 1 to 20 of replica 2.
+    /// With more partitions, it is a count of the writes.
     ///
-    /// Notes may follow, each after a semicolon. Read them with [`membership`](Self::membership),
-    /// [`is_upgrade_pending`](Self::is_upgrade_pending) and [`impairments`](Self::impairments).
+    /// Notes on the node's condition may follow in the same string, each after a semicolon. Read
+    /// them with [`membership`](Self::membership), [`is_upgrade_pending`](Self::is_upgrade_pending)
+    /// and [`impairments`](Self::impairments).
     pub context: String,
-    /// The number of key ranges in which the node has seen more writes than in the rest of the
-    /// partition. Each such range needs its own causal context.
+    /// The number of key ranges that need their own causal context, summed over the node's
+    /// partitions. For such a range, the node has seen writes that are not yet in the causal
+    /// context common to all keys of the partition.
     pub exceptions: usize,
     /// The number of recent writes in the node's replication logs.
     pub log_entries: usize,

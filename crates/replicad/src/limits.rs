@@ -33,10 +33,11 @@ pub struct Limits {
     pub max_connections_per_address: usize,
     /// The number of password attempts from one IP address that may be in progress together.
     ///
-    /// Once a client has sent the right password, the node recognises it at once, without the slow
-    /// Argon2 hash. An attacker can therefore tell that a guess is wrong as soon as the reply is
-    /// delayed, and this setting limits how many guesses can be tested that way at a time. Further
-    /// attempts from that address wait, even those with the right password.
+    /// After the first successful login, the node accepts the right password immediately, and only
+    /// wrong passwords go through the slow Argon2 hash. A delayed reply therefore tells an attacker
+    /// that a guess is wrong before the hash has finished. This setting limits how many guesses can
+    /// be tested that way at a time. At the limit, further attempts from the same address wait,
+    /// even those with the right password.
     pub max_guesses_per_address: usize,
     /// The timeout for the TLS handshake. A client then has the same time to authenticate.
     pub handshake_timeout: Duration,
@@ -51,9 +52,9 @@ pub struct Limits {
     /// reading from the connection. For commands with several keys, this number also limits how
     /// many of their keys are in flight.
     pub max_pipeline: usize,
-    /// The most bytes of commands in flight on one connection, including the replies that the front
-    /// end produces without a request to the store. At the limit, the node stops reading from the
-    /// connection.
+    /// The most bytes of commands in flight on one connection. Replies that need no access to the
+    /// store, such as that of `ECHO`, count towards this limit too. At the limit, the node stops
+    /// reading from the connection.
     ///
     /// Replies are sent in order, so the result of a read may have to wait for earlier replies.
     /// Such results have a separate budget of the same size. The node drops a result that does not
@@ -64,9 +65,9 @@ pub struct Limits {
     /// Further large commands wait, so that they do not queue up in front of small ones. The node
     /// does not read from their connections meanwhile.
     pub max_long_bytes: usize,
-    /// The longest pause between two large commands or replies (64 KiB or more), across all
-    /// connections. The node pauses only while small requests wait for the CPU. Zero disables the
-    /// pauses.
+    /// The longest pause that the node inserts between two large commands or replies (64 KiB or
+    /// more), across all connections. The pauses leave CPU time for small requests, and occur only
+    /// while such requests wait for the CPU. Zero disables the pauses.
     pub max_long_pause: Duration,
     /// The most bytes of large commands (64 KiB or more) that are partially received or waiting to
     /// start, on all connections together. The node rejects a command that does not fit, because

@@ -10,15 +10,17 @@ use super::schedule::Schedule;
 use super::swarm::{Faults, draw};
 use super::system::System;
 
-/// A feature of [upgraded](crate::Node::handle_upgraded) nodes. It selects the client workload and
-/// the guarantees to check.
+/// A feature to simulate, which selects the client workload and the guarantees to check. Each
+/// feature needs [upgraded](crate::Node::handle_upgraded) nodes: nodes that have been told that no
+/// node runs version 0.1.0.
 ///
-/// Runs have the faults of [`run_seed`](super::run_seed), three or five replicas of each key, and
-/// nodes that forward requests. In a third of the runs, the nodes are upgraded one by one while
-/// clients use them. Unless the feature's documentation says otherwise, a run ends by removing all
-/// keys. No replica may then keep any entry, tombstone or other state of those keys. In a run
-/// without faults, no request may fail, except that an atomic operation may preempt a plain write
-/// at level `Linearizable`.
+/// Runs inject the same kinds of fault as [`run_seed`](super::run_seed). They have three or five
+/// replicas of each key, and nodes that forward requests. In a third of the runs, the nodes are
+/// upgraded one by one while clients use them. Unless the feature's documentation says otherwise, a
+/// run ends by removing all keys. No replica may then keep any entry, tombstone or other state of
+/// those keys. In a run without faults, every request must succeed, with one exception: a plain
+/// write at level `Linearizable` may fail with `Preempted` because of a concurrent atomic
+/// operation.
 ///
 /// ```
 /// use replica::sim::{Campaign, Feature};
@@ -72,8 +74,8 @@ impl Feature {
 
     /// Runs the simulation that `seed` determines, and returns its report and its schedule.
     ///
-    /// The run ignores the fields `system`, `spread` and `fanout` of `campaign`. Only
-    /// [`Siblings`](Self::Siblings) uses `retries`.
+    /// The run ignores the fields `system`, `spread` and `fanout` of `campaign`. It uses
+    /// `campaign.retries` only if the feature is [`Siblings`](Self::Siblings).
     #[inline]
     pub fn record_seed(self, seed: u64, campaign: &Campaign) -> (Report, Schedule) {
         let (schedule, faults) = self.draw(seed, campaign);

@@ -42,13 +42,15 @@ const BURST: usize = 12;
 /// `feature` selects the clients and the guarantees to check. If it is `None`, [`Campaign::system`]
 /// selects them. The cluster starts with one to five nodes. Operators add, remove and replace
 /// nodes, change quorums, zones and weights, cancel changes, and declare nodes dead. The run also
-/// has the faults of [`run_seed`](super::run_seed).
+/// injects the same kinds of fault as [`run_seed`](super::run_seed).
 ///
-/// After the faults, every change must end, all nodes must have the same layout, and only replicas
-/// may hold data. In a run without faults, no write may be lost. A request may then fail only
-/// because an atomic operation preempted it, or because its timestamp is not above the
-/// garbage-collection watermark. A forwarded write at level `Sloppy` may report the watermark error
-/// as an unknown outcome.
+/// Once the faults have ended, every layout change must end, all nodes must have the same layout,
+/// and only a partition's replicas may hold its data.
+///
+/// In a run without faults, no write may be lost. In such a run, a request may fail only because an
+/// atomic operation preempted it, or because its timestamp is not above the garbage-collection
+/// watermark. A forwarded write at level `Sloppy` may report the watermark error as an unknown
+/// outcome.
 ///
 /// ```
 /// use replica::sim::{Campaign, record_layout_seed};

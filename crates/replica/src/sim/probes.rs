@@ -26,7 +26,8 @@ impl Probes {
         self.course = self.course.plus(report.course);
     }
 
-    /// Returns the name of each path with the number of times that the runs took it.
+    /// Returns the name of each counted code path or fault, with the number of times that it
+    /// occurred in the simulation runs.
     pub fn all(&self) -> Vec<(&'static str, u64)> {
         let mut all = of_nodes(self.counters);
         all.extend(self.disks.paths());
@@ -37,17 +38,20 @@ impl Probes {
         all
     }
 
-    /// Returns the names of the paths that the store `system` can take but that no run took.
+    /// Returns the names of the code paths and faults that are possible in the store `system` but
+    /// occurred in no simulation run.
     pub fn missing(&self, system: System) -> Vec<&'static str> {
         self.missing_among(|path| applies(system, path))
     }
 
-    /// Returns the names of the paths that matter to `feature` but that no run took.
+    /// Returns the names of the code paths and faults that simulation runs of `feature` should
+    /// cover but that occurred in no run.
     pub fn missing_of(&self, feature: Feature) -> Vec<&'static str> {
         self.missing_among(|path| FAULT_PATHS.contains(&path) || paths_of(feature).contains(&path))
     }
 
-    /// Returns the names of the paths that matter to layout changes but that no run took.
+    /// Returns the names of the code paths and faults that simulation runs with layout changes
+    /// should cover but that occurred in no run.
     pub fn missing_of_layouts(&self) -> Vec<&'static str> {
         self.missing_among(|path| FAULT_PATHS.contains(&path) || is_of_layouts(path))
     }

@@ -24,7 +24,7 @@ pub struct Report {
     pub disk_faults: DiskFaults,
     /// Statistics on the writes that had an idempotency key.
     pub named: NamedWrites,
-    /// Counts of other events in the run, such as node pauses and frozen clocks.
+    /// Counts of miscellaneous events in the run, such as node pauses and frozen clocks.
     pub course: Course,
     /// The staleness of each read at level `One`, in order of completion.
     pub lags: Vec<Lag>,
@@ -34,13 +34,14 @@ pub struct Report {
     pub nodes: u32,
     /// Whether the cluster converged after all faults had ended.
     pub converged: bool,
-    /// The statistics of each sync interval from the end of all faults until convergence.
+    /// The statistics of each anti-entropy interval (`Config::sync_interval_ms`) from the end of
+    /// all faults until convergence.
     pub rounds: Vec<Round>,
     /// The time from the end of all faults until convergence, in virtual milliseconds. It is a
-    /// whole number of sync intervals.
+    /// whole number of anti-entropy intervals (`Config::sync_interval_ms`).
     pub converge_ms: u64,
-    /// Number of sync intervals that the cluster needed to converge again after the final liveness
-    /// check, which issues new writes through the nodes.
+    /// Number of anti-entropy intervals that the cluster needed to converge again after the final
+    /// liveness check. That check issues new writes once all faults have ended.
     pub live_rounds: usize,
     /// Number of messages sent.
     pub messages: u64,
@@ -120,11 +121,12 @@ counts! {
         pub lost_tails: u64 => "lost tails",
         /// Number of restarts from an older image of the node's disk.
         pub rollbacks: u64 => "disks rolled back",
-        /// Number of `rollbacks` that happened while the cluster was active, with requests pending,
-        /// messages in flight and faults enabled.
+        /// Number of restarts from an older disk image that happened while the cluster was active,
+        /// with requests pending, messages in flight and faults enabled.
         pub rollbacks_under_way: u64 => "disks rolled back under way",
-        /// Number of partitions in which a rolled-back node was required to detect the rollback,
-        /// because peers knew of writes or incarnations that its disk lacked.
+        /// Number of times that the simulator checked that a node had detected its restart from an
+        /// older disk image. It checks each partition in which peers knew of writes or incarnations
+        /// that the image lacked.
         pub rollbacks_noticed: u64 => "disks rolled back and noticed",
     }
 }
@@ -174,9 +176,10 @@ pub struct Course {
     pub live_retries: u64,
     /// Counts of the events of layout changes.
     pub layouts: LayoutChanges,
-    /// Number of writes and acknowledgements that were sent in a batch with an earlier one. Nodes
-    /// batch in all [`Shipped`](super::Shipped) runs. In other runs they batch only if they are
-    /// upgraded and the seed is at least 1,000,000.
+    /// Number of writes and acknowledgements that were added to an earlier message instead of being
+    /// sent on their own. Nodes batch in all [`Shipped`](super::Shipped) runs. In other runs they
+    /// batch only if they are [upgraded](crate::Node::handle_upgraded) and the seed is at least
+    /// 1,000,000.
     pub batched: u64,
     /// The count of each of the `DOCUMENT_PATHS`.
     pub(super) documents: [u64; DOCUMENT_PATHS.len()],
@@ -207,13 +210,15 @@ impl Course {
 }
 
 counts! {
-    /// Counts of the plans and of the steps of layout changes in a simulation run.
+    /// Counts of the layout changes that operators proposed in a simulation run (*plans*), and of
+    /// the events during those changes.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
     #[non_exhaustive]
     pub struct LayoutChanges {
         /// Number of plans that the nodes agreed on.
         pub plans_agreed: u64 => "plans agreed",
-        /// Number of plans that were refused, for example because they were stale.
+        /// Number of proposed layout changes (*plans*) that the cluster refused, for example
+        /// because they were based on an outdated layout.
         pub plans_refused: u64 => "plans refused",
         /// Number of plans whose outcome the operator did not learn.
         pub plans_unknown: u64 => "plans of unknown outcome",
@@ -229,18 +234,20 @@ counts! {
         pub switches_with_faults: u64 => "switches during faults",
         /// Number of times that the replication factor or a quorum of a partition changed.
         pub quorum_changes: u64 => "switches to other quorums",
-        /// Number of partitions whose change was cancelled while their new replicas were copying.
+        /// Number of partitions whose layout change was cancelled while their new replicas were
+        /// still copying the data.
         pub copies_cancelled: u64 => "copies cancelled",
-        /// Number of partitions that finished a change although a leaving replica was dead and had
-        /// not handed over its writes.
+        /// Number of partitions that finished a layout change although a leaving replica had been
+        /// declared dead and had not handed its writes over to the new replicas.
         pub settled_without_dead: u64 => "settled without a dead replica",
         /// Number of nodes that were removed from the layout.
         pub nodes_removed: u64 => "nodes removed",
         /// Number of cluster members whose machine stopped permanently.
         pub members_destroyed: u64 => "members destroyed",
-        /// Number of times that a node lost data while a change was running.
+        /// Number of times that a node lost data while a layout change was in progress.
         pub losses_during_changes: u64 => "losses of data during changes",
-        /// Number of times that a running node adopted a layout and skipped the previous version.
+        /// Number of times that a running node adopted a layout more than one version newer than
+        /// the layout that it had.
         pub versions_skipped: u64 => "layout versions skipped",
     }
 }

@@ -286,10 +286,11 @@ pub struct Schedule {
     /// Whether clients vary the consistency levels of their reads and writes.
     ///
     /// If set, clients of the causal store may also request only one session guarantee, or none,
-    /// depending on the seed. In the sibling store, the results of reads are also checked.
+    /// depending on the seed. In the sibling store, the simulator then also checks the values that
+    /// reads return. In the timestamped store, it also raises garbage-collection watermarks.
     pub mixes: bool,
-    /// Whether the nodes manage a [layout](crate::layout). The field `node` then describes the
-    /// initial layout.
+    /// Whether the cluster's [layout](crate::layout) (its nodes, replicas and quorums) can change
+    /// during the run. If so, the configuration in the field `node` gives only the initial layout.
     pub layouts: bool,
     /// Whether the nodes run as in [`Simulation::shipped`](super::Simulation::shipped).
     pub shipped: bool,

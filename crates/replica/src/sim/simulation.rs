@@ -148,8 +148,9 @@ enum Queued<P: Simulated> {
 impl<P: Simulated> Simulation<P> {
     /// Creates a new cluster in which every node is up and empty.
     ///
-    /// The nodes have a fixed layout and are not [upgraded](Self::upgrade_all). To test what a
-    /// deployed cluster runs, use [`shipped`](Self::shipped).
+    /// The nodes have a fixed layout. Until they are [upgraded](Self::upgrade_all), they behave as
+    /// if some node might still run version 0.1.0. To test what a deployed cluster runs, use
+    /// [`shipped`](Self::shipped).
     ///
     /// # Panics
     /// Panics if the configuration is invalid.
@@ -160,9 +161,9 @@ impl<P: Simulated> Simulation<P> {
     /// Creates a new cluster whose nodes run as those of `replica-runtime` and `replicad` do.
     ///
     /// The nodes are [upgraded](Node::handle_upgraded), [batch their writes](Node::batch_writes)
-    /// and [hedge their reads](Node::hedge_reads). Unless they gossip, they also manage a
-    /// [layout](crate::layout). They keep their data over a restart only if [`Config::durable`] is
-    /// set.
+    /// and [hedge their reads](Node::hedge_reads). Except in the gossip store, they also support
+    /// changes of the [layout](crate::layout). They keep their data over a restart only if
+    /// [`Config::durable`] is set.
     ///
     /// # Panics
     /// Panics if the configuration is invalid.

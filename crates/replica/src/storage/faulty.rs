@@ -35,7 +35,8 @@ impl CommitFault {
 
 /// The effect that a simulated crash has on the commits that have not been flushed.
 ///
-/// All unflushed commits returned `Ok`, except that the last one may have failed with
+/// The unflushed commits are those in the write cache of a [`FaultyStorage`]. The cache holds
+/// commits that returned `Ok`. Its last entry may instead be a commit that failed with
 /// [`CommitFault::Whole`] or [`CommitFault::Prefix`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CrashFault {
@@ -56,8 +57,9 @@ pub enum CrashFault {
 
 /// The probabilities of the random faults of a [`FaultyStorage`], in thousandths.
 ///
-/// The three commit rates must add up to at most 1000, and so must the three crash rates. The
-/// remaining commits and crashes have no fault.
+/// The commit rates (`commit_gone`, `commit_whole`, `commit_prefix`) must add up to at most 1000,
+/// and so must the crash rates (`lose_tail`, `tear`, `skip`). The remaining commits and crashes
+/// have no fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FaultRates {
     /// Commits per thousand that fail and [write nothing](CommitFault::Gone).
@@ -234,7 +236,8 @@ impl<S: Storage> FaultyStorage<S> {
 
     /// Simulates a crash with a randomly chosen fault, and returns that fault.
     ///
-    /// The crash is always clean unless [`with_seed`](Self::with_seed) has enabled random faults.
+    /// The fault is always [`CrashFault::Clean`], which loses nothing, unless
+    /// [`with_seed`](Self::with_seed) has enabled random faults.
     ///
     /// # Errors
     /// Fails if the underlying storage fails.

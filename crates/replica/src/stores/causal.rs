@@ -73,8 +73,8 @@ impl CausalStore {
     /// may be up to 1 MiB.
     ///
     /// # Errors
-    /// Fails if `nodes` is out of range, or if `replication_factor` is 0 or
-    /// greater than `nodes`.
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `replication_factor`
+    /// is 0 or greater than `nodes`.
     pub fn new(nodes: u32, replication_factor: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {
             config.clock = ClockKind::Hybrid {
@@ -153,7 +153,8 @@ impl CausalSession {
         self
     }
 
-    /// Sets the size limit of the session token, counted in ranges of dots. The default is
+    /// Sets the size limit of the session token, counted in ranges of dots (runs of consecutive
+    /// write IDs). Operations fail while the token is over the limit. The default is
     /// [`Session::MAX_RANGES`].
     #[must_use]
     pub fn with_max_ranges(mut self, max_ranges: usize) -> Self {

@@ -278,8 +278,8 @@ impl<C: Codec<Update>> Node<C> {
     /// ones.
     ///
     /// # Errors
-    /// Fails if no node of this store can have produced `vector_clock`, or if the update exceeds a
-    /// limit.
+    /// Fails if the update exceeds a limit, or if `vector_clock` is invalid: it does not have one
+    /// entry per node, is all zeros, or counts more writes by this node than this node has made.
     pub fn receive_update(
         &self,
         key: String,
@@ -299,8 +299,8 @@ impl<C: Codec<Update>> Node<C> {
     /// Versions are merged as in [`receive_update`](Self::receive_update).
     ///
     /// # Errors
-    /// Fails if no node of this store can have produced the update's vector clock, or if the update
-    /// exceeds a limit.
+    /// Fails if the update exceeds a limit, or if its vector clock is invalid: it does not have one
+    /// entry per node, is all zeros, or counts more writes by this node than this node has made.
     pub fn receive(&self, update: Update) -> Result<bool, UpdateError> {
         self.limits.check_content(&update.key, &update.value)?;
         let (entries, nodes) = (update.vector_clock.len(), self.nodes);

@@ -9,10 +9,11 @@ use crate::policies::expiring::{self, ExpiringValue};
 use crate::policies::register::{self, Register, RegisterWrite, StepResult};
 use crate::policies::table::{self, Table};
 
-/// A policy whose operations are lists of steps, with one typed reply for each step.
+/// A [`Policy`] whose operations are lists of *steps*: reads and writes of one key, such as a put
+/// or an increment. Each step has one typed reply.
 ///
-/// [`NodeHandle::run`] executes steps. For a session or a timeout, put the
-/// [command](Self::command) into your own [`Request`], and pass its outcome to
+/// [`NodeHandle::run`] executes steps. To use a session or a timeout, build a [`Request`] from
+/// [`command`](Self::command) instead, execute it, and pass its outcome to
 /// [`replies`](Self::replies).
 pub trait StepPolicy: Policy {
     /// One step of an operation.
@@ -45,8 +46,8 @@ impl<P: StepPolicy> NodeHandle<P> {
     /// ```
     ///
     /// # Errors
-    /// See [`RequestError`]. If the error [may take effect](RequestError::may_take_effect), running
-    /// the steps again may execute them twice.
+    /// See [`RequestError`]. If [`RequestError::may_take_effect`] returns `true`, the steps may
+    /// take effect despite the error, so running them again may execute them twice.
     ///
     /// # Panics
     /// Panics if the policy cannot decode its own reply.

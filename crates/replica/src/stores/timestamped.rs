@@ -67,13 +67,13 @@ impl TimestampedStore {
     ///
     /// `owners` is the replication factor. It defaults to `(nodes + 1) / 2`.
     ///
-    /// The default for three or four nodes is 2. Only one of two replicas acknowledges a write, so
-    /// the write is lost if that node loses its data before it has sent the write on. A replication
-    /// factor of 3 or more prevents that.
+    /// The default for three or four nodes is 2. With two replicas, the write quorum is one node,
+    /// so the write is lost if that node loses its data before it has sent the write on. A
+    /// replication factor of 3 or more prevents that.
     ///
     /// # Errors
-    /// Fails if `nodes` is out of range, or if `owners` is 0 or greater than
-    /// `nodes`.
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `owners` is 0 or
+    /// greater than `nodes`.
     pub fn new(nodes: u32, owners: Option<u32>) -> Result<Self, ClusterError> {
         Self::with_mode(nodes, owners, ReadMode::Quorum)
     }
@@ -83,8 +83,8 @@ impl TimestampedStore {
     /// `owners` is the replication factor. See [`new`](Self::new) for its default.
     ///
     /// # Errors
-    /// Fails if `nodes` is out of range, or if `owners` is 0 or greater than
-    /// `nodes`.
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `owners` is 0 or
+    /// greater than `nodes`.
     pub fn with_mode(
         nodes: u32,
         owners: Option<u32>,

@@ -41,7 +41,8 @@ pub struct HeldKey {
     /// The key's causal context, such as `<1:500, 2:20>`: all writes that the replica has seen. A
     /// write to the key that is included here but not in `live` has been replaced.
     pub known: String,
-    /// The nodes that prevent the key's tombstone from being purged, or `None` without a tombstone.
+    /// The nodes that prevent the key's tombstone from being purged, or `None` if the key has no
+    /// tombstone.
     pub tombstone_held_back_by: Option<Vec<NodeId>>,
 }
 
@@ -50,7 +51,8 @@ pub struct HeldKey {
 pub struct LiveEvent {
     /// The node that issued the write.
     pub node: NodeId,
-    /// The replica ID that the node had at that time, in the format of `replicad status`.
+    /// The replica ID under which the node issued the write, formatted as `replicad status` prints
+    /// it.
     pub incarnation: String,
     /// The sequence number of the write, counted per incarnation and partition.
     pub counter: u64,

@@ -60,8 +60,8 @@ impl NodeStatus {
         Impairment::ALL.into_iter().filter(is_named).collect()
     }
 
-    /// Returns whether the node is newer than version 0.1.0, and still waits for other nodes to be
-    /// upgraded.
+    /// Returns whether the node runs a version newer than 0.1.0 but does not yet know that all
+    /// other nodes do. Until it knows, it does not offer the features that version 0.1.0 lacks.
     pub fn is_upgrade_pending(&self) -> bool {
         self.causal_context().ends_with(UPGRADE_PENDING)
     }

@@ -41,10 +41,12 @@ pub struct PartitionSum {
     pub space: Space,
     /// The ID of the partition.
     pub partition: u32,
-    /// A hexadecimal hash of the causal context, which identifies the writes that the node has
-    /// seen. Replicas with the same hash and no `exceptions` must have the same `checksum`.
+    /// A hexadecimal hash of the partition's causal context: the set of writes that the node has
+    /// seen. Two replicas with the same hash must have the same `checksum` if `exceptions` is 0 on
+    /// both.
     pub known: String,
-    /// The number of key ranges in which the node has seen writes beyond that causal context.
+    /// The number of key ranges in which the node has seen writes that are not in the
+    /// partition-wide causal context. The hash in `known` does not cover those writes.
     pub exceptions: usize,
     /// A hexadecimal checksum of the partition's data.
     pub checksum: String,

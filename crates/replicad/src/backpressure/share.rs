@@ -88,10 +88,12 @@ struct Allowed {
     refusals: Arc<()>,
 }
 
-/// A token that stands for a read reply that did not fit into its [`Allowance`].
+/// A token for a read whose reply was dropped because it did not fit into the connection's memory
+/// budget ([`Allowance`]). The read must be repeated.
 ///
 /// Hold the token until the read has been repeated. While any clone exists, the allowance also
-/// refuses later replies, which could otherwise be older than the repeated read.
+/// refuses the replies to later reads. Otherwise a later read could return older data than the
+/// repeated read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal(Aside<Arc<()>>);
 

@@ -173,8 +173,9 @@ impl Settings {
 
     /// Returns the options for connections to other nodes, and loads the certificates for them.
     ///
-    /// The fields `cluster` and `terms` are `None`. The caller sets `cluster` from the data
-    /// directory, and the node sets `terms` when it starts.
+    /// In the result, `cluster` (the cluster ID) and `terms` (the settings that all nodes must
+    /// share) are `None`. The caller sets `cluster` from the data directory, and the node sets
+    /// `terms` when it starts.
     ///
     /// # Errors
     /// If a certificate cannot be used, or is not that of this node.

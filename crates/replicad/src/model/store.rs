@@ -48,7 +48,8 @@ pub struct StoreRequest {
     /// that this context covers. With `None`, it replaces or removes all values that the
     /// coordinator holds. Last-writer-wins strings ignore the context.
     pub context: Option<CausalContext>,
-    /// The timeout in milliseconds, if it is shorter than the store's own.
+    /// The request's timeout in milliseconds. The store's configured request timeout applies
+    /// instead if this is `None` or longer.
     pub timeout_ms: Option<u64>,
     /// The memory permit that the request holds until it completes.
     pub share: Share,
@@ -98,9 +99,10 @@ impl StoreRequest {
 
 /// A read or write of one key.
 ///
-/// A removal affects only the data that its coordinator holds, which may lack acknowledged writes.
-/// To remove those too, first read the key at a level that observes them. Then pass the reply's
-/// [`seen`](StoreAnswer::seen) to [`StoreRequest::after`], so that the coordinator fetches them.
+/// A removal affects only the data that its coordinator holds, and the coordinator may lack some
+/// acknowledged writes. To remove those writes too, first read the key at a consistency level that
+/// observes them. Then pass the reply's [`seen`](StoreAnswer::seen) to [`StoreRequest::after`], so
+/// that the coordinator fetches those writes before it executes the removal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Reads a string.
@@ -325,7 +327,8 @@ pub struct Effect {
     pub removed: usize,
 }
 
-/// The kinds of value that a key holds, except for hashes. [`Kinds`] includes those.
+/// Which of a string, a counter and a set a key holds. [`Kinds`] also reports whether the key holds
+/// a hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Contents {
     /// A string, or siblings.
@@ -358,7 +361,7 @@ impl Contents {
 pub struct ScannedKey {
     /// The key.
     pub key: Bytes,
-    /// The kinds of value under the key. There is at least one.
+    /// Which of a string, a counter and a set the key holds. It holds at least one of them.
     pub contents: Contents,
 }
 

@@ -85,12 +85,14 @@ impl AnyProcessNode {
 
 impl<S: StringPolicy> ProcessNode<S> {
     /// Connects to the other nodes, and returns the node and a future that starts it. The node
-    /// rejects requests until that future completes. `bootstrap` proposes a new cluster.
+    /// rejects requests until that future completes. If `bootstrap` is set, the node proposes to
+    /// its peers that they form a new cluster.
     ///
-    /// The node advertises its own entry in `transport.peers` to its peers, or else
-    /// `transport.listen`. If `dir` has [accepted an invitation](NodeDir::accept), the invitation
-    /// replaces the other entries of `transport.peers`, as well as the configured number of nodes,
-    /// the quorums and the number of partitions.
+    /// The address that the node advertises to its peers is its own entry in `transport.peers`, or
+    /// `transport.listen` if it has no entry. If `dir` has [accepted an
+    /// invitation](NodeDir::accept) to join an existing cluster, the invitation replaces the other
+    /// entries of `transport.peers`, as well as the configured number of nodes, the quorums and the
+    /// number of partitions.
     ///
     /// # Errors
     /// Fails if the peer address cannot be bound, or if the options contradict each other or the

@@ -58,7 +58,8 @@ pub enum PeerMessage<S: StringPolicy> {
 pub struct RequestName {
     /// The node that received the request from the client.
     pub node: NodeId,
-    /// The request's number on that node. It is unique until the node restarts.
+    /// The number that the node which received the request from the client assigned to it. It is
+    /// unique on that node until the node restarts.
     pub number: u64,
 }
 

@@ -129,8 +129,8 @@ impl<P: Simulated> SimNode<P> {
 }
 
 impl<P: Simulated> Simulation<P> {
-    /// Crashes `node`. The node keeps its disk, so it loses all its data only if it is not
-    /// configured to be durable.
+    /// Crashes `node`. The node loses its memory and keeps its disk. Its data therefore survives
+    /// only if `Config::durable` is set.
     #[doc(alias = "crash")]
     pub fn fail(&mut self, node: NodeId) {
         // The queued inputs of a paused node are lost.
@@ -319,8 +319,9 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Lets the recovering `node` finish recovery from fewer replicas than normal, as an operator
-    /// command would. See [`Node::handle_accept_loss`].
+    /// Lets the recovering `node` finish recovery from fewer replicas than normal, at the risk of
+    /// losing acknowledged writes. This simulates an operator command. See
+    /// [`Node::handle_accept_loss`].
     pub fn accept_loss(&mut self, node: NodeId) {
         self.input(node, |node, now| node.handle_accept_loss(now));
     }
@@ -331,8 +332,8 @@ impl<P: Simulated> Simulation<P> {
         self.input(node, |node, now| node.handle_horizon(horizon, now));
     }
 
-    /// Tells `node` that all nodes are upgraded, unless it is down or paused. See
-    /// [`Node::handle_upgraded`].
+    /// Tells `node` that no node runs version 0.1.0, so that it can use the newer features. Does
+    /// nothing if `node` is down or paused. See [`Node::handle_upgraded`].
     pub fn upgrade(&mut self, node: NodeId) {
         self.is_ever_upgraded = true;
         if !self.is_paused(node) {

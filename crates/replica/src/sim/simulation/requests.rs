@@ -6,7 +6,8 @@ use crate::sim::history::{Action, Operation};
 use crate::sim::oracle::Simulated;
 
 impl<P: Simulated> Simulation<P> {
-    /// Submits a client request to `node` without recording it in the history.
+    /// Submits a client request to `node`. The request is not recorded in the history of client
+    /// operations, so the consistency check of that history does not cover it.
     pub fn ask(&mut self, node: NodeId, request: Request<P::Write>) -> Ticket {
         self.next_request += 1;
         let id = RequestId(self.next_request);

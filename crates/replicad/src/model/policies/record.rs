@@ -23,10 +23,11 @@ pub(crate) use read::REPLY_ITEM_BYTES;
 pub use step::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, ScanRange};
 pub use write::RecordWrite;
 
-/// The policy of [`Space::Types`]: a counter, a set or a hash that can expire.
+/// The conflict-resolution policy of the keyspace [`Space::Types`], in which each key holds a
+/// counter, a set or a hash, and can expire.
 ///
-/// `Records` is a superset of [`Types`](super::Types), the policy of version 0.1.0. The states and
-/// writes of that policy have the same postcard encoding in both, so a store needs no migration.
+/// `Records` is a superset of [`Types`](super::Types), the policy of version 0.1.0. Every state and
+/// write of `Types` has the same postcard encoding under `Records`, so a store needs no migration.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -35,14 +36,14 @@ pub use write::RecordWrite;
 /// | adding and removing a member, or writing and removing a field | the member or field stays |
 /// | two writes of a field | the later write by the coordinators' clocks |
 /// | a write and an increment of a field | the write |
-/// | an increment and a removal of a field | that node's latest increment alone |
+/// | an increment and a removal of a field | the incrementing node's latest increment alone |
 /// | writes of different kinds | a counter hides a set, and both hide a hash |
 ///
 /// [`Expiring`] states the rules for deadlines.
 ///
 /// The hash merges differently from [`FieldMap`](replica::policies::table::FieldMap), which is the
-/// recommended map for library users. Here a write of a field wins over a concurrent increment. In
-/// a `FieldMap`, a put of an integer and a concurrent increment add up.
+/// recommended map for library users. In `Records`, a write of a field wins over a concurrent
+/// increment. In a `FieldMap`, a put of an integer and a concurrent increment add up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Records;
 

@@ -49,7 +49,8 @@ pub enum TypedWrite {
 
 /// The write of the [`Types`] policy: a [`TypedWrite`] that records its [`Effect`] when applied.
 ///
-/// The effect stays on the node that applies the write. The encoding is that of the [`TypedWrite`].
+/// The effect is not serialised, so only the node that applies the write can read it. A `MadeWrite`
+/// is encoded exactly like its [`TypedWrite`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 #[deprecated(note = "use `RecordWrite`, the write of `Records`")]

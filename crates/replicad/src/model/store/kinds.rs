@@ -21,7 +21,8 @@ pub struct Kinds {
     pub hash: bool,
 }
 
-/// A page of the keys of the local replica, or of the cluster.
+/// One page of the result of a key scan. The scan covers either one node's keys or those of the
+/// whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyPage {

@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock};
 
 use crate::backpressure::Aside;
 
-/// A check that travels with a request for a string, and finds out whether the same key has a
-/// *record*: a counter, set or hash.
+/// A check that is attached to a read or write of a string, and finds out whether the same key also
+/// has a *record*: a counter, set or hash.
 ///
-/// A replica that has no record says so in its reply to the request for the string. A command that
-/// finds no string then needs no second read in the keyspace of records. Keep a clone of the probe,
-/// and call [`absence`](Self::absence) once the request has succeeded.
+/// Strings and records are in separate keyspaces, so a command that finds no string would need a
+/// second read to rule out a record. The probe saves that read: a replica that has no record
+/// reports this in its reply to the request for the string. Keep a clone of the probe, and call
+/// [`absence`](Self::absence) once the request has succeeded.
 ///
 /// | Request | An absence means |
 /// |---|---|
@@ -26,8 +27,9 @@ struct Probe {
     absence: OnceLock<Absence>,
 }
 
-/// The result of a [`RecordProbe`] which found that a key has no counter, set or hash. A session
-/// records it like the result of a read in [`Space::Types`](super::Space::Types).
+/// The result of a [`RecordProbe`] which found that a key has no counter, set or hash. A client
+/// session must add it to its dependencies, as it would the result of a read in the keyspace
+/// [`Space::Types`](super::Space::Types).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Absence {
@@ -38,15 +40,18 @@ pub struct Absence {
 }
 
 impl RecordProbe {
-    /// Creates a probe for a session whose reads in [`Space::Types`](super::Space::Types) must
-    /// observe `floor`. Without a session, use [`default`](Self::default).
+    /// Creates a probe for a client session. `floor` holds the writes that the session's reads of
+    /// counters, sets and hashes ([`Space::Types`](super::Space::Types)) must observe. Without a
+    /// session, use [`default`](Self::default).
     pub fn after(floor: Floor) -> Self {
         let absence = OnceLock::new();
         Self(Aside(Arc::new(Probe { floor, absence })))
     }
 
-    /// Returns the finding that the key has no record. `None` means only that the record must be
-    /// read: it may exist, or too few replicas have reported on it.
+    /// Returns `Some` if the probe established that the key has no counter, set or hash.
+    ///
+    /// `None` is inconclusive: such a value may exist, or too few replicas have reported on it. The
+    /// caller must then read the key in [`Space::Types`](super::Space::Types).
     pub fn absence(&self) -> Option<&Absence> {
         self.0.0.absence.get()
     }

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::KeyPage;
 
-/// A page of one node's keys, and the partitions that the page covers.
+/// One node's contribution to a key scan of the whole cluster: a page of its keys, and the
+/// partitions from which it listed them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodePage {

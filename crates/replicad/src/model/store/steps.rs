@@ -35,18 +35,23 @@ pub struct StepRequest {
     pub level: Level,
     /// The session's causal dependencies in the keyspace of the steps.
     pub floor: Floor,
-    /// The timeout in milliseconds, if it is shorter than the store's own.
+    /// The request's timeout in milliseconds. The store's configured request timeout applies
+    /// instead if this is `None` or longer.
     pub timeout_ms: Option<u64>,
-    /// The most bytes of members, fields and values in the results of all record steps together.
-    /// The memory of a step's items also counts against the steps that follow it.
-    /// A node that forwards the request lowers the limit to what a peer message can carry.
+    /// The most bytes of members, fields and values in the results of all steps on a counter, set
+    /// or hash together.
+    ///
+    /// After the first 1,024 members, fields and values, each one also reduces the limit for later
+    /// steps by 128 bytes, to account for its memory overhead. A node that forwards the request
+    /// lowers the limit to what a peer message can carry.
     pub max_reply_bytes: usize,
     /// The memory permit that the request holds until it completes.
     pub share: Share,
-    /// The budget for replies that wait to be sent to the client. See [`StepResults::Later`].
+    /// The memory budget for replies that wait to be sent to the client. See [`StepResults::Later`]
+    /// for what happens when it is exhausted.
     pub allowance: Allowance,
-    /// A probe that also checks whether the key has a counter, set or hash. Only steps on a string
-    /// use the probe.
+    /// An optional check of whether the key also has a counter, set or hash, which saves a separate
+    /// read. It is ignored unless the steps operate on a string.
     pub probe: Option<RecordProbe>,
     /// Whether `floor` comes from a read of the key's record at `level`. A replica then executes
     /// steps on the record without reading it again, and so in the order of their arrival.

@@ -3,7 +3,8 @@
 use replica::NodeId;
 use std::fmt;
 
-/// The reason why a cluster does not offer the features that version 0.1.0 lacks.
+/// The error for a feature that needs every node to run a version later than 0.1.0. It lists the
+/// nodes that still run 0.1.0 or whose version is unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NotUpgraded {

@@ -21,9 +21,10 @@ const NO_REPLICA: ReplicaId = ReplicaId(0);
 
 /// The state of one key under the [`Records`](super::Records) policy.
 ///
-/// A cell without a hash and a [`Lifetime`] is encoded as a [`StoredRecord`]: a counter and a set.
-/// Any other cell is encoded as a marker, followed by the counter, the set, the hash and the
-/// lifetime. The marker is a counter with one empty count of replica 0.
+/// A cell that has neither a hash nor a [`Lifetime`] (its expiry state) is encoded as a
+/// [`StoredRecord`]: a counter and a set. Any other cell is encoded as a marker, followed by the
+/// counter, the set, the hash and the lifetime. The marker is a counter whose only entry is an
+/// empty count for replica ID 0. No node has that ID, so a decoder can tell the two forms apart.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct RecordCell(pub(super) State);
 

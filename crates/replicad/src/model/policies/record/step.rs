@@ -130,13 +130,14 @@ pub enum RecordReply {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RecordSummary {
-    /// The kinds of value. They are empty if the key is absent.
+    /// Which of a counter, a set and a hash the key holds. No flag is set if the key is absent.
     pub kinds: Kinds,
     /// The value of the counter, if there is one.
     pub counter: Option<i64>,
     /// The deadline in milliseconds since the Unix epoch, if there is one.
     pub deadline_ms: Option<u64>,
-    /// The time from the execution of the step until the deadline, by the coordinator's clock.
+    /// The milliseconds that remained until the key's deadline when the coordinator read the key,
+    /// by the coordinator's clock. `None` if the key has no deadline.
     pub ttl_ms: Option<u64>,
 }
 
@@ -172,7 +173,8 @@ impl RecordStep {
     /// a new step, and executes these as two reads.
     pub(crate) const IF_COUNTER: [Self; 2] = [Self::CounterGet, Self::CounterGet];
 
-    /// Returns what the coordinator must know about the key before it executes this step.
+    /// Returns whether this step only reads the key ([`Mode::Read`]), writes it without reading it
+    /// first ([`Mode::Blind`]), or reads it and then writes it ([`Mode::AfterRead`]).
     ///
     /// An increment of a hash field first reads the key from other replicas. Otherwise it could add
     /// to a value that an acknowledged write has replaced, and would be lost with that value.
@@ -190,8 +192,9 @@ impl RecordStep {
         }
     }
 
-    /// Returns the mode of a list of steps. For a list that mixes reads and writes, the coordinator
-    /// reads the key before it executes the steps.
+    /// Returns the [`mode`](Self::mode) that all of `steps` share, or [`Mode::Read`] for an empty
+    /// list. If their modes differ, returns [`Mode::AfterRead`]: the coordinator reads the key
+    /// before it executes the steps.
     pub fn mode_of(steps: &[Self]) -> Mode {
         let modes = steps.iter().map(Self::mode);
         let common = modes.reduce(|a, b| if a == b { a } else { Mode::AfterRead });
