@@ -54,8 +54,8 @@ pub trait Clear: Cell {
 /// Removes from the store every event that the change `edit` has observed, unless its dot is in
 /// `spared`.
 ///
-/// This also removes tombstones and other events that the type keeps to record a deletion, so it is
-/// meant for garbage collection. To delete a value, call [`Clear::clear_except`] instead.
+/// This also removes tombstones and other events that the type keeps to record a deletion. To
+/// delete a value, call [`Clear::clear_except`] instead.
 ///
 /// Takes O(n log n) time for a store with n events.
 pub fn remove_observed<S: DotStore>(edit: &mut Edit<'_, S>, spared: &CausalContext) {

@@ -21,8 +21,8 @@ const SLOT_BITS: u32 = 10;
 /// significant bit, a timestamp consists of 42 bits of milliseconds since 2020-01-01 UTC, a 12-bit
 /// logical counter and a 10-bit node slot (a number that identifies the node). The counter
 /// overflows into the milliseconds, so a high event rate never causes an error. If the physical
-/// clock jumps back, the hybrid clock advances only by its counter until physical time has caught
-/// up.
+/// clock jumps back, the hybrid clock advances only by its counter and by observed timestamps until
+/// physical time has caught up.
 ///
 /// The caller passes in physical time, in milliseconds since the Unix epoch. A time before 2020 is
 /// treated as the start of 2020.

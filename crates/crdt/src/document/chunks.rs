@@ -54,6 +54,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// `stored_len` is the current size of the store in bytes. The chunk contains the whole
     /// document, instead of only the changes, in these cases:
     ///
+    /// - `saved` is the default save point, or comes from another handle.
     /// - `stored_len` is not the size that `saved` expects, because the store was cleared or an
     ///   append was torn.
     /// - The chunks that were appended since the last whole chunk take at least 16 KiB, and at

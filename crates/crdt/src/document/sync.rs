@@ -152,8 +152,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// If a peer that uses [`Format::Compact`] refuses a change, this handle stops sending changes
     /// to that peer, but still receives the peer's changes. `sync_message` then returns
     /// [`DocumentError::RefusedByPeer`] in place of `None`. Keep calling: the handle sends its
-    /// changes again after a local edit or a change from another peer, and when either device
-    /// restarts or calls [`forget_peer`](Self::forget_peer).
+    /// changes again after any change that did not come from that peer, such as a local edit, and
+    /// when either device restarts or calls [`forget_peer`](Self::forget_peer).
     ///
     /// # Over HTTP
     ///

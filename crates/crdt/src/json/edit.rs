@@ -42,8 +42,8 @@ impl Edit<'_, Json> {
     ///   it has a key and `value` is an object with a different key or none.
     /// - Items that occur several times are matched in order, and are never moved.
     /// - A number, boolean, plain string or `null` is overwritten by one that takes its place.
-    /// - A string field of an inserted item is stored as a `Text` if the items that this call
-    ///   removes held only `Text`s, and no plain strings, in that field.
+    /// - An inserted string, or a string field of an inserted item, is stored as a `Text` if the
+    ///   items that this call removes from that array held `Text`s, and no plain strings, there.
     ///
     /// # Errors
     /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the

@@ -40,8 +40,8 @@ const ROUND_TRIPS: usize = 8;
 /// - The concatenated incremental saves from [`Document::changes_since`] reopen as that state too.
 /// - Sync messages deliver the sender's state.
 /// - An [`Observer`]'s patches turn the old view into the new view.
-/// - Without remote changes, [undo and redo](crate::undo) revisit the earlier views. After a remote
-///   change, undo and redo only have to pass the other checks in this list.
+/// - Without remote changes, [undo and redo](crate::undo) revisit the earlier views. Undo and
+///   redo of an edit from before a remote change only have to obey the other laws.
 ///
 /// ```
 /// use crdt::{RecordList, Text};

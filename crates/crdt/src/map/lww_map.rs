@@ -35,8 +35,8 @@ use crate::store::Horizon;
 /// **Invariants.** The map contains no tombstone at or below `p`. A new write at or below `p` has
 /// no effect.
 ///
-/// **Cost.** Lookups and writes take O(log n). A join makes one pass over both maps, or takes O(m
-/// log n) if the other map has a much smaller size m. Entries are stored in chunks that clones
+/// **Cost.** Lookups and writes take O(log n). A join makes one pass over both maps, or takes
+/// O(m log n) if the other map has a much smaller size m. Entries are stored in chunks that clones
 /// share, and a join skips shared chunks. The map stores a timestamp for each key, and a tombstone
 /// for each removed key until it is purged. The [`difference`](Difference::difference) to a map
 /// with a lower `p` contains every entry at or below this map's `p`.

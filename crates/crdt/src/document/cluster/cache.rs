@@ -42,8 +42,7 @@ pub enum Output {
 /// A node's in-memory copy of an open document, which serves the devices that are connected to that
 /// node.
 ///
-/// After passing the cache a message, a reply or a tick, call [`poll`](Self::poll) until it returns
-/// `None`.
+/// After each call that changes the cache, call [`poll`](Self::poll) until it returns `None`.
 #[derive(Debug)]
 pub struct Cache {
     contents: Box<dyn AnyContents>,

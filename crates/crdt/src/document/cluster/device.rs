@@ -42,8 +42,8 @@ pub enum Action {
 /// The client's state machine, which syncs documents with any node of a cluster. All times in its
 /// methods are milliseconds of a monotonic clock.
 ///
-/// Call [`poll`](Self::poll) until it returns `None` after passing in a frame, a token or a
-/// failure, after each edit of a document, and at the [`deadline`](Self::deadline).
+/// Call [`poll`](Self::poll) until it returns `None` after each call that changes the device, after
+/// each edit of a document, and at the [`deadline`](Self::deadline).
 #[derive(Debug)]
 pub struct Device<H> {
     documents: BTreeMap<String, H>,

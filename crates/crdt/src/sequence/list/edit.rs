@@ -70,7 +70,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
     /// Moves the item at index `from` so that its index becomes `to`. The item keeps its ID.
     ///
     /// If the same item is moved concurrently, only one of the moves decides its position, and that
-    /// may be the other move.
+    /// may be the other move. Every move that this change has not observed counts as concurrent.
     ///
     /// # Errors
     /// [`PositionError::OutOfRange`] if there is no item at `from` or at `to`.
