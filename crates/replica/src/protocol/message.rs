@@ -269,7 +269,7 @@ pub enum Message<C = StoredCell> {
     ///   unread. The replica replies with [`Message::Superseded`].
     ///
     /// If the reply to another node's write depends on a round that is still running, the replica
-    /// first waits for the outcome of that round.
+    /// first waits a limited time for the outcome of that round.
     Prepare {
         /// The number that the coordinator assigned to this round.
         read: u64,
@@ -447,9 +447,10 @@ impl<C> Message<C> {
         }
     }
 
-    /// Returns whether this kind of message is too new for release 0.1.0 of this crate. A replica
-    /// sends such a message only after its driver has reported that [no node runs that
-    /// release](crate::Partition::handle_upgraded).
+    /// Returns whether a replica sends this kind of message only after its driver has reported that
+    /// [no node runs release 0.1.0](crate::Partition::handle_upgraded) of this crate.
+    ///
+    /// Returns `false` for `Message::Hint`, although release 0.1.0 cannot read that message either.
     pub const fn needs_upgrade(&self) -> bool {
         matches!(
             self,

@@ -154,8 +154,8 @@ impl CausalSession {
     }
 
     /// Sets the size limit of the session token, counted in ranges of dots (runs of consecutive
-    /// write IDs). Operations fail while the token is over the limit. The default is
-    /// [`Session::MAX_RANGES`].
+    /// write IDs). An operation fails if the token is still over the limit after pruning. The
+    /// default is [`Session::MAX_RANGES`].
     #[must_use]
     pub fn with_max_ranges(mut self, max_ranges: usize) -> Self {
         self.session = self.session.with_max_ranges(max_ranges);

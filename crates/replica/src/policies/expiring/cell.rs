@@ -113,8 +113,9 @@ impl<S: Clear> Expiring<S> {
         !self.store.has_value() && !self.is_bottom()
     }
 
-    /// Applies `change` to the cell's value, and records the current time `unix_ms` as the time of
-    /// the write. Returns `true` if the cell changed.
+    /// Applies `change` to the cell's value at the current time `unix_ms`. If `change` adds an
+    /// event, the cell records that time as the time of the write. Returns `true` if the cell
+    /// changed.
     ///
     /// `change` returns whether it changed the value. An expired value is removed first. If the
     /// cell then has no value, the new value has no deadline. Otherwise the value keeps its

@@ -52,9 +52,9 @@ use crate::policies::replies;
 pub struct Table;
 
 impl Table {
-    /// The size limit of the reply to one operation, in bytes of keys and values. Each entry of a
-    /// scan counts 8 more bytes. Once a reply has reached this size, the operation's remaining gets
-    /// and scans fail.
+    /// The size limit of the reply to one operation, in bytes. A get counts its value. Each entry
+    /// of a scan counts its key, its value and 8 more bytes. Once a reply has reached this size,
+    /// the operation's remaining gets and scans fail.
     pub const MAX_REPLY_BYTES: usize = 1 << 20;
 }
 

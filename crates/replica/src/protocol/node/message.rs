@@ -129,9 +129,10 @@ impl<C, W> NodeMessage<C, W> {
         }
     }
 
-    /// Returns whether this kind of message is too new for release 0.1.0 of this crate. A node
-    /// sends such a message only after its driver has reported that [no node runs that
-    /// release](Node::handle_upgraded).
+    /// Returns whether a node sends this kind of message only after its driver has reported that
+    /// [no node runs release 0.1.0](Node::handle_upgraded) of this crate.
+    ///
+    /// Returns `false` for `Message::Hint`, although release 0.1.0 cannot read that message either.
     pub const fn needs_upgrade(&self) -> bool {
         match self {
             Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),

@@ -53,7 +53,8 @@ pub struct TombstoneReport {
     pub held_back_by: Vec<(ReplicaId, HeldBack)>,
     /// The nodes that block the purge because this node does not know all of their incarnations
     /// (replica IDs), in ascending order. This node either has not heard of the listed node's first
-    /// incarnation in a new cluster, or has missed one of its previous incarnations.
+    /// incarnation in a new cluster, or has missed one of its previous incarnations. A replica that
+    /// is leaving the partition is listed too, because it sends no low watermark.
     pub unheard_of: Vec<NodeId>,
     /// This node's clock value, if the clock blocks the purge because it has not yet passed the
     /// tombstone's timestamp. In a store whose clients supply the timestamps, the value is the

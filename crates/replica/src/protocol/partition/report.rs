@@ -102,7 +102,7 @@ pub struct Counters {
     /// operations on the same key.
     pub atomic_rounds: u64,
     /// Number of consensus rounds for [atomic operations](crate::Mode::Atomic), such as
-    /// compare-and-set, that this node restarted as the coordinator because of competing
+    /// compare-and-set, that this node restarted as the coordinator, usually because of competing
     /// operations.
     pub ballots_refused: u64,
     /// Number of writes and write-backs that this replica did not acknowledge because it had
