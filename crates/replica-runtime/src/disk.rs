@@ -10,7 +10,8 @@
 //! The store records which node it belongs to and how that node last stopped, in the same
 //! transactions as the data. From this record, [`Store::standing`] tells three cases apart:
 //!
-//! - The data is complete. The node keeps its incarnation, and so its replica ID.
+//! - The data is complete. The node keeps its incarnation, and so its replica ID, unless it uses
+//!   gossip or the store may be a copy.
 //! - The data may lack writes. The node starts a new incarnation, and uses the data only to shorten
 //!   its recovery.
 //! - The store has no data.

@@ -31,8 +31,9 @@ pub enum Standing {
     HeadStart(HeadStart),
 }
 
-/// The reason why a node's stored data may lack writes that the node has made. The node must then
-/// start a new incarnation (take a new replica ID), and uses the data only to shorten its recovery.
+/// The reason why a node's stored data may lack writes that the node has acknowledged or sent to a
+/// peer. The node must then start a new incarnation (take a new replica ID), and uses the data only
+/// to shorten its recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadStart {
     /// The node did not shut down cleanly while its sync policy was not `Always`. This reason also

@@ -92,7 +92,8 @@ impl Host {
     /// Returns a plan that applies `change` to the node's current layout. Changes nothing.
     ///
     /// If a member has no address in the layout and this node knows one, the plan records that
-    /// address.
+    /// address. The plan omits an address that another member has. It adds no addresses if they
+    /// would change which partitions move.
     ///
     /// # Errors
     /// Fails if the node has no current layout, if the change is impossible or unsafe, or if the

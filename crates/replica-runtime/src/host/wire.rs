@@ -70,7 +70,8 @@ pub fn encode_pieces(message: &impl WireFormat, min_bytes: usize) -> Frame {
 }
 
 /// Decodes a received frame. If the frame has at least 64 KiB and one value fills more than half of
-/// it, that value shares the frame's buffer instead of being copied.
+/// it, that value normally shares the frame's buffer instead of being copied. The value is still
+/// copied in some cases, for example if the message also has an empty value.
 ///
 /// # Errors
 /// Fails if the frame is not exactly one message.

@@ -62,8 +62,9 @@ struct Options<'a> {
 /// [`RequestError::ExecuteNotOffered`](replica::RequestError::ExecuteNotOffered).
 ///
 /// If a reachable replica has a record of an earlier attempt, a retry returns that attempt's
-/// result. Otherwise the retry executes the write, but only if all replicas confirm that they have
-/// no such record. See [`Request::retry_of`].
+/// result, once enough replicas have stored the write to meet the level. Otherwise the retry
+/// executes the write, but only if all replicas confirm that they have no such record. See
+/// [`Request::retry_of`].
 #[derive(Debug)]
 pub struct IdempotencyKey {
     id: OperationId,
