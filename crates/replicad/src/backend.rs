@@ -44,9 +44,9 @@ pub trait Backend: Send + Sync + 'static {
     fn submit(&self, request: StoreRequest) -> PendingAnswer;
 
     /// Submits a request for a string like [`submit`](Self::submit), and also checks whether the
-    /// key holds a counter, set or hash. If it holds none, the node records that in `probe`, so the
-    /// caller need not read the other keyspace. The default implementation leaves `probe`
-    /// unchanged.
+    /// key holds a counter, set or hash. If the node establishes that it holds none, the node
+    /// records that in `probe`, so the caller need not read the other keyspace. The default
+    /// implementation leaves `probe` unchanged.
     fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
         let _ = probe;
         self.submit(request)
@@ -317,8 +317,8 @@ pub struct HorizonReport {
     pub horizon: Timestamp,
     /// The nodes that confirmed the horizon.
     pub raised: Vec<NodeId>,
-    /// The nodes that did not confirm the new garbage-collection watermark. Tombstones up to that
-    /// watermark are purged only once these nodes have raised theirs too.
+    /// The nodes that did not confirm the new garbage-collection watermark. A tombstone is purged
+    /// only once every replica of its key has a watermark at or above the tombstone's timestamp.
     pub silent: Vec<NodeId>,
 }
 
