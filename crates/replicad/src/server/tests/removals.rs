@@ -198,13 +198,14 @@ async fn a_failed_connection_submits_no_more_writes_but_a_closed_one_does() {
     }
 }
 
-const COMMANDS: [&str; 16] = [
+const COMMANDS: [&str; 17] = [
     "DEL #",
     "DEL # b",
     "SREM # x",
     "SREM # x y",
     "SADD # x y",
     "SET # v",
+    "SET # 1",
     "INCR #",
     "GET #",
     "SMEMBERS #",
@@ -270,7 +271,7 @@ fn check_pipeline(commands: &str, forwards: bool, mode: ClusterMode) {
 
 #[test]
 fn increment_behind_a_waiting_write_of_another_key_writes_like_one_at_a_time() {
-    let commands = "SET b v\nSREM b x\nSREM a x\nINCR b\n";
+    let commands = "SET b 1\nSREM b x\nSREM a x\nINCR b\n";
     check_pipeline(commands, false, Upgraded);
 }
 
