@@ -62,7 +62,8 @@ impl Edit<'_, Json> {
     ///
     /// An object's key is the first field in `keys` that the object has and that is not `null`.
     /// This applies to arrays at any depth. If `keys` is empty, items match only if their contents
-    /// are equal. Pass an empty slice if `id` is a row number and so does not identify an item.
+    /// are equal. `set` uses the keys `id`, `_id` and `uuid`, so pass an empty slice if such a
+    /// field is only a row number and does not identify an item.
     ///
     /// ```
     /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
