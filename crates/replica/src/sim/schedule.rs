@@ -235,7 +235,9 @@ pub enum Step {
     FailAdoption {
         /// The node whose commits fail.
         node: NodeId,
-        /// A bit mask. Batch `i` reaches the disk if bit `i % 8` is set.
+        /// A bit mask. Batch `i` reaches the disk if bit `i % 8` is set. If the layout's own batch
+        /// fails, the others fail too in two cases: the layout is the initial one, or the node is
+        /// the only replica of the key that stores the layout.
         committed: u8,
     },
     /// Virtual time advances until the first node has adopted a new layout.

@@ -1,8 +1,8 @@
 //! Layout changes under faults, with the clients of every store and feature.
 
 use replica::sim::{
-    Campaign, Feature, Probes, Report, Schedule, Shipped, SimConfig, Simulation, System,
-    record_layout_seed, shrink,
+    Campaign, Edit, Feature, Probes, Report, Schedule, Shipped, SimConfig, Simulation, Step,
+    System, record_layout_seed, shrink,
 };
 use replica::{Command, Config, NodeId};
 
@@ -148,4 +148,42 @@ fn wiped_sole_node_waits_across_restarts_until_its_loss_is_accepted_once() {
     simulation.fail(node);
     simulation.recover_with(node).expect("the disk is intact");
     assert!(serves(&mut simulation));
+}
+
+#[test]
+fn sole_replica_of_the_layout_stores_no_partition_after_its_agreement_has_failed() {
+    let [one, two, three] = [1, 2, 3].map(NodeId);
+    let mut config = Config::new(one, 1);
+    config.partitions = 2;
+    config.audit_interval_ms = 1_000;
+    config.restart_patience_ms = u64::MAX;
+    config.durable = true;
+    let mut schedule = Schedule::new(System::Linearizable, 1596, config);
+    schedule.feature = Some(Feature::Atomic);
+    (schedule.layouts, schedule.shipped) = (true, true);
+    let plan = |node, edit, name| Step::Plan {
+        node,
+        edits: vec![edit],
+        name,
+    };
+    // The layout's batch comes first and fails. The mask would let the second batch through.
+    let failure = Step::FailAdoption {
+        node: two,
+        committed: 0b1010,
+    };
+    schedule.steps = vec![
+        (36, Step::Boot(two)),
+        (54, plan(one, Edit::Replace(one, two), 1)),
+        (55, Step::Apply { node: one, name: 1 }),
+        (840, Step::Run { ms: 400 }),
+        (987, Step::Boot(three)),
+        (1021, plan(two, Edit::Add(three), 2)),
+        (1022, Step::Apply { node: one, name: 2 }),
+        (1090, Step::Run { ms: 5 }),
+        (1367, failure),
+        (1376, Step::Run { ms: 400 }),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+    assert!(report.disk_faults.failed_commits > 0, "{report}");
 }

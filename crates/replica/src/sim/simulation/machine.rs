@@ -89,9 +89,13 @@ impl<P: Simulated> SimNode<P> {
                 node.handle_storage_failure(*partition, &error, dropped);
                 ready.outputs.extend(node.take_ready().outputs);
                 is_durable = false;
-                // The driver must stop at the layout. Later layouts test that nodes cope without that.
+                // A driver must stop once the layout's batch has failed. The simulator continues,
+                // to test that nodes cope anyway. They can only if the layout is durable elsewhere,
+                // and for the only replica of the layout key, the failed commit was the agreement.
                 let is_first = node.layout().is_some_and(|layout| layout.version() == 0);
-                skips_rest |= is_first && *partition == PartitionId::LAYOUT;
+                let replicas = self.layout.as_ref().map(|l| l.owners(PartitionId::LAYOUT));
+                let is_sole_replica = replicas == Some(vec![node.config().node]);
+                skips_rest |= (is_first || is_sole_replica) && *partition == PartitionId::LAYOUT;
             }
         }
         self.has_failed |= !is_durable;
