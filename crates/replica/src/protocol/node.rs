@@ -202,7 +202,8 @@ impl<P: Policy> Node<P> {
     }
 
     /// Takes the pending state changes and outputs of all partitions. The driver must make the
-    /// changes durable before it sends the outputs.
+    /// changes durable before it sends the outputs. If the layout's batch fails, the driver MUST
+    /// NOT commit the other batches; see [`open`](Self::open).
     pub fn take_ready(&mut self) -> NodeReady<P> {
         let (mut persist, mut outputs) = (Vec::new(), Vec::new());
         self.take_batches(&mut persist);
