@@ -133,7 +133,7 @@ impl fmt::Display for TombstoneReport {
         for node in &self.unheard_of {
             writeln!(
                 f,
-                "  held back by {node}: not all of its incarnations are known here"
+                "  held back by {node}: it is leaving, or not all of its incarnations are known here"
             )?;
         }
         if self.no_horizon {

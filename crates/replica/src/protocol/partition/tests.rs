@@ -112,7 +112,7 @@ fn tombstone_is_free_only_if_nothing_holds_it_back() {
     ];
     let words = [
         "by node 2",
-        "by node 3",
+        "by node 3: it is leaving, or not all of its incarnations",
         "by the own clock",
         "no horizon is set",
         "does not serve",
