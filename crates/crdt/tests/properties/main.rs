@@ -14,18 +14,14 @@ mod types;
 
 use proptest::test_runner::Config;
 
-/// Whether `tests/full` is running. `cargo test` is not optimised and runs a sample.
+/// Whether `tests/full` is running. `cargo test` is not optimised, and searches smaller scopes.
 fn is_full() -> bool {
     std::env::var_os("FULL_TESTS").is_some()
 }
 
 /// Returns how many cases to run of a property that runs `full` cases when `PROPTEST_CASES` is 256.
 fn cases(full: u32) -> u32 {
-    let of_256 = if is_full() {
-        Config::default().cases
-    } else {
-        12
-    };
+    let of_256 = Config::default().cases;
     let cases = (u64::from(full) * u64::from(of_256)).div_ceil(256);
     u32::try_from(cases).unwrap_or(u32::MAX)
 }
