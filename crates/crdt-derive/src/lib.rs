@@ -18,7 +18,8 @@ use syn::{DeriveInput, Error, parse_macro_input};
 ///
 /// Each field must implement the `Crdt` trait: `Register`, `MvCell`, `Counter`, `Text`, `List`, a
 /// causal set or flag, an `OrMap`, or another derived struct. Read a field directly. Change it
-/// through the method of the same name on `Edit`. For an optional field, use `Optional<T>`.
+/// through the method of the same name on `Edit`. For an optional field, use `Optional<T>`. For a
+/// `Lattice`, or a type with your own merge function, use `Merged<T>`.
 ///
 /// The macro also takes an enum with such fields. `OneOf<Enum>` is then the CRDT; its documentation
 /// has an example.

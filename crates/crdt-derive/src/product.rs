@@ -20,12 +20,16 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
     let supertraits = quote! {
         ::core::clone::Clone + ::core::fmt::Debug + ::core::default::Default + ::core::cmp::Eq
     };
-    let own_bounds = input.bounds(&[&syn::parse2(this.clone())?], &supertraits);
-    let bounds = quote!(#predicates #field_bounds #own_bounds);
+    // With `for`, a false bound is no compile error, so `requirement` reports the only one.
+    let bounds = quote!(#predicates #field_bounds for<'__a> #this: #supertraits,);
+    let requirement = (syntax.generics.params.is_empty())
+        .then(|| quote!(const _: () = #krate::derived::require_standard_traits::<#this>();));
     let members = input.fields.iter().map(|field| &field.member);
     let types = input.fields.iter().map(|field| &field.ty);
     let described = input.fields.iter().map(|field| input.describe(field));
     Ok(quote! {
+        #requirement
+
         #[automatically_derived]
         impl<#generics> #krate::derived::Product for #this where #bounds {
             #[inline]
@@ -52,7 +56,6 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
             }
         }
 
-        // With `for`, a false bound is no compile error; the struct only lacks the trait.
         #[automatically_derived]
         impl<#generics> #krate::Difference for #this
         where

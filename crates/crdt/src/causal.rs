@@ -80,6 +80,8 @@ mod dot_set;
 pub(crate) mod dot_store;
 pub(crate) mod edit;
 mod forward;
+#[cfg(feature = "postcard")]
+pub(crate) mod inspect;
 mod join_error;
 mod knows;
 pub(crate) mod memory_use;

@@ -52,6 +52,9 @@ pub mod view;
 #[cfg(feature = "serde")]
 pub mod wire;
 
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
@@ -126,6 +129,7 @@ pub trait ProductVisitor<S> {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a field of a struct that derives `Crdt`",
     label = "this type, or a type nested in it, is not a CRDT that can be nested",
+    note = "for a `Lattice` such as `GSet`, or a type with your own merge function, use `Merged<{Self}>`",
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter, or instead of `PnCounter`, use `Counter`; for editable text use `Text`; for a float use `Register<Float>`",
     note = "for a collection use `List<V>`, `AddWinsSet<T>` or `OrMap<K, V>`, where `V` is a CRDT and `K` implements `Ord`, `Hash` and `Display`",
@@ -149,6 +153,20 @@ pub trait LatticeField: Lattice {}
 #[diagnostic::do_not_recommend]
 impl<T: Lattice> LatticeField for T {}
 
+/// The standard traits of a struct that derives `Lattice`, with one compile error for all of them.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` derives `Lattice`, but lacks a standard trait that a lattice needs",
+    label = "this struct must implement `Clone`, `Debug`, `Default`, `PartialEq` and `Eq`",
+    note = "write `#[derive(Clone, Debug, Default, PartialEq, Eq, Lattice)]`"
+)]
+pub trait StandardTraits {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Clone + Debug + Default + Eq> StandardTraits for T {}
+
+/// Compiles only if `T` has the [`StandardTraits`].
+pub const fn require_standard_traits<T: StandardTraits>() {}
+
 /// The bounds on a field of a type that derives `Value`, with a compile error that says what to do.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a field of a type that derives `Value`",
@@ -167,6 +185,24 @@ type Operations<F> = (fn(&F, &F) -> Ordering, fn(&F, &mut dyn Hasher));
 #[inline]
 pub fn operations<F: ValueField>() -> Operations<F> {
     (F::cmp, |field, mut state| field.hash(&mut state))
+}
+
+/// The result of `Sample::literal`.
+pub type Literal = Option<String>;
+
+/// Returns the expression for a struct or variant. The fields of a tuple have empty names.
+pub fn literal(path: &str, fields: &[(&str, Literal)]) -> Literal {
+    let mut parts = Vec::new();
+    for (name, value) in fields {
+        let separator = if name.is_empty() { "" } else { ": " };
+        parts.push(format!("{name}{separator}{}", value.as_ref()?));
+    }
+    let parts = parts.join(", ");
+    Some(match fields.first() {
+        None => path.into(),
+        Some(("", _)) => format!("{path}({parts})"),
+        Some(_) => format!("{path} {{ {parts} }}"),
+    })
 }
 
 /// The bounds on the key of a map that is a [`Crdt`].

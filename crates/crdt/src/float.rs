@@ -88,6 +88,13 @@ impl Sample for Float {
     fn sample(choices: &mut Choices) -> Self {
         Self([-0.0, 0.0, 1.5, f64::NAN][choices.pick(4)])
     }
+
+    fn literal(value: &Self) -> Option<alloc::string::String> {
+        if value.0.is_nan() {
+            return Some("crdt::Float(f64::NAN)".into());
+        }
+        Some(alloc::format!("crdt::Float({:?})", value.0))
+    }
 }
 
 #[cfg(feature = "postcard")]

@@ -3,11 +3,16 @@
 //! A failed check returns a [`LawViolation`] with the violated law as a formula, its inputs, and
 //! the results of both sides.
 //!
+//! | To test | Use |
+//! |---|---|
+//! | your own merge, messages or deltas | [`Harness`] |
+//! | a document type, such as a derived struct | `check_document` (feature `json`); your own key and value types need [`Sample`] |
+//!
+//! Most users need nothing else. The other checks serve implementers of this crate's traits:
+//!
 //! | input | function | what it checks |
 //! |---|---|---|
-//! | any type with `Clone`, `Debug`, `PartialEq` and a merge function | [`Harness`] | the merge laws and convergence; optionally deltas, a specification, invariants and an encoding |
-//! | a derived struct, or any composition of this crate's [`Crdt`](trait@crate::Crdt) types | [`check`] | all laws, on generated changes; your own key and value types need [`Sample`] |
-//! | such a type in a `Document` | `check_document` (feature `json`) | also saving, chunks, sync and patches |
+//! | a [`Crdt`](trait@crate::Crdt) type that is never saved | [`check`] | the laws of `check_document`, except saving, sync, patches and undo |
 //! | two or three states | [`check_lattice`], [`check_delta`], [`check_difference`], [`check_least_difference`] | the laws, on those states |
 //! | two states and an encoding | [`check_canonical`] | round trips, and that each state has one encoding |
 //! | a [`Subject`] | [`check_script`] on generated [`Script`]s | the specification and all laws, on the states that a script reaches |
@@ -59,11 +64,13 @@
 //! `docs/library/laws.md` in the repository covers specifications, encodings and your own
 //! generators.
 
+mod action;
 #[cfg(feature = "json")]
 mod document;
 mod generate;
 mod harness;
 mod history;
+mod lattices;
 mod report;
 mod run;
 mod script;
@@ -72,23 +79,29 @@ mod small_scope;
 #[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
 mod strategies;
 mod subject;
+mod tracker;
 mod violation;
 
-pub use crate::traits::{Choices, Generate, Sample};
+pub use crate::traits::{Choices, Generate, Sample, SampleEdit};
+pub use action::Action;
 use alloc::vec::Vec;
 #[cfg(feature = "derive")]
 pub use crdt_derive::Sample;
 #[cfg(feature = "json")]
 pub use document::{check_document, check_document_script};
+#[cfg(feature = "postcard")]
+#[doc(hidden)]
+pub use generate::check_merged_fields;
 pub use generate::{Generated, check};
-pub use harness::Harness;
+pub use harness::{Delivery, Harness};
 pub use history::{Event, History};
 pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::driver::{check_and_shrink, check_script, reached_states};
 pub use subject::{Choice, Subject};
 pub use violation::LawViolation;
-use violation::{Inputs, check_below, check_equal, check_specified, violated};
+pub(crate) use violation::check_equal;
+use violation::{Inputs, check_below, check_specified, violated};
 
 use core::cmp::Ordering;
 use core::fmt::Debug;
@@ -103,23 +116,23 @@ fn join<L: Lattice>(a: &L, b: &L) -> L {
 }
 
 /// Checks that `join` is idempotent, commutative and associative on three states.
-fn check_merge<T: PartialEq + Debug>(
+pub(crate) fn check_merge<T: PartialEq + Debug>(
     [a, b, c]: [&T; 3],
-    join: impl Fn(&T, &T) -> T,
+    join: &dyn Fn(&T, &T) -> Result<T, LawViolation>,
 ) -> Result<(), LawViolation> {
-    check_equal("idempotence", &[], ("join(a, a)", &join(a, a)), ("a", a))?;
-    let ab = join(a, b);
+    check_equal("idempotence", &[], ("join(a, a)", &join(a, a)?), ("a", a))?;
+    let ab = join(a, b)?;
     check_equal(
         "commutativity",
         &[("a", a), ("b", b)],
         ("join(a, b)", &ab),
-        ("join(b, a)", &join(b, a)),
+        ("join(b, a)", &join(b, a)?),
     )?;
     check_equal(
         "associativity",
         &[("a", a), ("b", b), ("c", c)],
-        ("join(join(a, b), c)", &join(&ab, c)),
-        ("join(a, join(b, c))", &join(a, &join(b, c))),
+        ("join(join(a, b), c)", &join(&ab, c)?),
+        ("join(a, join(b, c))", &join(a, &join(b, c)?)?),
     )
 }
 
@@ -144,7 +157,7 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
     let mut ab = a.clone();
     let grew = ab.join(b);
     let both: &Inputs<'_> = &[("a", a), ("b", b)];
-    check_merge([a, b, c], join)?;
+    check_merge([a, b, c], &|a, b| Ok(join(a, b)))?;
     let joined: &[(&str, &dyn Debug)] = &[("a", a), ("b", b), ("join(a, b)", &ab)];
     check_equal(
         "join says whether it grew",

@@ -15,7 +15,7 @@ fn modules_import_only_from_lower_modules() {
         &["map", "set", "sequence", "json"],
         // Tools for all data types.
         &["iter", "encoding", "document", "view", "undo", "laws"],
-        &["derived"],
+        &["merged", "derived"],
     ];
     layers::assert_layers("", &layers.concat());
 }

@@ -47,6 +47,7 @@
 //! | a set | [`AddWinsSet`] | an add wins over a remove | [`set`] |
 //! | items by key | [`OrMap`] | a remove keeps the edits that it has not seen | [`map`] |
 //! | data without a schema | `Json` | edits of different keys all apply | |
+//! | your own merge function, or any [`Lattice`] | `Merged` | your function combines them | |
 //!
 //! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
 //! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
@@ -65,8 +66,9 @@
 //! optional `getrandom` feature asks the operating system for random IDs.
 //!
 //! To move deltas yourself, read [`causal`], which also defines the terms and invariants, and then
-//! [`delta`]. To write your own CRDT, see [`lattice`], and test it with [`laws`]. [`clock`] has
-//! logical clocks, and [`store`] has the types that only a replicated key-value store needs.
+//! [`delta`]. To write your own CRDT, see `merged` and [`lattice`], and test it with [`laws`].
+//! [`clock`] has logical clocks, and [`store`] has the types that only a replicated key-value store
+//! needs.
 //!
 //! # Features
 //!
@@ -76,7 +78,7 @@
 //! |---|---|
 //! | `derive` | `#[derive(Crdt)]`, `#[derive(Value)]`, `#[derive(Lattice)]`, `#[derive(laws::Sample)]` and `OneOf` |
 //! | `serde` | serialisation of all data types, with validation on decoding |
-//! | `postcard` | `serde`, a versioned binary envelope format, and `Document` |
+//! | `postcard` | `serde`, a versioned binary envelope format, `Document` and `Merged` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
 //! | `json` | `postcard`, the types `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
 //! | `cluster` | `postcard`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
@@ -103,7 +105,12 @@
 )]
 
 extern crate alloc;
-#[cfg(feature = "std")]
+#[cfg(any(
+    feature = "std",
+    feature = "arbitrary",
+    feature = "proptest",
+    feature = "quickcheck"
+))]
 extern crate std;
 
 pub mod causal;
@@ -128,6 +135,8 @@ pub mod laws;
 mod layout_tests;
 pub mod map;
 mod memory_use;
+#[cfg(feature = "postcard")]
+pub mod merged;
 pub mod register;
 pub mod sequence;
 pub mod set;
@@ -160,12 +169,15 @@ pub use self::{
     set::{AddWinsSet, GSet, RemoveWinsSet},
 };
 
-#[cfg(feature = "postcard")]
-#[doc(inline)]
-pub use self::document::Document;
 #[cfg(feature = "derive")]
 #[doc(inline)]
 pub use self::document::OneOf;
+#[cfg(feature = "postcard")]
+#[doc(inline)]
+pub use self::{
+    document::Document,
+    merged::{Merge, Merged},
+};
 #[cfg(feature = "json")]
 #[doc(inline)]
 pub use self::{json::Json, sequence::RichText};

@@ -9,5 +9,5 @@ mod unit;
 #[cfg(feature = "json")]
 pub(crate) mod view;
 
-pub use sample::{Choices, Generate, Sample};
+pub use sample::{Choices, Generate, Sample, SampleEdit};
 pub use unit::Unit;

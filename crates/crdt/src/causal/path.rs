@@ -6,6 +6,8 @@ use core::fmt;
 use core::ops::Deref;
 
 use crate::causal::Dot;
+#[cfg(feature = "postcard")]
+use crate::causal::inspect::{Finding, Inspection};
 
 /// One step of a [`Path`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,6 +54,11 @@ pub struct Paths {
     current: Path,
     found: Vec<Path>,
     is_in_whole_state: bool,
+    /// If this is set, the search is for `Merged` fields and fills `findings`.
+    #[cfg(feature = "postcard")]
+    pub(crate) inspection: Option<Inspection>,
+    #[cfg(feature = "postcard")]
+    pub(super) findings: Vec<Finding>,
 }
 
 impl Paths {
@@ -72,7 +79,26 @@ impl Paths {
     /// path consists of the segments passed to the [`enter`](Self::enter) calls that are still
     /// running, outermost first.
     pub fn record(&mut self) {
+        #[cfg(feature = "postcard")]
+        if self.inspection.is_some() {
+            return;
+        }
         self.found.push(self.current.clone());
+    }
+
+    /// Adds a `Merged` field at the current path.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn record_finding(
+        &mut self,
+        dots: super::CausalContext,
+        violation: Option<(&'static str, String)>,
+    ) {
+        let path = self.current.clone();
+        self.findings.push(Finding {
+            path,
+            dots,
+            violation,
+        });
     }
 
     /// Calls `locate` with `segment` appended to the current path.

@@ -404,7 +404,21 @@ macro_rules! __impl_view {
                     _dots: &$crate::causal::CausalContext,
                 ) -> $crate::undo::Inverse<Self> {
                     ::core::iter::FromIterator::from_iter([$(
-                        $crate::derived::undo::inverse::<Self, $Field>(&$field, [_old, self], _dots)
+                        $crate::derived::undo::inverse::<Self, $Field>(
+                            &$field, [_old, self], _dots, $crate::undo::Undo::inverse,
+                        )
+                    ),*])
+                }
+
+                fn inverse_of_creation(
+                    &self,
+                    _old: &Self,
+                    _dots: &$crate::causal::CausalContext,
+                ) -> $crate::undo::Inverse<Self> {
+                    ::core::iter::FromIterator::from_iter([$(
+                        $crate::derived::undo::inverse::<Self, $Field>(
+                            &$field, [_old, self], _dots, $crate::undo::Undo::inverse_of_creation,
+                        )
                     ),*])
                 }
             }

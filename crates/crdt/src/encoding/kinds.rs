@@ -7,7 +7,7 @@ use crate::causal::{Frontier, ObjectId, ReadContext, ReplicaId, Report, Stabilit
 use crate::clock::{HybridClock, LamportClock, Timestamp};
 use crate::codec::envelope::shape::named;
 use crate::codec::envelope::{DOCUMENT_CHUNK, DOCUMENT_FILE, DOCUMENT_MESSAGE, JSON};
-use crate::codec::envelope::{KindName, ONE_OF, RICH_TEXT, STRUCT};
+use crate::codec::envelope::{KindName, MERGED, ONE_OF, RICH_TEXT, STRUCT};
 use crate::codec::{Enveloped, Shape, shape_of};
 use crate::counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter};
 use crate::delta::{Gap, Packet};
@@ -70,6 +70,7 @@ macro_rules! kinds {
             $(($kind, stringify!($name)),)*
             (OPTION, "Option"),
             (JSON, "Json"),
+            (MERGED, "Merged"),
             (ONE_OF, "OneOf"),
             (RICH_TEXT, "RichText"),
             (STRUCT, "a derived struct"),

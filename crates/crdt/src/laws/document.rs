@@ -10,11 +10,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::generate::change;
-use super::run::{Checked, Driver, Run};
+use super::run::{Checked, Driver, Run, Traits};
 use super::shrink::{attempt, shrinking};
 use super::{Choice, Choices, Event, Generate, Generated};
 use super::{History, LawViolation, Script, check_equal, check_script};
-use crate::causal::{Causal, ObjectId, ReplicaId};
+use crate::causal::inspect::{Inspection, inspect};
+use crate::causal::{Causal, CausalContext, ObjectId, ReplicaId};
 use crate::codec::Shape;
 use crate::document::{Document, Format, SavePoint};
 use crate::lattice::Lattice as _;
@@ -41,7 +42,9 @@ const ROUND_TRIPS: usize = 8;
 /// - Sync messages deliver the sender's state.
 /// - An [`Observer`]'s patches turn the old view into the new view.
 /// - Without remote changes, [undo and redo](crate::undo) revisit the earlier views. Undo and
-///   redo of an edit from before a remote change only have to obey the other laws.
+///   redo of an edit from before a remote change only have to obey the other laws. The views
+///   leave out [`Merged`](crate::Merged) fields, whose edits are not undone.
+/// - The merge function of each `Merged` field obeys the merge laws. A failure names the field.
 ///
 /// ```
 /// use crdt::{RecordList, Text};
@@ -67,7 +70,7 @@ pub fn check_document_script<T>(script: &Script) -> Result<(), LawViolation>
 where
     T: Generate + View + Undo + Shape + Serialize + DeserializeOwned,
 {
-    shrinking(script, |script| {
+    shrinking(script, &|script| {
         check_script::<Generated<T>>(script)?;
         attempt(&Devices::<T>(PhantomData), script)
     })
@@ -94,14 +97,14 @@ struct Device<T> {
 impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver for Devices<T> {
     type Replica = Device<T>;
     type State = Causal<T>;
+    type Delta = Causal<T>;
     type Op = Choice;
 
-    fn has_hostile_clocks(&self) -> bool {
-        false
-    }
-
-    fn reopens(&self) -> bool {
-        true
+    fn traits(&self) -> Traits {
+        Traits {
+            reopens: true,
+            ..Traits::default()
+        }
     }
 
     fn replica(&self, ReplicaId(id): ReplicaId) -> Device<T> {
@@ -161,6 +164,10 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver fo
         device.check()
     }
 
+    fn deliver(&self, device: &mut Device<T>, sent: &Causal<T>) -> Checked {
+        self.receive(device, sent)
+    }
+
     fn reopen(&self, device: &mut Device<T>) -> Checked {
         let id = device.next_id();
         if device.file.is_empty() {
@@ -183,7 +190,7 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver fo
     }
 
     fn finish(&self, run: &mut Run<'_, Self>) -> Checked {
-        run.exchange_all().map(drop)
+        run.exchange_all()
     }
 }
 
@@ -220,7 +227,18 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
     }
 
     fn check_revisited(&mut self, history: &undo::History<T>) -> Checked {
-        let view = required(UNDO, self.document.to_json())?;
+        // The edits of `Merged` fields are not undone.
+        let state = self.document.replica.state();
+        let mut merged = CausalContext::default();
+        for field in inspect(state.store(), state.context(), Inspection::Read) {
+            merged.join(&field.dots);
+        }
+        let view = if merged.is_empty() {
+            self.document.to_json()
+        } else {
+            state.store().unknown_to(&merged).to_json()
+        };
+        let view = required(UNDO, view)?;
         let earlier = self.views.entry(history.undo_len());
         let earlier = earlier.or_insert_with(|| view.clone());
         check_equal(UNDO, &[], ("view", &view), ("earlier view", earlier))

@@ -29,7 +29,7 @@ use crate::set::{AddWinsSet, RemoveWinsSet};
 /// # Errors
 /// A violated law, with a script from which no single step can be removed.
 pub fn check<T: Generate>() -> Result<(), LawViolation> {
-    (0..64).try_for_each(|seed| shrinking(&Script::from_seed(seed), check_script::<Generated<T>>))
+    (0..64).try_for_each(|seed| shrinking(&Script::from_seed(seed), &check_script::<Generated<T>>))
 }
 
 /// A ready-made test adapter ([`Subject`]) for any type that implements [`Generate`].
@@ -68,6 +68,35 @@ impl<T: Generate> Subject for Generated<T> {
     fn value(_: &Causal<T>) {}
 
     fn expected(_: &History<'_, Choice>) {}
+
+    #[cfg(feature = "postcard")]
+    fn check_state(state: &Causal<T>) -> Result<(), LawViolation> {
+        check_merged_fields(state.store())
+    }
+}
+
+/// Checks the merge function of each `Merged` field on the values that the field stores. Copies
+/// converge under any such function, so no other law fails.
+///
+/// Only for the other crates of this project.
+#[cfg(feature = "postcard")]
+#[doc(hidden)]
+pub fn check_merged_fields(store: &impl crate::causal::Crdt) -> Result<(), LawViolation> {
+    use crate::causal::inspect::{Inspection, inspect};
+
+    for field in inspect(store, &store.dot_ranges().collect(), Inspection::Laws) {
+        if let Some((law, states)) = field.violation {
+            let path = field.path;
+            return Err(LawViolation {
+                law,
+                states: alloc::format!(
+                    "  in the merge of the `Merged` field at \"{path}\"\n{states}"
+                ),
+                script: None,
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Makes the change that `choice` selects.

@@ -1,33 +1,57 @@
 //! The short way to test a type: a constructor, a merge function and operations.
 
+mod checks;
 mod driver;
+mod messages;
 
 use alloc::boxed::Box;
 use alloc::format;
+use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::fmt::{self, Debug};
 
 use super::run::Checked;
-use super::shrink::{attempt, shrinking};
-use super::{Choice, Event, History, LawViolation, Sample, Script, check_equal, check_specified};
+use super::{Event, History, check_equal, check_specified};
 use crate::causal::ReplicaId;
-use driver::Pass;
+pub use messages::Delivery;
+use messages::Message;
+
+/// The most replicas. With one change each, half of a run's changes remain for the script.
+const MAX_CROWD: u8 = 64;
 
 type Merge<T> = dyn Fn(&mut T, &T);
-/// Performs an operation, and returns its delta if the type has deltas.
-type Apply<T, Op> = dyn Fn(&mut T, &Event<Op>) -> Option<T>;
+/// Performs an operation.
+type Apply<T, Op> = dyn Fn(&mut T, &Event<Op>) -> Checked<Output<T>>;
+type Take<T> = dyn Fn(&mut T) -> Rc<dyn Message<T>>;
 type Property<T, Op> = dyn Fn(&T, &History<'_, Op>) -> Checked;
 type RoundTrip<T> = dyn Fn(&T, ReplicaId) -> Result<T, String>;
+type Order<T> = fn(&T, &T) -> Option<Ordering>;
 
-/// Tests the merge of any type that has `Clone`, `Debug` and `PartialEq`.
+/// What an operation returns for the other replicas.
+enum Output<T> {
+    Nothing,
+    Delta(T),
+    Message(Rc<dyn Message<T>>),
+}
+
+/// Tests the merge of any type that has `Debug` and `PartialEq`.
 ///
 /// The harness performs operations on a few replicas. It merges their current and earlier
 /// states in any order, with losses and duplicates, and checks that:
 ///
 /// - The merge is idempotent, commutative and associative.
 /// - Merging in the state from before an operation never undoes that operation.
+/// - States that compare equal stay equal after further merges.
 /// - All replicas are equal after they have exchanged their states.
+///
+/// | Your type | Constructor |
+/// |---|---|
+/// | merges states | [`new`](Self::new), or [`without_clone`](Self::without_clone) |
+/// | returns deltas that are states | [`with_deltas`](Self::with_deltas) |
+/// | sends operations, or deltas of their own type | [`with_messages`](Self::with_messages) |
+/// | collects a delta until the caller takes it | [`with_pending`](Self::with_pending) |
 ///
 /// A merge can obey these laws and still lose data, so add a [`specification`](Self::specification)
 /// if you can. Failure reports refer to your merge function as `join`.
@@ -51,13 +75,25 @@ type RoundTrip<T> = dyn Fn(&T, ReplicaId) -> Result<T, String>;
 #[must_use = "a harness checks nothing until you call one of its `check` methods"]
 pub struct Harness<T, Op> {
     new: Box<dyn Fn(ReplicaId) -> T>,
-    merge: Box<Merge<T>>,
     apply: Box<Apply<T, Op>>,
+    /// `None` for a type that only has messages.
+    merge: Option<Box<Merge<T>>>,
+    /// Whether the merge function's result has the type of a state.
+    returns_state: bool,
+    /// `None` if a state is copied through its encoding, or not at all.
+    clone: Option<fn(&T) -> T>,
+    has_deltas: bool,
+    /// `Some` for a type with messages.
+    delivery: Option<Delivery>,
+    take: Option<Box<Take<T>>>,
     equal: fn(&T, &T) -> bool,
+    order: Option<Order<T>>,
     properties: Vec<Box<Property<T, Op>>>,
     round_trip: Option<Box<RoundTrip<T>>>,
-    has_deltas: bool,
     has_hostile_clocks: bool,
+    has_sequential_model: bool,
+    /// The number of replicas of an additional run, or 0.
+    crowd: u8,
 }
 
 impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
@@ -73,19 +109,7 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         merge: impl Fn(&mut T, &T) -> R + 'static,
         apply: impl Fn(&mut T, &Event<Op>) + 'static,
     ) -> Self {
-        Self {
-            new: Box::new(new),
-            merge: Box::new(move |state, other| drop(merge(state, other))),
-            apply: Box::new(move |state, event| {
-                apply(state, event);
-                None
-            }),
-            equal: T::eq,
-            properties: Vec::new(),
-            round_trip: None,
-            has_deltas: false,
-            has_hostile_clocks: false,
-        }
+        Self::without_output(new, apply).merge(merge)
     }
 
     /// Creates a harness like [`new`](Self::new), for an `apply` that also returns a delta.
@@ -98,15 +122,73 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         apply: impl Fn(&mut T, &Event<Op>) -> T + 'static,
     ) -> Self {
         Self {
-            apply: Box::new(move |state, event| Some(apply(state, event))),
+            apply: Box::new(move |state, event| Ok(Output::Delta(apply(state, event)))),
             has_deltas: true,
             ..Self::new(new, merge, |_, _| ())
         }
     }
 
+    /// Adds the merge of states, as for [`new`](Self::new), to a harness with messages.
+    ///
+    /// The harness then checks the laws of that merge, and mixes it with the messages.
+    pub fn merge<R>(self, merge: impl Fn(&mut T, &T) -> R + 'static) -> Self {
+        Self {
+            clone: Some(T::clone),
+            ..self.with_merge(merge)
+        }
+    }
+}
+
+impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
+    /// Creates a harness like [`new`](Self::new), for a type that has no `Clone`, or whose clones
+    /// share data. The harness copies a state through its [`encoding`](Self::encoding).
+    pub fn without_clone<R, E: Debug>(
+        new: impl Fn(ReplicaId) -> T + 'static,
+        merge: impl Fn(&mut T, &T) -> R + 'static,
+        apply: impl Fn(&mut T, &Event<Op>) + 'static,
+        encode: impl Fn(&T) -> Vec<u8> + 'static,
+        decode: impl Fn(&[u8], ReplicaId) -> Result<T, E> + 'static,
+    ) -> Self {
+        let harness = Self::without_output(new, apply);
+        harness.with_merge(merge).encoding(encode, decode)
+    }
+
+    fn without_output(
+        new: impl Fn(ReplicaId) -> T + 'static,
+        apply: impl Fn(&mut T, &Event<Op>) + 'static,
+    ) -> Self {
+        Self {
+            new: Box::new(new),
+            apply: Box::new(move |state, event| {
+                apply(state, event);
+                Ok(Output::Nothing)
+            }),
+            merge: None,
+            returns_state: false,
+            clone: None,
+            has_deltas: false,
+            delivery: None,
+            take: None,
+            equal: T::eq,
+            order: None,
+            properties: Vec::new(),
+            round_trip: None,
+            has_hostile_clocks: false,
+            has_sequential_model: false,
+            crowd: 0,
+        }
+    }
+
+    fn with_merge<R>(mut self, merge: impl Fn(&mut T, &T) -> R + 'static) -> Self {
+        self.merge = Some(Box::new(move |state, other| drop(merge(state, other))));
+        self.returns_state = core::any::type_name::<R>().contains(core::any::type_name::<T>());
+        self
+    }
+
     /// Compares states with `equal` instead of `==`.
     ///
-    /// Use this if `==` includes data that is local to a replica, such as its ID or a cache.
+    /// Use this if `==` includes data that is local to a replica, such as its ID, a cache or a
+    /// pending delta. Compare all other data, including tombstones, to find bugs sooner.
     pub fn equality(self, equal: fn(&T, &T) -> bool) -> Self {
         Self { equal, ..self }
     }
@@ -144,7 +226,8 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         self
     }
 
-    /// Makes the harness pass every state and delta that it sends through `encode` and `decode`.
+    /// Makes the harness pass every state that it sends through `encode` and `decode`, including
+    /// the deltas of [`with_deltas`](Self::with_deltas).
     /// The harness also uses them to save and reopen replicas between steps. A decoded state must
     /// equal its original.
     ///
@@ -170,72 +253,56 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         self
     }
 
-    /// Checks the laws on 256 fixed [`Script`]s (sequences of changes and message deliveries). This
-    /// needs no property-testing framework.
+    /// Adds a check against a sequential model, such as a `Vec` for a list: after each operation,
+    /// `value(state)` must be the result of `apply` on the value before it.
     ///
-    /// # Errors
-    /// A violated law, with a script from which no single step can be removed.
-    pub fn check(&self) -> Result<(), LawViolation>
+    /// Each script also runs as 40 operations on one replica. That finds bugs that need larger
+    /// counters, such as an ID "10" that sorts before "9".
+    pub fn sequential<V: PartialEq + Debug>(
+        mut self,
+        value: impl Fn(&T) -> V + 'static,
+        apply: impl Fn(&mut V, &Event<Op>) + 'static,
+    ) -> Self
     where
-        Op: Sample,
+        T: 'static,
+        Op: 'static,
     {
-        (0..256).try_for_each(|seed| self.check_script(&Script::from_seed(seed)))
+        let perform = self.apply;
+        self.apply = Box::new(move |state, event| {
+            let before = value(state);
+            let mut model = value(state);
+            apply(&mut model, event);
+            let output = perform(state, event)?;
+            check_equal(
+                "an operation acts as in the sequential model",
+                &[("value(before)", &before), ("op", &event.op)],
+                ("value(after)", &value(state)),
+                ("apply(value(before), op)", &model),
+            )?;
+            Ok(output)
+        });
+        self.has_sequential_model = true;
+        self
     }
 
-    /// Checks one script. [`Choice::sample`] generates its operations.
+    /// Adds a check that `compare`, such as `PartialOrd::partial_cmp`, is the order of the merge:
+    /// `a <= b` exactly if merging `a` into `b` changes nothing.
     ///
-    /// # Errors
-    /// A violated law, with a script from which no single step can be removed.
-    pub fn check_script(&self, script: &Script) -> Result<(), LawViolation>
-    where
-        Op: Sample,
-    {
-        self.run(script, &Choice::sample)
+    /// A wrong order makes a caller skip states that it needs. A derived `PartialOrd` is usually
+    /// wrong, because it is lexicographic. A harness without a merge ignores this option.
+    pub fn order(mut self, compare: fn(&T, &T) -> Option<Ordering>) -> Self {
+        self.order = Some(compare);
+        self
     }
 
-    /// Checks one script with operations from your own generator.
+    /// Also runs each script among `count` replicas, but at most 64. Each replica that the script
+    /// does not name first performs one operation and sends the result.
     ///
-    /// Each change step of the script selects one of `operations`, so an operation can run several
-    /// times and on several replicas. If `operations` is empty, the check covers only replicas in
-    /// their initial state.
-    ///
-    /// # Errors
-    /// A violated law, with a script from which no single step can be removed. Replay the script
-    /// with the same `operations`.
-    pub fn check_script_with(&self, script: &Script, operations: &[Op]) -> Result<(), LawViolation>
-    where
-        Op: Clone,
-    {
-        let select = |it: Choice| operations[usize::from(it.number()) % operations.len()].clone();
-        match operations {
-            [] => self.run(&Script::new(script.replicas, []), &select),
-            _ => self.run(script, &select).map_err(|mut violation| {
-                violation.states += &format!("\nwith the operations {operations:?}");
-                violation
-            }),
-        }
-    }
-
-    fn run(&self, script: &Script, op: &dyn Fn(Choice) -> Op) -> Checked {
-        let pass = |sends_deltas| Pass {
-            harness: self,
-            op,
-            sends_deltas,
-        };
-        shrinking(script, |script| {
-            if self.has_deltas {
-                attempt(&pass(true), script)?;
-            }
-            attempt(&pass(false), script)
-        })
-        .map_err(|mut violation| {
-            let is_at_start = (violation.script.as_ref()).is_some_and(|it| it.steps.is_empty());
-            if is_at_start && violation.law == "commutativity" {
-                violation.states +=
-                    "\nif `==` compares a replica's own ID, use `Harness::equality`";
-            }
-            violation
-        })
+    /// This finds bugs that need many writers, such as a clock that is cut to a fixed size. Choose
+    /// a count well above that size, because some operations change nothing.
+    pub fn replicas(mut self, count: usize) -> Self {
+        self.crowd = count.min(MAX_CROWD.into()) as u8;
+        self
     }
 }
 

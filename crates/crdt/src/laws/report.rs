@@ -6,67 +6,120 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::run::{Driver, Run, id_of};
-use super::{LawViolation, Script, Step};
+use super::run::Traits;
+use super::tracker::{Tracker, id_of};
+use super::{Action, LawViolation, Script, Step};
+use crate::causal::Dot;
 
-impl<D: Driver> Run<'_, D> {
-    /// Adds the steps so far to `violation`, as text and as a script.
-    pub(super) fn report(&self, mut violation: LawViolation) -> LawViolation {
-        violation.states += match self.script.steps.len() {
+/// Starts the last part of a report.
+pub(super) const REPLAY: &str = "\nto replay it";
+
+/// The operation of a change, and its result, as text.
+pub(super) struct Operation {
+    pub(super) shown: String,
+    pub(super) literal: Option<String>,
+    pub(super) delta: Option<String>,
+}
+
+/// A run up to its failure.
+pub(super) struct Transcript<'a> {
+    pub(super) tracker: &'a Tracker,
+    pub(super) traits: Traits,
+    pub(super) actions: &'a [Action<usize>],
+    pub(super) operations: Vec<Operation>,
+    pub(super) is_exchanging: bool,
+}
+
+impl Transcript<'_> {
+    pub(super) fn add_to(&self, mut violation: LawViolation, script: &Script) -> LawViolation {
+        violation.states += match script.steps.len() {
             0 => "\nin new replicas",
             _ => "\nin this history:",
         };
-        let mut changes = 0;
-        for step in self.script.resolved().steps {
-            violation.states += &format!("\n  {}", self.describe(step, changes));
-            changes += usize::from(matches!(step, Step::Change { .. }));
+        for action in self.actions {
+            violation.states += &format!("\n  {}", self.describe(*action));
         }
-        if self.is_exchanging {
+        if self.is_exchanging && self.traits.has_messages {
+            violation.states += "\n  all replicas send their changes, and receive those they lack";
+        } else if self.is_exchanging {
             violation.states += "\n  all replicas exchange their states";
         }
-        violation.script = Some(self.script.clone());
+        violation.states.extend(self.regression_test());
+        violation.script = Some(script.clone());
         violation
     }
 
-    /// Describes a step that follows the given number of changes.
-    fn describe(&self, step: Step, changes: usize) -> String {
-        let replica = |index: u8| format!("replica {}", id_of(index).0);
-        let change = |index: usize| match self.events.get(index) {
-            Some(event) => format!(
-                "change {} at time {}: {:?}",
-                event.dot, event.time.0, event.op
-            ),
-            None => "a change whose operation could not be generated".into(),
-        };
-        match step {
-            Step::Change { at, .. } => {
-                let result = self
-                    .deltas
-                    .get(changes)
-                    .map(|it| format!(", and can send {it:?}"));
+    fn describe(&self, action: Action<usize>) -> String {
+        let traits = self.traits;
+        match action {
+            Action::Change { at, op } => {
+                let delta = self.operations.get(op).and_then(|it| it.delta.as_ref());
+                let delta = delta.filter(|_| !traits.has_pending);
+                let result = delta.map(|it| format!(", and can send {it}"));
                 let result = result.unwrap_or_default();
-                format!("{} makes {}{result}", replica(at), change(changes))
+                format!("replica {at} makes {}{result}", self.change(op))
             }
-            Step::Deliver { delta, to } => {
-                format!(
-                    "{} joins the result of {}",
-                    replica(to),
-                    change(delta.into())
-                )
+            Action::Take { at } => format!("replica {at} takes its pending delta"),
+            Action::Deliver { change, to } => {
+                let dot = Dot::new(id_of(change.0 - 1), change.1.into());
+                let index = self.tracker.changes.iter().position(|it| it.dot == dot);
+                let index = index.expect("only earlier changes are delivered");
+                let change = self.change(index);
+                if !traits.has_messages {
+                    return format!("replica {to} joins the result of {change}");
+                }
+                let message = self.operations[index].delta.as_deref().unwrap_or_default();
+                let order = if traits.is_causal {
+                    ", after the messages that it depends on"
+                } else {
+                    ""
+                };
+                format!("replica {to} receives {message} of {change}{order}")
             }
-            Step::Join { from, to } if from != to => {
-                format!("{} sends its state to {}", replica(from), replica(to))
+            Action::Join { from, to } if from != to && traits.has_only_messages => {
+                format!("replica {from} passes on its messages to replica {to}")
             }
-            Step::Join { to, .. } => {
-                let action = match (self.driver.reopens(), self.driver.has_hostile_clocks()) {
+            Action::Join { from, to } if from != to => {
+                format!("replica {from} sends its state to replica {to}")
+            }
+            Action::Join { to, .. } => {
+                let action = match (traits.reopens, traits.has_hostile_clocks) {
                     (false, false) => "",
                     (false, true) => " and sets its clock back",
                     (true, false) => ", and is saved and reopened",
                     (true, true) => ", is saved and reopened, and sets its clock back",
                 };
-                format!("{} joins its own state{action}", replica(to))
+                format!("replica {to} joins its own state{action}")
             }
         }
+    }
+
+    fn change(&self, index: usize) -> String {
+        let Some(operation) = self.operations.get(index) else {
+            return "a change whose operation could not be generated".into();
+        };
+        let change = &self.tracker.changes[index];
+        let time = change.choice.time.0;
+        format!("change {} at time {time}: {}", change.dot, operation.shown)
+    }
+
+    /// Returns a call of `Harness::replay`, if the run has operations and all have literals.
+    fn regression_test(&self) -> Option<String> {
+        self.operations.first()?;
+        let replicas = self.tracker.sites.len();
+        let mut test = format!("{REPLAY}, import `crdt::laws::Action` and call:\n");
+        test += &format!("  harness.replay({replicas}, [\n");
+        for action in self.actions {
+            let action = match action {
+                Action::Change { at, op } => {
+                    let op = self.operations.get(*op)?.literal.as_ref()?;
+                    format!("Change {{ at: {at}, op: {op} }}")
+                }
+                other => format!("{other:?}"),
+            };
+            test += &format!("      Action::{action},\n");
+        }
+        Some(test + "  ]).unwrap();\n")
     }
 }
 
@@ -99,7 +152,10 @@ pub(super) fn write_replay(script: &Script, f: &mut fmt::Formatter<'_>) -> fmt::
         steps += &format!("      Step::{call},\n");
     }
     let (names, values): (Vec<_>, Vec<_>) = indices.into_iter().unzip();
-    writeln!(f, "\nto replay it:")?;
+    writeln!(
+        f,
+        "{REPLAY}, while the type and its generator stay the same:"
+    )?;
     if !names.is_empty() {
         writeln!(f, "  let [{}] = {values:?};", names.join(", "))?;
     }

@@ -1,32 +1,45 @@
-//! The engine: plays a script on a few replicas, and tracks which changes each replica has seen.
+//! The engine: plays a script on a few replicas.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::{BuildHasher as _, Hash, Hasher as _};
 use foldhash::quality::FixedState;
 
 use super::history::EventSet;
-use super::{Choice, Event, History, LawViolation, Script, Step, check_equal};
-use crate::causal::{Dot, ReplicaId};
-use crate::clock::Timestamp;
-
-/// The time to which a hostile clock steps back. Many types use 0 for "never written".
-const EARLIEST: u64 = 1;
+use super::report::{Operation, Transcript};
+use super::script::MAX_REPLICAS;
+use super::tracker::{Tracker, id_of};
+use super::{Action, Choice, Event, History, LawViolation, Script, Step, check_equal};
+use crate::causal::ReplicaId;
 
 pub(super) type Checked<T = ()> = Result<T, LawViolation>;
+
+/// What a type under test can send, and what it needs from the network.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Traits {
+    pub(super) has_hostile_clocks: bool,
+    /// Whether a replica is saved and reopened when it joins its own state.
+    pub(super) reopens: bool,
+    /// Whether deltas are messages of their own type. The run then ends by delivering them all.
+    pub(super) has_messages: bool,
+    /// Whether the type has no merge of states. The engine then never copies a state.
+    pub(super) has_only_messages: bool,
+    /// Whether a delta waits at its author until [`Driver::take`].
+    pub(super) has_pending: bool,
+    /// Whether each delta must arrive once, and after those that its author had.
+    pub(super) is_causal: bool,
+}
 
 /// A type under test, as the engine sees it. Each method checks the laws that apply to its step.
 pub(super) trait Driver: Sized {
     type Replica;
     type State: Clone + Debug + PartialEq;
+    type Delta: Clone + Debug;
     type Op: Debug;
 
-    fn has_hostile_clocks(&self) -> bool;
-
-    /// Returns `true` if a replica is saved and reopened when it joins its own state.
-    fn reopens(&self) -> bool {
-        false
-    }
+    fn traits(&self) -> Traits;
 
     fn replica(&self, id: ReplicaId) -> Self::Replica;
 
@@ -34,18 +47,30 @@ pub(super) trait Driver: Sized {
 
     fn op(&self, choice: Choice) -> Self::Op;
 
-    /// Performs an operation and returns its delta.
-    fn apply(&self, replica: &mut Self::Replica, event: &Event<Self::Op>) -> Checked<Self::State>;
+    /// Returns the operation as Rust code, if a report can replay it in that form.
+    fn literal(&self, _: &Self::Op) -> Option<String> {
+        None
+    }
 
-    /// Joins a state or a delta into `replica`.
+    /// Performs an operation and returns its delta.
+    fn apply(&self, replica: &mut Self::Replica, event: &Event<Self::Op>) -> Checked<Self::Delta>;
+
+    /// Takes the pending delta, which replaces the results of `apply` since the last call.
+    fn take(&self, _: &mut Self::Replica) -> Option<Self::Delta> {
+        None
+    }
+
+    /// Joins a state into `replica`.
     fn receive(&self, replica: &mut Self::Replica, received: &Self::State) -> Checked;
+
+    fn deliver(&self, replica: &mut Self::Replica, delta: &Self::Delta) -> Checked;
 
     fn reopen(&self, _: &mut Self::Replica) -> Checked {
         Ok(())
     }
 
     /// Returns `true` if the `delta` that led to `state` also delivers the `earlier` delta.
-    fn includes(&self, state: &Self::State, delta: &Self::State, earlier: &Self::State) -> bool;
+    fn includes(&self, state: &Self::State, delta: &Self::Delta, earlier: &Self::Delta) -> bool;
 
     /// Checks a state against the causally closed history that led to it.
     fn check_value(&self, state: &Self::State, history: &History<'_, Self::Op>) -> Checked;
@@ -54,60 +79,46 @@ pub(super) trait Driver: Sized {
     fn finish(&self, run: &mut Run<'_, Self>) -> Checked;
 }
 
-/// One replica, and what has arrived there.
-struct Site<R> {
-    replica: R,
-    /// The changes whose deltas have arrived, alone or within a state.
-    arrived: EventSet,
-    /// The largest Lamport time that has arrived, or the reading of a hostile clock.
-    clock: u64,
-}
-
-/// The engine's own record of an [`Event`].
-struct Change {
-    choice: Choice,
-    /// The deltas that had arrived at the author.
-    arrived: EventSet,
-    /// The changes that the delta includes. A whole state includes all that its author saw.
-    carried: EventSet,
-}
-
 /// A run of a script so far.
 pub(super) struct Run<'a, D: Driver> {
-    pub(super) driver: &'a D,
-    sites: Vec<Site<D::Replica>>,
-    changes: Vec<Change>,
+    driver: &'a D,
+    traits: Traits,
+    replicas: Vec<D::Replica>,
+    pub(super) tracker: Tracker,
     /// The steps that have started.
-    pub(super) script: Script,
+    script: Script,
+    /// Those of the steps that were not skipped. A change has its index as its operation.
+    actions: Vec<Action<usize>>,
     /// The changes that have started.
     pub(super) events: Vec<Event<D::Op>>,
     /// The delta of each completed change.
-    pub(super) deltas: Vec<D::State>,
+    pub(super) deltas: Vec<D::Delta>,
     /// The state of the author before and after each completed change.
     pub(super) transitions: Vec<[D::State; 2]>,
     /// The state of the affected replica after each step.
     pub(super) reached: Vec<D::State>,
-    /// Whether the final exchange of states has started.
-    pub(super) is_exchanging: bool,
+    /// Whether the final exchange has started.
+    is_exchanging: bool,
 }
 
 impl<'a, D: Driver> Run<'a, D> {
     /// Creates the replicas of a script whose field `replicas` has the given value.
     pub(super) fn new(driver: &'a D, replicas: u8) -> Self {
         let script = Script::new(replicas, []);
-        let site = |index| Site {
-            replica: driver.replica(id_of(index)),
-            arrived: EventSet::default(),
-            clock: match driver.has_hostile_clocks() {
-                true => EARLIEST + 1,
-                false => 0,
-            },
-        };
+        let run = Self::among(driver, script.replica_count());
+        Self { script, ..run }
+    }
+
+    /// Creates any number of replicas.
+    pub(super) fn among(driver: &'a D, count: usize) -> Self {
+        let traits = driver.traits();
         Self {
             driver,
-            sites: (0..script.replica_count()).map(site).collect(),
-            changes: Vec::new(),
-            script,
+            traits,
+            replicas: (0..count).map(|at| driver.replica(id_of(at))).collect(),
+            tracker: Tracker::new(count, traits.has_hostile_clocks),
+            script: Script::new(count as u8, []),
+            actions: Vec::new(),
             events: Vec::new(),
             deltas: Vec::new(),
             transitions: Vec::new(),
@@ -130,173 +141,204 @@ impl<'a, D: Driver> Run<'a, D> {
 
     fn step(&mut self, step: Step) -> Checked {
         self.script.steps.push(step);
-        let at = match step.resolved(self.sites.len(), self.events.len()) {
-            None => return Ok(()),
-            Some(Step::Change { at, what, which }) => {
+        let Some(step) = step.resolved(self.replicas.len(), self.events.len()) else {
+            return Ok(());
+        };
+        let action = Action::of(step, &self.tracker);
+        self.actions.push(action);
+        let at = match (step, action) {
+            (_, Action::Take { at }) => {
+                self.send(usize::from(at) - 1);
+                at - 1
+            }
+            (Step::Change { at, what, which }, _) => {
                 self.change(at.into(), what, which)?;
                 at
             }
-            Some(Step::Join { from, to }) => {
-                let sender = &self.sites[usize::from(from)];
-                let state = D::state(&sender.replica).clone();
-                self.receive(to.into(), &state, sender.arrived, sender.clock)?;
-                if from == to {
-                    self.restart(to.into())?;
-                }
+            (Step::Join { from, to }, _) => {
+                self.join(from.into(), to.into())?;
                 to
             }
-            Some(Step::Deliver { delta, to }) => {
-                let index = usize::from(delta);
-                let (delta, time) = (self.deltas[index].clone(), self.events[index].time);
-                self.receive(to.into(), &delta, EventSet::of(index), time.0)?;
+            (Step::Deliver { delta, to }, _) => {
+                self.deliver(delta.into(), to.into())?;
                 to
             }
         };
-        let state = D::state(&self.sites[usize::from(at)].replica);
-        self.reached.push(state.clone());
+        self.reached.extend(self.copy(at.into()));
         self.check_value(at.into())
     }
 
+    fn copy(&self, at: usize) -> Option<D::State> {
+        (!self.traits.has_only_messages).then(|| D::state(&self.replicas[at]).clone())
+    }
+
     fn change(&mut self, at: usize, what: u8, which: u8) -> Checked {
-        let (index, seen) = (self.events.len(), self.visible(at));
-        let own = self.events.iter().filter(|e| e.replica() == id_of(at));
-        let dot = Dot::new(id_of(at), own.count() as u64 + 1);
-        let site = &mut self.sites[at];
-        if !self.driver.has_hostile_clocks() {
-            site.clock += 1;
-        }
-        let time = Timestamp(site.clock);
-        let choice = Choice { what, which, time };
+        let index = self.events.len();
+        let seen = self.tracker.visible(at);
+        let change = self.tracker.change(at, what, which);
         self.events.push(Event {
-            op: self.driver.op(choice),
-            dot,
-            time,
+            op: self.driver.op(change.choice),
+            dot: change.dot,
+            time: change.choice.time,
             index,
             seen,
         });
-        let before = D::state(&site.replica).clone();
-        let delta = self.driver.apply(&mut site.replica, &self.events[index])?;
-        let state = D::state(&site.replica);
-        self.transitions.push([before, state.clone()]);
-        let included =
-            (seen.iter()).filter(|&i| self.driver.includes(state, &delta, &self.deltas[i]));
-        self.changes.push(Change {
-            choice,
-            arrived: site.arrived,
-            carried: included.chain([index]).map(EventSet::of).collect(),
-        });
-        site.arrived = site.arrived.union(EventSet::of(index));
+        let before = self.copy(at);
+        let replica = &mut self.replicas[at];
+        let delta = self.driver.apply(replica, &self.events[index])?;
+        if let Some((before, after)) = before.zip(self.copy(at)) {
+            self.transitions.push([before, after]);
+        }
+        let state = D::state(&self.replicas[at]);
+        let carried = &mut self.tracker.changes[index].carried;
+        for earlier in seen.iter() {
+            if self.driver.includes(state, &delta, &self.deltas[earlier]) {
+                *carried = carried.union(EventSet::of(earlier));
+            }
+        }
         self.deltas.push(delta);
+        if !self.traits.has_pending {
+            self.tracker.send(at);
+        }
         Ok(())
     }
 
-    fn receive(&mut self, at: usize, state: &D::State, events: EventSet, clock: u64) -> Checked {
-        let site = &mut self.sites[at];
-        site.arrived = site.arrived.union(events);
-        site.clock = match self.driver.has_hostile_clocks() {
-            true => site.clock + 1,
-            false => site.clock.max(clock),
-        };
-        self.driver.receive(&mut site.replica, state)
-    }
-
-    fn restart(&mut self, at: usize) -> Checked {
-        if self.driver.has_hostile_clocks() {
-            self.sites[at].clock = EARLIEST;
+    /// Takes the pending delta of a replica, if it has made changes since the last time.
+    fn send(&mut self, at: usize) {
+        let batch = self.tracker.send(at);
+        if batch != EventSet::default()
+            && let Some(delta) = self.driver.take(&mut self.replicas[at])
+        {
+            for index in batch.iter() {
+                self.deltas[index] = delta.clone();
+            }
         }
-        self.driver.reopen(&mut self.sites[at].replica)
     }
 
-    /// Returns the changes that the replica at index `at` has seen.
-    pub(super) fn visible(&self, at: usize) -> EventSet {
-        let arrived = self.sites[at].arrived.iter();
-        arrived.map(|index| self.changes[index].carried).collect()
+    fn join(&mut self, from: usize, to: usize) -> Checked {
+        // Causal delivery needs the deltas of all changes that another replica has seen.
+        if from != to && (self.traits.is_causal || self.traits.has_only_messages) {
+            self.send(from);
+        }
+        let sender = self.tracker.sites[from];
+        if let Some(state) = self.copy(from) {
+            self.tracker.note_arrival(to, sender.arrived, sender.clock);
+            self.driver.receive(&mut self.replicas[to], &state)?;
+        }
+        for index in self.tracker.missing_of(sender.arrived, to) {
+            self.deliver(index, to)?;
+        }
+        if from == to {
+            self.tracker.note_restart(to);
+            self.driver.reopen(&mut self.replicas[to])?;
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, index: usize, to: usize) -> Checked {
+        let indices = if self.traits.is_causal {
+            self.tracker.missing_before(index, to)
+        } else {
+            alloc::vec![index]
+        };
+        for index in indices {
+            self.tracker.note_delta(index, to);
+            let replica = &mut self.replicas[to];
+            self.driver.deliver(replica, &self.deltas[index])?;
+        }
+        Ok(())
     }
 
     fn check_value(&self, at: usize) -> Checked {
-        let history = History::new(&self.events, self.visible(at));
+        let history = History::new(&self.events, self.tracker.visible(at));
         if !history.is_closed() {
             return Ok(());
         }
-        let state = D::state(&self.sites[at].replica);
+        let state = D::state(&self.replicas[at]);
         self.driver.check_value(state, &history)
     }
 
-    /// Exchanges all states, in a different order at each replica, and returns the equal results.
-    pub(super) fn exchange_all(&mut self) -> Checked<Vec<D::State>> {
+    /// Brings all changes to each replica, in different orders, and checks that the results are
+    /// equal. Replicas that a script cannot name only send.
+    pub(super) fn exchange_all(&mut self) -> Checked {
         self.is_exchanging = true;
-        let (states, all) = (self.states(), EventSet::all(self.events.len()));
-        for at in 0..states.len() {
-            for other in 1..states.len() {
-                self.receive(at, &states[(at + other) % states.len()], all, 0)?;
+        let count = self.replicas.len();
+        let all = EventSet::all(self.events.len());
+        let states: Vec<_> = (0..count).filter_map(|at| self.copy(at)).collect();
+        let senders = self.tracker.sites.clone();
+        (0..count).for_each(|at| self.send(at));
+        let receivers = 0..count.min(MAX_REPLICAS);
+        for at in receivers.clone() {
+            if self.traits.has_messages {
+                let mut missing = self.tracker.missing_of(all, at);
+                if at % 2 == 1 {
+                    missing.reverse();
+                }
+                (missing.into_iter()).try_for_each(|index| self.deliver(index, at))?;
+            } else {
+                for from in (at + 1..count).chain(0..at) {
+                    let sent = senders[from].arrived;
+                    if from < MAX_REPLICAS || !self.tracker.sites[at].arrived.includes(sent) {
+                        self.tracker.note_arrival(at, sent, 0);
+                        self.driver.receive(&mut self.replicas[at], &states[from])?;
+                    }
+                }
             }
             self.check_value(at)?;
         }
-        let finals = self.states();
-        for state in &finals {
+        let before = [("states before the exchange", &states as &dyn Debug)];
+        let first = D::state(&self.replicas[0]);
+        for replica in &self.replicas[receivers] {
             check_equal(
                 "replicas that have seen the same are equal",
-                &[("states before the exchange", &states)],
-                ("first replica after the exchange", &finals[0]),
-                ("other replica after the exchange", state),
+                if states.is_empty() { &[] } else { &before },
+                ("first replica after the exchange", first),
+                ("other replica after the exchange", D::state(replica)),
             )?;
         }
-        Ok(finals)
+        Ok(())
     }
 
     /// Returns the state of each replica.
     pub(super) fn states(&self) -> Vec<D::State> {
-        let states = self.sites.iter().map(|site| D::state(&site.replica));
-        states.cloned().collect()
-    }
-
-    /// Returns the steps that would have an effect, given the `(what, which)` of possible changes.
-    pub(super) fn successors(&self, choices: &[(u8, u8)]) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for (to, receiver) in (0..).zip(&self.sites) {
-            for (from, sender) in (0..).zip(&self.sites) {
-                let sets_clock_back = from == to && self.driver.has_hostile_clocks();
-                if sets_clock_back || !receiver.arrived.includes(sender.arrived) {
-                    steps.push(Step::join(from, to));
-                }
-            }
-            let missing = (0..self.deltas.len()).filter(|&i| !receiver.arrived.contains(i));
-            steps.extend(missing.map(|delta| Step::deliver(delta as u8, to)));
-        }
-        for (at, _) in (0..).zip(&self.sites) {
-            let choices = choices.iter();
-            steps.extend(choices.map(|&(what, which)| Step::change(at, what, which)));
-        }
-        steps
+        self.replicas.iter().map(D::state).cloned().collect()
     }
 
     /// Hashes the run in a way that ignores the order of concurrent steps.
     pub(super) fn fingerprint(&self) -> u64
     where
         D::State: Hash,
+        D::Delta: Hash,
     {
-        let mut order: Vec<usize> = (0..self.events.len()).collect();
-        order.sort_unstable_by_key(|&i| self.events[i].dot);
-        let dots = |set: EventSet| -> Vec<Dot> {
-            let events = order.iter().filter(|&&i| set.contains(i));
-            events.map(|&i| self.events[i].dot).collect()
-        };
         let mut hasher = FixedState::default().build_hasher();
-        for &i in &order {
-            let change = &self.changes[i];
-            (self.events[i].dot, change.choice, dots(change.arrived)).hash(&mut hasher);
-            self.deltas[i].hash(&mut hasher);
+        for index in self.tracker.hash(&mut hasher) {
+            self.deltas[index].hash(&mut hasher);
         }
-        for site in &self.sites {
-            (dots(site.arrived), site.clock, D::state(&site.replica)).hash(&mut hasher);
+        for replica in &self.replicas {
+            D::state(replica).hash(&mut hasher);
         }
         hasher.finish()
     }
-}
 
-/// Returns the ID of the replica that a script calls `index`.
-pub(super) fn id_of(index: impl Into<usize>) -> ReplicaId {
-    ReplicaId(index.into() as u64 + 1)
+    /// Adds the steps so far to `violation`, as text and as a script.
+    pub(super) fn report(&self, violation: LawViolation) -> LawViolation {
+        let mut operations = Vec::new();
+        for event in &self.events {
+            operations.push(Operation {
+                shown: format!("{:?}", event.op),
+                literal: self.driver.literal(&event.op),
+                delta: self.deltas.get(event.index).map(|it| format!("{it:?}")),
+            });
+        }
+        let transcript = Transcript {
+            tracker: &self.tracker,
+            traits: self.traits,
+            actions: &self.actions,
+            operations,
+            is_exchanging: self.is_exchanging,
+        };
+        transcript.add_to(violation, &self.script)
+    }
 }
 
 /// Returns the first occurrence of each state.

@@ -6,6 +6,9 @@ use core::fmt;
 use super::Choices;
 use super::history::MAX_CHANGES;
 
+/// The most replicas that a script can name.
+pub(super) const MAX_REPLICAS: usize = 5;
+
 /// One step of a [`Script`].
 ///
 /// Replicas and deltas are indexed from 0, modulo the number that exist. The replica at index 0
@@ -38,6 +41,9 @@ pub enum Step {
     },
     /// A replica joins the delta of any earlier change. Deltas may arrive in any order and more
     /// than once.
+    ///
+    /// Under [`Harness::with_pending`](super::Harness::with_pending), the first such step for a
+    /// change only makes its author take the pending delta.
     Deliver {
         /// The index of the change whose delta is delivered.
         delta: u8,
@@ -105,8 +111,9 @@ impl fmt::Debug for Step {
 ///
 /// There is no step for message loss; a delta that is never delivered is lost.
 ///
-/// Both `Display` and `Debug` print the Rust expression that constructs the script, so you can
-/// paste a shrunk failure into a test.
+/// Both `Display` and `Debug` print the Rust expression that constructs the script. Its changes hold
+/// seeds, which select other operations once you change the type of the operations. For a regression
+/// test, use [`Harness::replay`](super::Harness::replay).
 ///
 /// ```
 /// use crdt::laws::{Script, Step};

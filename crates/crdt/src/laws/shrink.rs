@@ -10,7 +10,7 @@ use crate::traits::sample::WIDE;
 
 /// Runs `check` on `script`. If it fails, returns the violation of a script that has no failing
 /// candidate.
-pub(super) fn shrinking(script: &Script, check: impl Fn(&Script) -> Checked) -> Checked {
+pub(super) fn shrinking(script: &Script, check: &dyn Fn(&Script) -> Checked) -> Checked {
     check(script).map_err(|mut violation| {
         let smaller = |script: &Script| candidates(script).find_map(|it| check(&it).err());
         while let Some(smaller) = violation.script.as_ref().and_then(smaller) {
@@ -23,12 +23,11 @@ pub(super) fn shrinking(script: &Script, check: impl Fn(&Script) -> Checked) -> 
 /// Checks `script`. Where `std` is available, a panic is a violation, so that it gets a report.
 pub(super) fn attempt(driver: &impl Driver, script: &Script) -> Checked {
     let mut run = Run::new(driver, script.replicas);
-    catching(|| run.check(&script.steps)).map_err(|violation| run.report(violation))
+    catching(&mut || run.check(&script.steps)).map_err(|violation| run.report(violation))
 }
 
 #[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
-fn catching(check: impl FnOnce() -> Checked) -> Checked {
-    extern crate std;
+pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
     use alloc::string::String;
 
     std::panic::catch_unwind(core::panic::AssertUnwindSafe(check)).unwrap_or_else(|panic| {
@@ -43,7 +42,7 @@ fn catching(check: impl FnOnce() -> Checked) -> Checked {
 }
 
 #[cfg(not(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck")))]
-fn catching(check: impl FnOnce() -> Checked) -> Checked {
+pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
     check()
 }
 

@@ -71,7 +71,9 @@ pub fn check_small_scope<S: Subject>(scope: &SmallScope) -> Result<usize, LawVio
             continue;
         }
         let may_change = run.events.len() < scope.changes;
-        let successors = run.successors(if may_change { &scope.choices } else { &[] });
+        let successors = run
+            .tracker
+            .successors(if may_change { &scope.choices } else { &[] });
         frontier.extend(
             successors
                 .iter()

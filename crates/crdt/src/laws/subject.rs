@@ -190,4 +190,10 @@ pub trait Subject {
     /// share code with the implementation under test.
     #[doc(alias("specification", "oracle"))]
     fn expected(history: &History<'_, Self::Op>) -> Self::Value;
+
+    /// Checks further laws on a state that a replica has reached.
+    #[doc(hidden)]
+    fn check_state(_state: &Self::State) -> Result<(), super::LawViolation> {
+        Ok(())
+    }
 }

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
-use super::report::write_replay;
+use super::report::{REPLAY, write_replay};
 use super::{History, Script};
 
 /// A failed law check, with a counterexample.
@@ -17,7 +17,8 @@ pub struct LawViolation {
     /// The name of the violated law.
     pub law: &'static str,
     /// The law as a formula, followed by one `label = value` line for each input and result,
-    /// and one line for each step of the script.
+    /// and one line for each step of the script. A [`Harness`](super::Harness) adds a regression
+    /// test.
     pub states: String,
     /// The script that reproduces the violation, up to the failing step. `None` if the check ran no
     /// script.
@@ -34,8 +35,8 @@ impl fmt::Display for LawViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the law \"{}\" does not hold\n{}", self.law, self.states)?;
         match &self.script {
-            Some(script) => write_replay(script, f),
-            None => Ok(()),
+            Some(script) if !self.states.contains(REPLAY) => write_replay(script, f),
+            _ => Ok(()),
         }
     }
 }
@@ -49,16 +50,22 @@ pub(super) type Inputs<'a> = [(&'a str, &'a dyn Debug)];
 type Side<'a, T> = (&'a str, &'a T);
 
 /// Checks the law `left == right`.
-pub(super) fn check_equal<T: PartialEq + Debug>(
+pub(crate) fn check_equal<T: PartialEq + Debug>(
     law: &'static str,
     inputs: &Inputs<'_>,
     left: Side<'_, T>,
     right: Side<'_, T>,
 ) -> Result<(), LawViolation> {
-    match left.1 == right.1 {
-        true => Ok(()),
-        false => Err(violated(law, inputs, left, "==", right)),
+    if left.1 == right.1 {
+        return Ok(());
     }
+    Err(violated(
+        law,
+        inputs,
+        (left.0, left.1),
+        "==",
+        (right.0, right.1),
+    ))
 }
 
 /// Checks the law `left <= right`.
@@ -68,10 +75,16 @@ pub(super) fn check_below<T: PartialOrd + Debug>(
     left: Side<'_, T>,
     right: Side<'_, T>,
 ) -> Result<(), LawViolation> {
-    match left.1 <= right.1 {
-        true => Ok(()),
-        false => Err(violated(law, inputs, left, "<=", right)),
+    if left.1 <= right.1 {
+        return Ok(());
     }
+    Err(violated(
+        law,
+        inputs,
+        (left.0, left.1),
+        "<=",
+        (right.0, right.1),
+    ))
 }
 
 /// Checks that the `value` of `state` is the one that is `expected` for `history`.
@@ -91,16 +104,15 @@ pub(super) fn check_specified<V: PartialEq + Debug>(
 }
 
 /// Reports that the law `left relation right` does not hold.
-pub(super) fn violated<T: Debug>(
+pub(super) fn violated(
     law: &'static str,
     inputs: &Inputs<'_>,
-    left: Side<'_, T>,
+    left: (&str, &dyn Debug),
     relation: &str,
-    right: Side<'_, T>,
+    right: (&str, &dyn Debug),
 ) -> LawViolation {
     let mut states = format!("  required: {} {relation} {}", left.0, right.0);
-    let sides: &Inputs<'_> = &[(left.0, left.1), (right.0, right.1)];
-    for (label, value) in inputs.iter().chain(sides) {
+    for (label, value) in inputs.iter().chain(&[left, right]) {
         states += &format!("\n  {label} = {value:?}");
     }
     LawViolation {

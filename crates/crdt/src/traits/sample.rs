@@ -1,15 +1,17 @@
 //! Values for generated changes.
 
-use alloc::string::String;
-use alloc::vec::Vec;
-use core::time::Duration;
+mod containers;
+mod scalars;
 
-use crate::causal::{Crdt, Dot, Edit, ObjectId, ReplicaId};
+use alloc::string::String;
+
+use crate::causal::{Crdt, Edit, ReplicaId};
 
 /// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
 pub(crate) const WIDE: u8 = 0x80;
 
-/// Vectors at this depth are empty, so that a value of a recursive type is finite.
+/// At this depth, collections are empty and enums avoid boxes, so that a value of a recursive type
+/// is finite.
 const MAX_DEPTH: u8 = 6;
 
 /// A seeded source of pseudo-random numbers, from which the property checks in
@@ -20,7 +22,7 @@ pub struct Choices {
     allows_wide: bool,
     /// Whether one small value is the most frequent. Many bugs need several operations on one key.
     is_skewed: bool,
-    /// The number of vectors around the value that is being generated.
+    /// The number of collections and boxes around the value that is being generated.
     depth: u8,
 }
 
@@ -56,6 +58,27 @@ impl Choices {
         ((self.state >> 33) as usize)
             .checked_rem(count)
             .unwrap_or(0)
+    }
+
+    /// Picks one of the `count` variants of a derived enum, and deep in a value one of the `flat`
+    /// ones, which have no box.
+    #[doc(hidden)]
+    pub fn pick_variant(&mut self, count: usize, flat: &[usize]) -> usize {
+        if self.is_deep() && !flat.is_empty() {
+            return self.one_of(flat);
+        }
+        self.pick(count)
+    }
+
+    const fn is_deep(&self) -> bool {
+        self.depth >= MAX_DEPTH
+    }
+
+    fn nested<T>(&mut self, sample: impl FnOnce(&mut Self) -> T) -> T {
+        self.depth = self.depth.saturating_add(1);
+        let value = sample(self);
+        self.depth -= 1;
+        value
     }
 
     fn one_of<T: Copy>(&mut self, values: &[T]) -> T {
@@ -103,11 +126,42 @@ impl Choices {
 /// the type's full range. Floats are never NaN, because a state must equal itself.
 #[diagnostic::on_unimplemented(
     message = "the law kit has no sample values of `{Self}`",
-    note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`"
+    note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`",
+    note = "`HashMap`, `HashSet` and `SystemTime` need the feature `std` of `crdt`"
 )]
 pub trait Sample {
     /// Generates a test value, with `choices` as the only source of randomness.
     fn sample(choices: &mut Choices) -> Self;
+
+    /// Returns a Rust expression for the value. Without one, a report prints its `Debug` form.
+    #[doc(hidden)]
+    fn literal(_value: &Self) -> Option<String> {
+        None
+    }
+}
+
+/// A type in a `Merged` field, for which the property checks in [`laws`](crate::laws) can make
+/// random edits.
+///
+/// Every [`Sample`] implements this trait: its edit merges a random value into the field. Implement
+/// this trait instead if random fields would form an invalid state, such as one tag on two
+/// elements.
+#[diagnostic::on_unimplemented(
+    message = "the law kit cannot make random edits of `{Self}`",
+    note = "if any values of its fields form a valid state, derive `crdt::laws::Sample`",
+    note = "otherwise implement `crdt::laws::SampleEdit`"
+)]
+pub trait SampleEdit {
+    /// Performs one random operation as the writer `actor`, with `choices` as the only source of
+    /// randomness.
+    fn sample_edit(&mut self, actor: ReplicaId, choices: &mut Choices);
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Sample> SampleEdit for T {
+    fn sample_edit(&mut self, _: ReplicaId, choices: &mut Choices) {
+        *self = T::sample(choices);
+    }
 }
 
 /// A type that can make arbitrary changes to itself, so that [`check`](crate::laws::check) can
@@ -116,88 +170,10 @@ pub trait Sample {
 /// `#[derive(Crdt)]` implements this trait if all fields do.
 #[diagnostic::on_unimplemented(
     message = "the law kit cannot generate changes for `{Self}`",
-    note = "implement `crdt::laws::Sample` for each of your own key, element and value types in it"
+    note = "implement `crdt::laws::Sample` for each of your own key, element and value types in it",
+    note = "a type in a `Merged` field needs `crdt::laws::Sample` or `crdt::laws::SampleEdit`"
 )]
 pub trait Generate: Crdt {
     /// Makes one change that depends only on the current state and on `choices`.
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices);
-}
-
-macro_rules! samples {
-    ($($($type:ty),+ => $small:expr, $wide:expr;)*) => {
-        $($(impl Sample for $type {
-            fn sample(choices: &mut Choices) -> Self {
-                choices.small_or(&$small, $wide)
-            }
-        })+)*
-    };
-}
-
-samples! {
-    () => [()], |_| ();
-    bool => [false, true], |it| it.pick(2) == 0;
-    char => ['a', 'é', '🦀'], |it| it.one_of(&['\0', '\n', ' ', '"', ',', 'A', Self::MAX]);
-    &'static str => ["a", "b", "é🦀"],
-        |it| it.one_of(&["", " a", "A", "ab", "10", "9", "e\u{301}", "a,b:c/d.e", "\"\\\0\r\n"]);
-    u8, u16, u32, u64, u128, usize => [0, 1, 2], |it| it.wide(Self::BITS as usize) as Self;
-    i8, i16, i32, i64, i128, isize => [-1, 1, 2], |it| it.wide(Self::BITS as usize) as Self;
-    f32, f64 => [0.0, 0.1, -2.5],
-        |it| it.one_of(&[-0.0, 0.2, 1e16, Self::MIN_POSITIVE, Self::MIN, Self::MAX]);
-    Duration => [0, 1, 1_500].map(Self::from_millis), |it| Self::from_nanos(it.wide(64) as u64);
-    ObjectId => [0, 1, 2].map(Self), |it| Self(it.wide(64) as u64);
-    Dot => [(1, 1), (1, 2), (2, 1)].map(|(id, counter)| Self::new(ReplicaId(id), counter)),
-        |it| Self::new(ReplicaId(it.wide(64) as u64), (it.wide(64) as u64).max(1));
-}
-
-#[cfg(feature = "uuid")]
-samples! { uuid::Uuid => [0, 1, 2].map(Self::from_u128), |it| Self::from_u128(it.wide(128)); }
-
-#[cfg(feature = "std")]
-#[expect(clippy::disallowed_types, reason = "reads no clock")]
-impl Sample for std::time::SystemTime {
-    fn sample(choices: &mut Choices) -> Self {
-        Self::UNIX_EPOCH + Duration::sample(choices)
-    }
-}
-
-impl Sample for String {
-    fn sample(choices: &mut Choices) -> Self {
-        <&str>::sample(choices).into()
-    }
-}
-
-impl<T: Sample> Sample for Option<T> {
-    fn sample(choices: &mut Choices) -> Self {
-        (choices.pick(3) > 0).then(|| T::sample(choices))
-    }
-}
-
-impl<T: Sample> Sample for Vec<T> {
-    fn sample(choices: &mut Choices) -> Self {
-        let len = choices.pick(if choices.depth < MAX_DEPTH { 3 } else { 1 });
-        choices.depth += 1;
-        let items = (0..len).map(|_| T::sample(choices)).collect();
-        choices.depth -= 1;
-        items
-    }
-}
-
-impl<A: Sample, B: Sample> Sample for (A, B) {
-    fn sample(choices: &mut Choices) -> Self {
-        (A::sample(choices), B::sample(choices))
-    }
-}
-
-impl<A: Sample, B: Sample, C: Sample> Sample for (A, B, C) {
-    fn sample(choices: &mut Choices) -> Self {
-        (A::sample(choices), B::sample(choices), C::sample(choices))
-    }
-}
-
-#[cfg(feature = "postcard")]
-impl<T: Sample + serde::Serialize + serde::de::DeserializeOwned> Sample for crate::codec::Cbor<T> {
-    /// Wraps a sample of `T`. Panics, and so fails the test, if `Cbor::new` refuses the sample.
-    fn sample(choices: &mut Choices) -> Self {
-        Self::new(&T::sample(choices)).expect("a sample must be storable")
-    }
 }

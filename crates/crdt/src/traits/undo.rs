@@ -28,6 +28,13 @@ pub trait Undo: Crdt + 'static {
     /// state, an event of `self` can have a new dot of the local replica, because a later change
     /// removed the event and was undone.
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self>;
+
+    /// Returns the inverse of a change that created the entry or variant around this value. It also
+    /// covers the `Merged` fields, whose edits are otherwise not undone.
+    #[doc(hidden)]
+    fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        self.inverse(old, dots)
+    }
 }
 
 type Revert<T> = Box<dyn FnOnce(&mut Edit<'_, T>) + Send + Sync>;
@@ -114,7 +121,7 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
     match values {
         [Some(old), Some(new)] => new.inverse(old, dots),
         [Some(old), None] => Box::<T>::default().inverse(old, dots),
-        [None, Some(new)] => new.inverse(&Box::default(), dots),
+        [None, Some(new)] => new.inverse_of_creation(&Box::default(), dots),
         [None, None] => Inverse::default(),
     }
 }
@@ -124,6 +131,15 @@ impl<A: Undo, B: Undo> Undo for (A, B) {
         Inverse::from_iter([
             (self.0.inverse(&old.0, dots)).in_field(|pair: &mut Self| &mut pair.0),
             (self.1.inverse(&old.1, dots)).in_field(|pair: &mut Self| &mut pair.1),
+        ])
+    }
+
+    fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let first = self.0.inverse_of_creation(&old.0, dots);
+        let second = self.1.inverse_of_creation(&old.1, dots);
+        Inverse::from_iter([
+            first.in_field(|pair: &mut Self| &mut pair.0),
+            second.in_field(|pair: &mut Self| &mut pair.1),
         ])
     }
 }

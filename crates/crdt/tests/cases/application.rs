@@ -10,6 +10,7 @@ mod json;
 mod json_identity;
 mod json_search;
 mod list;
+mod merged;
 mod model;
 mod persistent;
 mod register;

@@ -4,7 +4,10 @@
 //! The type is `HighScores` of the crate `crdt-model`: a map of best results beside a version
 //! vector. Its planted join keeps the first of two results with equal scores.
 
+mod causes;
 mod harness;
+mod options;
+mod regressions;
 mod subjects;
 
 use crdt::laws::{LawViolation, Script, SmallScope, Step, check_script, check_small_scope};

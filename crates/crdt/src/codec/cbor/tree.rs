@@ -32,11 +32,17 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
+    read_noting_unknown(tree).map(|(value, _)| value)
+}
+
+/// Returns the value of `tree`, and whether the tree has a field that `T` lacks.
+pub(crate) fn read_noting_unknown<T: DeserializeOwned>(tree: &Tree) -> Result<(T, bool), String> {
     let limit = Limit::default();
-    T::deserialize(limit.apply(Readable(tree))).map_err(|error| match limit.is_exceeded() {
-        true => too_deep(),
-        false => error.to_string(),
-    })
+    match T::deserialize(limit.apply(Readable(tree))) {
+        Ok(value) => Ok((value, limit.has_ignored.get())),
+        Err(_) if limit.is_exceeded() => Err(too_deep()),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// The keys by which the entries of a map are sorted.

@@ -1,89 +1,193 @@
 //! The laws that apply to a [`Harness`].
 
+use alloc::format;
+use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
-use super::Harness;
+use super::{Delivery, Harness, Message, Output};
 use crate::causal::ReplicaId;
-use crate::laws::run::{Checked, Driver, Run, distinct, id_of};
-use crate::laws::{Choice, Event, History, Inputs, check_equal, check_merge};
+use crate::lattice::order_of_inclusion;
+use crate::laws::run::{Checked, Driver, Run, Traits, distinct};
+use crate::laws::script::MAX_REPLICAS;
+use crate::laws::tracker::id_of;
+use crate::laws::{Choice, Event, History, Inputs, LawViolation, check_equal, check_merge};
 use crate::traits::Choices;
 
 /// Up to this many states, a run checks all triples. With more, it checks 64 random triples.
 const EXHAUSTIVE: usize = 4;
 
+/// The most earlier states that a run merges into two states that compare equal.
+const WITNESSES: usize = 4;
+
+pub(super) const CLONES: &str = "a clone is independent of its original";
+
+/// What a change yields for the other replicas.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    /// Its delta or its message.
+    Deltas,
+    /// The whole state.
+    States,
+    /// The whole state, but the run only checks [`CLONES`] and never merges.
+    Clones,
+}
+
 /// One run of a script on a harness.
 pub(super) struct Pass<'a, T, Op> {
     pub(super) harness: &'a Harness<T, Op>,
     pub(super) op: &'a dyn Fn(Choice) -> Op,
-    /// Whether a change yields its delta. Otherwise it yields the whole state.
-    pub(super) sends_deltas: bool,
+    /// `None` if a report needs no regression test.
+    pub(super) literal: Option<fn(&Op) -> Option<String>>,
+    pub(super) mode: Mode,
 }
 
-/// A state or delta that compares by the equality of its harness.
-#[derive(Clone)]
-pub(super) struct State<T> {
+/// A state or delta that is copied and compared as its harness says.
+pub(super) struct State<'a, T, Op> {
     value: T,
     author: ReplicaId,
-    equal: fn(&T, &T) -> bool,
+    harness: &'a Harness<T, Op>,
 }
 
-impl<T> PartialEq for State<T> {
-    fn eq(&self, other: &Self) -> bool {
-        (self.equal)(&self.value, &other.value)
+impl<T: Debug, Op> Clone for State<'_, T, Op> {
+    fn clone(&self) -> Self {
+        let value = match (self.harness.clone, &self.harness.round_trip) {
+            (Some(clone), _) => clone(&self.value),
+            (None, Some(round_trip)) => round_trip(&self.value, self.author)
+                .unwrap_or_else(|error| panic!("the encoding of {self:?} fails: {error}")),
+            (None, None) => unreachable!("the engine copies no state of a type without a merge"),
+        };
+        Self { value, ..*self }
     }
 }
 
-impl<T: Debug> Debug for State<T> {
+impl<T, Op> PartialEq for State<'_, T, Op> {
+    fn eq(&self, other: &Self) -> bool {
+        (self.harness.equal)(&self.value, &other.value)
+    }
+}
+
+impl<T: Debug, Op> Debug for State<'_, T, Op> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value.fmt(f)
     }
 }
 
-impl<T: Clone + Debug, Op> Pass<'_, T, Op> {
-    fn join(&self, a: &State<T>, b: &State<T>) -> State<T> {
-        let mut joined = a.clone();
-        (self.harness.merge)(&mut joined.value, &b.value);
-        joined
+pub(super) enum Delta<'a, T, Op> {
+    State(Rc<State<'a, T, Op>>),
+    Message(Rc<dyn Message<T>>),
+    /// The change is in its author's pending delta.
+    Pending,
+}
+
+impl<T, Op> Clone for Delta<'_, T, Op> {
+    fn clone(&self) -> Self {
+        match self {
+            Self::State(state) => Self::State(Rc::clone(state)),
+            Self::Message(message) => Self::Message(Rc::clone(message)),
+            Self::Pending => Self::Pending,
+        }
+    }
+}
+
+impl<T: Debug, Op> Debug for Delta<'_, T, Op> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::State(state) => state.fmt(f),
+            Self::Message(message) => message.fmt(f),
+            Self::Pending => f.write_str("a pending delta"),
+        }
+    }
+}
+
+impl<T: Debug, Op> State<'_, T, Op> {
+    /// Merges a copy of `other`, so that a merge that changes it spoils no other check.
+    fn merge(&mut self, other: &Self) -> Checked {
+        let merge = self.harness.merge.as_ref();
+        let merge = merge.expect("the engine joins no states of a type without a merge");
+        let copy = other.clone();
+        merge(&mut self.value, &copy.value);
+        if copy == *other || other.clone() != *other {
+            return Ok(());
+        }
+        let law = "a merge leaves the other state unchanged";
+        check_equal(law, &[], ("b after join(a, b)", &copy), ("b", other))
     }
 
-    /// Returns `state` after encoding and decoding, or `None` if the harness has no encoding.
-    fn decoded(&self, state: &State<T>) -> Checked<Option<State<T>>> {
+    fn join(&self, other: &Self) -> Checked<Self> {
+        let mut joined = self.clone();
+        joined.merge(other)?;
+        Ok(joined)
+    }
+
+    /// Returns this state after encoding and decoding, or `None` if the harness has no encoding.
+    fn decoded(&self) -> Checked<Option<Self>> {
         let Some(round_trip) = &self.harness.round_trip else {
             return Ok(None);
         };
-        let decoded = round_trip(&state.value, state.author).map(|value| State { value, ..*state });
+        let decoded = round_trip(&self.value, self.author).map(|value| Self { value, ..*self });
         check_equal(
             "a state survives a round trip",
             &[],
             ("decode(encode(state))", &decoded.as_ref()),
-            ("Ok(state)", &Ok(state)),
+            ("Ok(state)", &Ok(self)),
         )?;
         Ok(decoded.ok())
     }
+
+    /// Checks that no merge with the state `before` an operation undoes the operation.
+    fn check_survives(&self, before: &Self) -> Checked {
+        let forwards = before.join(self)?;
+        let backwards = self.join(before)?;
+        let is_inert = before != self && forwards == *before && backwards == *self;
+        if is_inert && self.harness.returns_state {
+            return Err(LawViolation {
+                law: "a merge changes its first argument",
+                states: format!(
+                    "  a = {before:?}\n  b = {self:?}\n  a after join(a, b) = {forwards:?}\n\
+                     the merge returns a state, which the harness ignores; if that is the result, \
+                     assign it: `|a, b| *a = merge(a, b)`"
+                ),
+                script: None,
+            });
+        }
+        let law = "an operation survives a join with the previous state";
+        let inputs: &Inputs<'_> = &[("before", before)];
+        let after = ("after", self);
+        check_equal(law, inputs, ("join(before, after)", &forwards), after)?;
+        check_equal(law, inputs, ("join(after, before)", &backwards), after)
+    }
 }
 
-impl<T: Clone + Debug, Op: Debug> Driver for Pass<'_, T, Op> {
-    type Replica = State<T>;
-    type State = State<T>;
+impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
+    type Replica = State<'a, T, Op>;
+    type State = State<'a, T, Op>;
+    type Delta = Delta<'a, T, Op>;
     type Op = Op;
 
-    fn has_hostile_clocks(&self) -> bool {
-        self.harness.has_hostile_clocks
-    }
-
-    fn reopens(&self) -> bool {
-        self.harness.round_trip.is_some()
-    }
-
-    fn replica(&self, id: ReplicaId) -> State<T> {
-        State {
-            value: (self.harness.new)(id),
-            author: id,
-            equal: self.harness.equal,
+    fn traits(&self) -> Traits {
+        let harness = self.harness;
+        let delivery = harness.delivery.filter(|_| self.mode == Mode::Deltas);
+        Traits {
+            has_hostile_clocks: harness.has_hostile_clocks,
+            reopens: harness.round_trip.is_some(),
+            has_messages: delivery.is_some(),
+            has_only_messages: harness.merge.is_none(),
+            has_pending: delivery.is_some() && harness.take.is_some(),
+            is_causal: delivery == Some(Delivery::Causal),
         }
     }
 
-    fn state(replica: &State<T>) -> &State<T> {
+    fn replica(&self, id: ReplicaId) -> Self::State {
+        State {
+            value: (self.harness.new)(id),
+            author: id,
+            harness: self.harness,
+        }
+    }
+
+    fn state(replica: &Self::State) -> &Self::State {
         replica
     }
 
@@ -91,78 +195,183 @@ impl<T: Clone + Debug, Op: Debug> Driver for Pass<'_, T, Op> {
         (self.op)(choice)
     }
 
-    fn apply(&self, replica: &mut State<T>, event: &Event<Op>) -> Checked<State<T>> {
-        let before = replica.clone();
-        let delta = (self.harness.apply)(&mut replica.value, event).filter(|_| self.sends_deltas);
-        let after = ("after", &*replica);
-        for (label, joined) in [
-            ("join(before, after)", self.join(&before, replica)),
-            ("join(after, before)", self.join(replica, &before)),
-        ] {
-            let law = "an operation survives a join with the previous state";
-            check_equal(law, &[("before", &before)], (label, &joined), after)?;
-        }
-        let Some(delta) = delta.map(|value| State { value, ..*replica }) else {
-            return Ok(replica.clone());
-        };
-        let inputs: &Inputs<'_> = &[("before", &before), ("delta", &delta)];
-        let joined = ("join(before, delta)", &self.join(&before, &delta));
-        check_equal("delta equals full state", inputs, joined, after)?;
-        Ok(delta)
+    fn literal(&self, op: &Op) -> Option<String> {
+        Some((self.literal?)(op).unwrap_or_else(|| format!("{op:?}")))
     }
 
-    fn receive(&self, replica: &mut State<T>, sent: &State<T>) -> Checked {
-        let decoded = self.decoded(sent)?;
+    fn apply(&self, replica: &mut Self::State, event: &Event<Op>) -> Checked<Self::Delta> {
+        let before = self.harness.merge.as_ref().map(|_| replica.clone());
+        let shown = before.as_ref().map(|it| format!("{it:?}"));
+        let output = (self.harness.apply)(&mut replica.value, event)?;
+        if let Some((before, shown)) = before.as_ref().zip(shown) {
+            check_independent(before, &shown)?;
+            if self.harness.clone.is_none() {
+                replica.decoded()?;
+            }
+            if self.mode != Mode::Clones {
+                replica.check_survives(before)?;
+            }
+        }
+        let delta = match (output, before) {
+            (_, Some(_)) if self.mode != Mode::Deltas => replica.clone(),
+            (Output::Delta(value), Some(before)) => {
+                let delta = State { value, ..*replica };
+                let inputs: &Inputs<'_> = &[("before", &before), ("delta", &delta)];
+                let joined = ("join(before, delta)", &before.join(&delta)?);
+                check_equal(
+                    "delta equals full state",
+                    inputs,
+                    joined,
+                    ("after", replica),
+                )?;
+                delta
+            }
+            (Output::Message(message), _) => return Ok(Delta::Message(message)),
+            _ => return Ok(Delta::Pending),
+        };
+        Ok(Delta::State(Rc::new(delta)))
+    }
+
+    fn take(&self, replica: &mut Self::State) -> Option<Self::Delta> {
+        let take = self.harness.take.as_ref()?;
+        Some(Delta::Message(take(&mut replica.value)))
+    }
+
+    fn receive(&self, replica: &mut Self::State, sent: &Self::State) -> Checked {
+        let decoded = sent.decoded()?;
         let received = decoded.as_ref().unwrap_or(sent);
-        check_merge([replica, received, received], |a, b| self.join(a, b))?;
-        (self.harness.merge)(&mut replica.value, &received.value);
+        check_merge([replica, received, received], &State::join)?;
+        replica.merge(received)
+    }
+
+    fn deliver(&self, replica: &mut Self::State, delta: &Self::Delta) -> Checked {
+        match delta {
+            Delta::State(state) => return self.receive(replica, state),
+            Delta::Message(message) => message.deliver(&mut replica.value),
+            Delta::Pending => unreachable!("the engine takes a delta before it delivers it"),
+        }
         Ok(())
     }
 
-    fn reopen(&self, replica: &mut State<T>) -> Checked {
-        if let Some(decoded) = self.decoded(replica)? {
+    fn reopen(&self, replica: &mut Self::State) -> Checked {
+        if let Some(decoded) = replica.decoded()? {
             *replica = decoded;
         }
         Ok(())
     }
 
-    fn includes(&self, _: &State<T>, _: &State<T>, _: &State<T>) -> bool {
-        !self.sends_deltas
+    fn includes(&self, _: &Self::State, _: &Self::Delta, _: &Self::Delta) -> bool {
+        self.mode != Mode::Deltas
     }
 
-    fn check_value(&self, state: &State<T>, history: &History<'_, Op>) -> Checked {
+    fn check_value(&self, state: &Self::State, history: &History<'_, Op>) -> Checked {
         let mut properties = self.harness.properties.iter();
         properties.try_for_each(|check| check(&state.value, history))
     }
 
     fn finish(&self, run: &mut Run<'_, Self>) -> Checked {
-        let new = self.replica(id_of(0_u8));
-        let states = distinct([&new].into_iter().chain(&run.reached).chain(&run.deltas));
-        let (count, mut choices) = (states.len(), Choices::new(0));
-        for n in 0..count.min(EXHAUSTIVE).pow(3) {
-            let triple = match count <= EXHAUSTIVE {
-                true => [n, n / count, n / count / count],
-                false => [(); 3].map(|()| choices.pick(count)),
-            };
-            check_merge(triple.map(|i| &states[i % count]), |a, b| self.join(a, b))?;
+        if self.mode == Mode::Clones {
+            return Ok(());
         }
-        // Each side has one of two concurrent changes, and the state that the other one replaced.
-        let changes = run.events.iter().zip(&run.transitions);
-        let changes = changes.filter(|(_, [before, after])| before != after);
-        for (n, (later, [a, new_a])) in changes.clone().enumerate() {
-            for (earlier, [b, new_b]) in changes.clone().take(n) {
-                if later.seen.contains(earlier.index) {
+        if self.harness.merge.is_some() {
+            self.check_triples(run)?;
+            Self::check_changes(run)?;
+        }
+        run.exchange_all()
+    }
+}
+
+impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
+    fn check_triples(&self, run: &Run<'_, Self>) -> Checked {
+        let new = self.replica(id_of(0_u8));
+        let deltas = run.deltas.iter().filter_map(|delta| match delta {
+            Delta::State(state) => Some(&**state),
+            _ => None,
+        });
+        let states = distinct([&new].into_iter().chain(&run.reached).chain(deltas));
+        let count = states.len();
+        let mut choices = Choices::new(0);
+        for n in 0..count.min(EXHAUSTIVE).pow(3) {
+            let triple = if count <= EXHAUSTIVE {
+                [n, n / count, n / count / count]
+            } else {
+                [(); 3].map(|()| choices.pick(count))
+            };
+            let [a, b, c] = triple.map(|i| &states[i % count]);
+            check_merge([a, b, c], &State::join)?;
+            if let Some(compare) = self.harness.order {
+                let joined = a.join(b)?;
+                let order = order_of_inclusion(joined == *b, joined == *a);
+                check_equal(
+                    "order agrees with join",
+                    &[("a", a), ("b", b), ("join(a, b)", &joined)],
+                    ("compare(a, b)", &compare(&a.value, &b.value)),
+                    ("the order that join(a, b) implies", &order),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the changes of the replicas that a script names against earlier changes.
+    fn check_changes(run: &Run<'_, Self>) -> Checked {
+        let all = run.events.iter().zip(&run.transitions);
+        let named = all.filter(|(event, _)| event.replica() < id_of(MAX_REPLICAS));
+        let changes: Vec<_> = named.collect();
+        for (n, (later, [a, new_a])) in changes.iter().enumerate() {
+            // An equality that ignores tombstones takes an operation that drops one for harmless.
+            let equal = a.join(new_a)?;
+            let seen = changes[..n]
+                .iter()
+                .filter(|it| later.seen.contains(it.0.index));
+            let seen: Vec<_> = seen.map(|(_, [_, after])| after).collect();
+            for c in seen
+                .iter()
+                .rev()
+                .step_by(seen.len().div_ceil(WITNESSES).max(1))
+            {
+                check_equal(
+                    "states that compare equal stay equal after further merges",
+                    &[
+                        ("after", new_a),
+                        ("join(before, after)", &equal),
+                        ("earlier", c),
+                    ],
+                    ("join(after, earlier)", &new_a.join(c)?),
+                    ("join(join(before, after), earlier)", &equal.join(c)?),
+                )?;
+            }
+            // Each side has one of two concurrent changes, and the state that the other one replaced.
+            for (earlier, [b, new_b]) in &changes[..n] {
+                if a == new_a || b == new_b || later.seen.contains(earlier.index) {
                     continue;
                 }
-                let crossed = self.join(&self.join(new_a, b), &self.join(a, new_b));
+                let crossed = new_a.join(b)?.join(&a.join(new_b)?)?;
                 check_equal(
                     "concurrent operations survive joins with the previous states",
                     &[("a", a), ("new_a", new_a), ("b", b), ("new_b", new_b)],
                     ("join(join(new_a, b), join(a, new_b))", &crossed),
-                    ("join(new_a, new_b)", &self.join(new_a, new_b)),
+                    ("join(new_a, new_b)", &new_a.join(new_b)?),
                 )?;
             }
         }
-        run.exchange_all().map(drop)
+        Ok(())
     }
+}
+
+/// Checks that a `clone` still looks as it was `shown` before an operation on its original.
+fn check_independent(clone: &dyn Debug, shown: &str) -> Checked {
+    let now = format!("{clone:?}");
+    if now == shown {
+        return Ok(());
+    }
+    Err(LawViolation {
+        law: CLONES,
+        states: format!(
+            "  clone before the operation = {shown}\n  clone after the operation = {now}\n\
+             clones that share data, as through `Rc` or `Arc`, hide every bug of a merge; make \
+             `Clone` copy the data, or use `Harness::without_clone`"
+        ),
+        script: None,
+    })
 }

@@ -24,7 +24,7 @@ fn replica(g: &mut Gen) -> u8 {
 /// Lets `quickcheck(harness)` call [`Harness::check_script`] on random scripts.
 impl<T, Op> Testable for Harness<T, Op>
 where
-    T: Clone + Debug + PartialEq + 'static,
+    T: Debug + PartialEq + 'static,
     Op: Debug + Sample + 'static,
 {
     fn result(&self, g: &mut Gen) -> TestResult {

@@ -8,7 +8,7 @@ use foldhash::quality::FixedState;
 
 use crate::causal::ReplicaId;
 use crate::lattice::{Difference, Lattice};
-use crate::laws::run::{Checked, Driver, Run, distinct};
+use crate::laws::run::{Checked, Driver, Run, Traits, distinct};
 use crate::laws::shrink::{attempt, shrinking};
 use crate::laws::{
     Choice, DIFFERENCE, Event, History, Inputs, LawViolation, Script, Subject, check_delta,
@@ -55,7 +55,7 @@ pub fn check_script<S: Subject>(script: &Script) -> Result<(), LawViolation> {
 /// # Errors
 /// A violated law, with a script from which no single step can be removed.
 pub fn check_and_shrink<S: Subject>(script: &Script) -> Result<(), LawViolation> {
-    shrinking(script, |script| attempt(&SubjectDriver::<S>::NEW, script))
+    shrinking(script, &|script| attempt(&SubjectDriver::<S>::NEW, script))
 }
 
 /// Runs a script and returns every state that it reaches.
@@ -84,10 +84,14 @@ impl<S> SubjectDriver<S> {
 impl<S: Subject> Driver for SubjectDriver<S> {
     type Replica = S;
     type State = S::State;
+    type Delta = S::State;
     type Op = S::Op;
 
-    fn has_hostile_clocks(&self) -> bool {
-        S::HOSTILE_CLOCKS
+    fn traits(&self) -> Traits {
+        Traits {
+            has_hostile_clocks: S::HOSTILE_CLOCKS,
+            ..Traits::default()
+        }
     }
 
     fn replica(&self, id: ReplicaId) -> S {
@@ -128,11 +132,16 @@ impl<S: Subject> Driver for SubjectDriver<S> {
         )
     }
 
+    fn deliver(&self, replica: &mut S, delta: &S::State) -> Checked {
+        self.receive(replica, delta)
+    }
+
     fn includes(&self, state: &S::State, delta: &S::State, earlier: &S::State) -> bool {
         delta == state || earlier <= delta && *earlier != S::State::default()
     }
 
     fn check_value(&self, state: &S::State, history: &History<'_, S::Op>) -> Checked {
+        S::check_state(state)?;
         check_specified(state, history, &S::value(state), &S::expected(history))
     }
 
@@ -152,8 +161,13 @@ pub(in crate::laws) fn check_orders<S: Subject>(run: &Run<'_, SubjectDriver<S>>)
         order.fold(S::State::default(), |sum, i| sum.joined(&run.deltas[i]))
     };
     for (at, state) in run.states().iter().enumerate() {
-        let arrived = sum(&mut run.visible(at).iter());
-        let received: Vec<_> = run.visible(at).iter().map(|i| &run.deltas[i]).collect();
+        let arrived = sum(&mut run.tracker.visible(at).iter());
+        let received: Vec<_> = run
+            .tracker
+            .visible(at)
+            .iter()
+            .map(|i| &run.deltas[i])
+            .collect();
         check_equal(
             "a state is the sum of the deltas seen",
             &[("received deltas", &received)],
@@ -186,7 +200,8 @@ pub(in crate::laws) fn check_orders<S: Subject>(run: &Run<'_, SubjectDriver<S>>)
 pub(in crate::laws) fn converge<S: Subject>(
     run: &mut Run<'_, SubjectDriver<S>>,
 ) -> Checked<Vec<S::State>> {
-    let finals = run.exchange_all()?;
+    run.exchange_all()?;
+    let finals = run.states();
     for state in &finals {
         check_equal(
             "equal states have equal hashes",

@@ -32,13 +32,11 @@ fn report_shows_the_shrunk_history_with_the_users_own_operations() {
 in this history:
   replica 1 makes change 1.1 at time 1: 18446744073709551615, and can send 18446744073709551615
   replica 1 makes change 1.2 at time 2: 1
-with the operations [1, 18446744073709551615]
-to replay it:
-  let [replica_1] = [0];
-  let script = Script::new(2, [
-      Step::change(replica_1, 0, 7),
-      Step::change(replica_1, 0, 0),
-  ]);
+to replay it, import `crdt::laws::Action` and call:
+  harness.replay(2, [
+      Action::Change { at: 1, op: 18446744073709551615 },
+      Action::Change { at: 1, op: 1 },
+  ]).unwrap();
 "#;
     assert_eq!(format!("{:?}", result.unwrap_err()), report);
     harness
@@ -151,7 +149,7 @@ fn invariant_is_checked_after_an_operation_on_a_replica_that_missed_a_delta() {
         .check_script(&script);
     let report = result.unwrap_err().states;
     assert!(
-        report.ends_with("all replicas exchange their states"),
+        report.contains("all replicas exchange their states"),
         "{report}"
     );
 }

@@ -30,7 +30,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     type Error = D::Error;
 
     requests! { leaf:
-        deserialize_ignored_any() deserialize_identifier()
+        deserialize_identifier()
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
@@ -46,6 +46,11 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
         deserialize_struct(name: &'static str, fields: Names)
     }
     requests! { deeper: deserialize_seq() deserialize_map() }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        self.depth.limit.has_ignored.set(true);
+        self.inner.deserialize_ignored_any(visitor)
+    }
 
     fn is_human_readable(&self) -> bool {
         self.inner.is_human_readable()

@@ -1,0 +1,274 @@
+//! A field whose concurrent edits are combined by your own merge function.
+//!
+//! Implement [`Merge`] for your type, and declare the field as [`Merged`]. A [`Lattice`] with
+//! serde's traits implements `Merge` already.
+//!
+//! ```
+//! use crdt::{Crdt, Document, Merge, Merged, Text};
+//! use serde::{Deserialize, Serialize};
+//! use std::collections::BTreeSet;
+//!
+//! #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+//! struct Guests {
+//!     invited: BTreeSet<u8>,
+//!     banned: BTreeSet<u8>,
+//! }
+//!
+//! impl Merge for Guests {
+//!     fn merge(&mut self, other: &Self) {
+//!         self.invited.extend(&other.invited);
+//!         self.banned.extend(&other.banned);
+//!     }
+//! }
+//!
+//! #[derive(Crdt)]
+//! struct Party {
+//!     notes: Text,
+//!     guests: Merged<Guests>,
+//! }
+//!
+//! let mut ada = Document::<Party>::new()?;
+//! let mut ben = Document::<Party>::open(&ada.save()?)?;
+//! ada.change(|party| party.guests().update(|guests| guests.invited.insert(1)))?;
+//! ben.change(|party| party.guests().update(|guests| guests.banned.insert(2)))?;
+//! ada.merge(&ben.save()?)?;
+//! assert!(ada.guests.invited.contains(&1) && ada.guests.banned.contains(&2));
+//! # Ok::<(), crdt::document::DocumentError>(())
+//! ```
+
+mod edit;
+mod encoded;
+mod laws;
+#[cfg(feature = "json")]
+mod undo;
+#[cfg(feature = "json")]
+mod view;
+
+use alloc::sync::Arc;
+use core::fmt::{self, Debug};
+use core::hash::{Hash, Hasher};
+use core::ops::Deref;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::causal::inspect::Inspection;
+use crate::causal::search::has_any;
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotSet, DotStore};
+use crate::causal::{Knows, Paths, forward_store};
+use crate::codec::envelope::MERGED;
+use crate::codec::{Enveloped, Shape, shape_of};
+use crate::collections::lazy::Lazy;
+use crate::lattice::Lattice;
+use encoded::Encoded;
+
+/// A type with a merge function, which can be a field of a document as [`Merged<Self>`].
+///
+/// The merge must be commutative, associative and idempotent, and `Default` must be the empty
+/// state, whose merge changes nothing. [`laws`](crate::laws) tests that. For a type of another
+/// crate, implement this trait for a struct that wraps it.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no merge function",
+    note = "implement `crdt::Merge` for it, or for a struct that wraps it",
+    note = "a `Lattice` needs only serde's `Serialize` and `Deserialize`"
+)]
+pub trait Merge: Debug + Default + PartialEq + Serialize + DeserializeOwned {
+    /// Merges `other` into `self`.
+    fn merge(&mut self, other: &Self);
+}
+
+#[diagnostic::do_not_recommend]
+impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
+    fn merge(&mut self, other: &Self) {
+        self.join(other);
+    }
+}
+
+/// A field, list item or map value that merges with [`T::merge`](Merge::merge). It dereferences to
+/// `T` for reading.
+///
+/// Edit it with `update`, or with `update_as` if `T` keeps counts or tags for each writer. The
+/// [module documentation](self) has an example.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | two edits | the merge of their values |
+/// | an edit, and `clear` or the removal of an entry of an `OrMap` or `List` | the edit's whole value stays |
+///
+/// **Order and join.** An edit replaces the stored values with one. A join keeps concurrent values
+/// side by side, as a [`DotFun`] does, and the next read merges them.
+///
+/// **Undo.** Edits are not undone, because the value only grows. Undo reverts `clear`, and the
+/// removal or creation of the container. The undo of a creation leaves a value that includes
+/// another user's edit.
+///
+/// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
+/// needs `#[serde(default)]`. An edit of an older program keeps the values whose fields it does not
+/// know, except under serde's `flatten`, `tag` and `untagged`. A value that does not decode as `T`
+/// is refused.
+///
+/// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics. If two nodes
+/// accept values whose merge panics, reading this field panics until a writer calls `clear`. The
+/// rest of the document keeps working.
+///
+/// **Cost.** The field stores one value for each concurrent writer. Each edit encodes and sends the
+/// whole value.
+///
+/// **When not to use it.** Split large data into an [`OrMap`](crate::OrMap) of such fields.
+#[doc(alias("custom", "lattice field", "own merge"))]
+pub struct Merged<T> {
+    /// The concurrent values, and one marker for each writer that has asked for an actor ID.
+    store: (DotFun<Encoded>, DotSet),
+    /// The merge of the values. Copies share it, so that a hash set keeps its order in views.
+    merged: Lazy<Arc<T>>,
+}
+
+impl<T> Merged<T> {
+    const fn from_store(store: (DotFun<Encoded>, DotSet)) -> Self {
+        let merged = Lazy::new();
+        Self { store, merged }
+    }
+
+    const fn stored(&self) -> &DotFun<Encoded> {
+        &self.store.0
+    }
+}
+
+impl<T: Merge> Deref for Merged<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.merged.get_or_make(|| {
+            let mut merged = T::default();
+            for value in self.stored().values() {
+                merged.merge(&value.decode());
+            }
+            Arc::new(merged)
+        })
+    }
+}
+
+impl<T: Merge> DotStore for Merged<T> {
+    forward_store!(lookups to store);
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let has_new_value = self.store.0.join(mine, &other.store.0, theirs);
+        if has_new_value {
+            self.merged.forget();
+        }
+        self.store.1.join(mine, &other.store.1, theirs) || has_new_value
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        let mut unknown = Self::from_store(self.store.unknown_to(known));
+        if unknown.stored().len() == self.stored().len() {
+            unknown.merged = self.merged.clone();
+        }
+        unknown
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.store.conflict(&other.store)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.store.heap_bytes()
+    }
+}
+
+impl<T: Merge> Cell for Merged<T> {
+    forward_store!(cell to store);
+
+    fn is_visible(&self) -> bool {
+        !self.stored().is_empty()
+    }
+}
+
+impl<T: Merge> Clear for Merged<T> {}
+
+impl<T: Merge> Crdt for Merged<T> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        if !has_any(self, dots) {
+            return;
+        }
+        let violation = match paths.inspection {
+            None => return paths.record(),
+            Some(Inspection::Read) => {
+                let _value: &T = self;
+                None
+            }
+            Some(Inspection::Laws) => self.check_laws().err(),
+        };
+        let violation = violation.map(|it| (it.law, it.states));
+        paths.record_finding(self.dots().collect(), violation);
+    }
+}
+
+impl<T> Clone for Merged<T> {
+    fn clone(&self) -> Self {
+        Self {
+            store: self.store.clone(),
+            merged: self.merged.clone(),
+        }
+    }
+}
+
+impl<T> Default for Merged<T> {
+    fn default() -> Self {
+        Self::from_store(Default::default())
+    }
+}
+
+/// Compares the stored events. To compare the values, dereference both sides.
+impl<T> PartialEq for Merged<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.store == other.store
+    }
+}
+
+impl<T> Eq for Merged<T> {}
+
+impl<T> Hash for Merged<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.store.hash(state);
+    }
+}
+
+impl<T: Merge> Debug for Merged<T> {
+    /// Formats the stored values without merging them.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut events = f.debug_map();
+        for (dot, value) in self.stored().iter() {
+            events.entry(&dot, &value.decode::<T>());
+        }
+        for marker in self.store.1.dots() {
+            events.entry(&marker, &format_args!("actor"));
+        }
+        events.finish()
+    }
+}
+
+impl<T> Serialize for Merged<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.store.serialize(serializer)
+    }
+}
+
+impl<'de, T: Merge> Deserialize<'de> for Merged<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (unchecked, markers): (DotFun<Encoded>, _) = Deserialize::deserialize(deserializer)?;
+        let mut values = DotFun::default();
+        for (dot, value) in unchecked.iter() {
+            values.insert(dot, value.checked::<T>().map_err(D::Error::custom)?);
+        }
+        Ok(Self::from_store((values, markers)))
+    }
+}
+
+/// The shape leaves out `T`, whose values describe themselves.
+impl<T> Shape for Merged<T> {
+    const SHAPE: u32 = shape_of("crdt", &[MERGED as u32]);
+}
+
+impl<T> Enveloped for Merged<T> {
+    const KIND: u16 = MERGED;
+}

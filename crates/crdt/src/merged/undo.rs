@@ -1,0 +1,74 @@
+//! Reverts the removal and the creation of a `Merged` field. Its edits are not undone.
+
+use alloc::vec::Vec;
+
+use super::{Encoded, Merge, Merged};
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
+use crate::traits::undo::{Inverse, Undo, is_untouched};
+
+impl<T: Merge + 'static> Undo for Merged<T> {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        if is_untouched([old.stored(), self.stored()], dots) {
+            return Inverse::default();
+        }
+        let is_undo = self.missing_from(old).any(|(_, value)| value.is_restored);
+        if !is_undo && self.includes(old) {
+            return Inverse::default();
+        }
+        self.reversal(old, !is_undo)
+    }
+
+    fn inverse_of_creation(&self, old: &Self, _: &CausalContext) -> Inverse<Self> {
+        self.reversal(old, true)
+    }
+}
+
+impl<T: Merge + 'static> Merged<T> {
+    /// Iterates over the values of this field that `other` does not store.
+    fn missing_from<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (Dot, &'a Encoded)> {
+        let values = self.stored().iter();
+        values.filter(|(dot, _)| !other.stored().is_live(*dot))
+    }
+
+    /// Returns `true` if the change from `old` has lost no value.
+    fn includes(&self, old: &Self) -> bool {
+        if self.stored().is_empty() {
+            return false;
+        }
+        let mut both = T::default();
+        for (_, value) in old.missing_from(self) {
+            both.merge(&value.decode());
+        }
+        both.merge(self);
+        both == **self
+    }
+
+    /// Returns the edit that removes the values of the change from `old`, and restores the values
+    /// that the change removed. With `takes_edits`, the user's later edits go too, unless they
+    /// include an edit of another user.
+    fn reversal(&self, old: &Self, takes_edits: bool) -> Inverse<Self> {
+        let owned = |(dot, value): (Dot, &Encoded)| (dot.replica, value.clone());
+        let added: Vec<_> = self.missing_from(old).map(owned).collect();
+        let removed: Vec<_> = old.missing_from(self).map(owned).collect();
+        let takes_edits = takes_edits && (old.is_bottom() || !added.is_empty());
+        Inverse::new(move |edit: &mut Edit<'_, Self>| {
+            let local = edit.parts().2.next_dot().replica;
+            let is_reverted = |dot: Dot, value: &Encoded| {
+                let was_added = added.iter().any(|(_, it)| it == value);
+                dot.replica == local && (was_added || takes_edits && value.has_one_author)
+            };
+            if edit.stored().iter().any(|it| is_reverted(it.0, it.1)) {
+                let mut values = edit.stored_values();
+                let (store, delta, events) = values.parts();
+                store.retain(|dot, value| !(is_reverted(dot, value) && events.make_obsolete(dot)));
+                delta.retain(|dot, _| store.is_live(dot));
+                edit.markers().clear();
+            }
+            for (writer, mut value) in removed {
+                value.has_one_author &= writer == local;
+                value.is_restored = true;
+                edit.stored_values().add(value);
+            }
+        })
+    }
+}

@@ -1,0 +1,261 @@
+//! Tests of fields with the application's own merge function.
+
+mod actors;
+mod laws;
+mod undo;
+
+use crdt::document::Format;
+use crdt::laws::Sample;
+use crdt::sequence::Unit;
+use crdt::view::{Observer, View as _};
+use crdt::{Causal, Crdt, Document, DotStore as _, Edit, EnvelopeError, GCounter, List};
+use crdt::{Merge, Merged, ObjectId, OneOf, OrMap, RecordList, Text, Tree};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::BTreeSet;
+#[expect(clippy::disallowed_types, reason = "users store them")]
+use std::collections::{HashMap, HashSet};
+
+/// A two-phase set without `Clone`, `Ord` or `Hash`.
+#[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
+struct Guests {
+    invited: BTreeSet<u8>,
+    banned: BTreeSet<u8>,
+}
+
+impl Merge for Guests {
+    fn merge(&mut self, other: &Self) {
+        self.invited.extend(&other.invited);
+        self.banned.extend(&other.banned);
+    }
+}
+
+/// Equal values of this type encode differently.
+#[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
+#[expect(clippy::disallowed_types, reason = "users store them")]
+struct Tags(HashMap<u8, HashSet<u8>>);
+
+impl Merge for Tags {
+    fn merge(&mut self, other: &Self) {
+        for (key, tags) in &other.0 {
+            self.0.entry(*key).or_default().extend(tags);
+        }
+    }
+}
+
+#[derive(Crdt)]
+struct Card {
+    title: Text,
+    guests: Merged<Guests>,
+}
+
+#[derive(Crdt)]
+enum Venue {
+    Unknown,
+    Home(Merged<Guests>),
+}
+
+#[derive(Crdt)]
+struct Party {
+    notes: Text,
+    guests: Merged<Guests>,
+    tags: Merged<Tags>,
+    counts: OrMap<u8, Merged<GCounter>>,
+    cards: List<Card>,
+    records: RecordList<Card>,
+    outline: Tree<Card>,
+    venue: OneOf<Venue>,
+}
+
+type Doc = Document<Party>;
+
+fn copies<T, const N: usize>() -> [Document<T>; N]
+where
+    T: Crdt + crdt::Shape + Serialize + DeserializeOwned,
+{
+    let document = || Document::<T>::with_id(ObjectId(7)).unwrap();
+    [(); N].map(|()| document().with_format(Format::Compact))
+}
+
+fn send(from: &Doc, to: &mut Doc) {
+    to.merge(&from.save().unwrap()).unwrap();
+}
+
+fn invite(guests: &mut Edit<'_, Merged<Guests>>, guest: u8) {
+    guests.update(|it| it.invited.insert(guest)).unwrap();
+}
+
+fn invited(guests: &Merged<Guests>) -> Vec<u8> {
+    guests.invited.iter().copied().collect()
+}
+
+#[test]
+fn concurrent_edits_both_apply_and_are_reported_as_a_path_and_a_patch() {
+    let [mut a, mut b]: [Doc; 2] = copies();
+    a.change(|party| invite(&mut party.guests(), 1));
+    (b.change(|party| party.guests().update(|it| it.banned.insert(2)))).unwrap();
+    let mut observer = Observer::new(&a, Unit::Utf8);
+    let mut view = a.to_json().unwrap();
+
+    let paths = a.merge(&b.save().unwrap()).unwrap();
+    send(&a, &mut b);
+    assert_eq!(*a, *b);
+    assert_eq!(
+        Vec::from_iter(paths.iter().map(ToString::to_string)),
+        ["/guests"]
+    );
+    let [patch] = &observer.patches(&a).unwrap()[..] else {
+        panic!("one field has changed");
+    };
+    patch.apply(&mut view).unwrap();
+    assert_eq!(view["guests"], json!({"invited": [1], "banned": [2]}));
+
+    a.change(|party| invite(&mut party.guests(), 3));
+    assert_eq!(a.guests.dots().count(), 1, "an edit replaces both values");
+}
+
+#[test]
+fn file_does_not_grow_with_the_edits_of_one_writer_or_of_two_that_take_turns() {
+    let mut writers: [Document<Merged<GCounter>>; 2] = copies();
+    let mut sizes = Vec::new();
+    for edit in 0..20_000 {
+        let [writer, other] = &mut writers;
+        let count = writer.change(|it| it.update_as(|count, actor| count.increment(actor, 1)));
+        let _delta = count.unwrap().unwrap();
+        if edit >= 10_000 {
+            let file = writer.save().unwrap();
+            other.merge(&file).unwrap();
+            sizes.push(file.len());
+            writers.reverse();
+        }
+    }
+    assert_eq!(writers[0].value(), 20_000);
+    assert_eq!(
+        writers[0].iter().count(),
+        2,
+        "each writer has kept its actor ID"
+    );
+    // Only the numbers get longer.
+    assert!(sizes[0] < 120, "{}", sizes[0]);
+    assert!(
+        sizes[9_999] <= sizes[1] + 10,
+        "{:?}",
+        [sizes[1], sizes[9_999]]
+    );
+}
+
+#[test]
+fn removal_that_the_merge_would_bring_back_has_no_effect_on_the_writer() {
+    let [mut a]: [Doc; 1] = copies();
+    a.change(|party| invite(&mut party.guests(), 1));
+    let replaced = a.change(|party| party.guests().update(|it| it.invited = [2].into()));
+    replaced.unwrap();
+    assert_eq!(invited(&a.guests), [1, 2]);
+    assert_eq!(
+        invited(&Doc::open(&a.save().unwrap()).unwrap().guests),
+        [1, 2]
+    );
+}
+
+#[test]
+fn values_with_hash_tables_converge_without_a_conflict_in_every_format() {
+    let [mut a, mut b]: [Doc; 2] = copies();
+    let tag = |tags: &mut Tags| tags.0.extend((0..20).map(|key| (key, (0..20).collect())));
+    a.change(|party| party.tags().update(tag)).unwrap();
+    b.change(|party| party.tags().update(tag)).unwrap();
+    for _ in 0..2 {
+        send(&a, &mut b);
+        send(&Doc::open(&b.save().unwrap()).unwrap(), &mut a);
+    }
+    assert_eq!(*a, *b);
+    assert_eq!(*a.tags, *b.tags);
+    let of_json: Merged<Tags> = serde_json::from_value(json!(a.tags)).unwrap();
+    let of_postcard = postcard::from_bytes(&postcard::to_stdvec(&a.tags).unwrap());
+    assert_eq!([&of_json, &of_postcard.unwrap()], [&b.tags; 2]);
+}
+
+#[test]
+fn template_with_a_hash_set_applies_once() {
+    let [mut a, mut b]: [Doc; 2] = copies();
+    let template = json!({"notes": "tea", "tags": {"1": Vec::from_iter(0..20)}});
+    a.fill_template(&template).unwrap();
+    b.fill_template(&template).unwrap();
+    send(&a, &mut b);
+    assert_eq!(b.notes.to_string(), "tea");
+    assert_eq!(b.tags.0[&1].len(), 20);
+    for wrong in [json!(7), json!({"invited": [], "banned": [], "typo": 1})] {
+        let error = b.change(|party| Merged::fill(&mut party.guests(), &wrong));
+        assert!(error.is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn value_that_would_change_in_a_file_is_refused_and_leaves_no_trace() {
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Forgetful {
+        #[serde(skip)]
+        count: u8,
+    }
+    impl Merge for Forgetful {
+        fn merge(&mut self, other: &Self) {
+            self.count = self.count.max(other.count);
+        }
+    }
+    let [mut document]: [Document<Merged<Forgetful>>; 1] = copies();
+    let result = document.change(|it| it.update_as(|value, _| value.count = 1));
+    assert!(matches!(result, Err(EnvelopeError::InvalidValue { .. })));
+    assert!(document.is_bottom());
+}
+
+#[test]
+fn edit_of_an_older_program_keeps_a_field_that_it_does_not_know() {
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Newer {
+        invited: BTreeSet<u8>,
+        banned: BTreeSet<u8>,
+        #[serde(default)]
+        hosts: BTreeSet<u8>,
+    }
+    impl Merge for Newer {
+        fn merge(&mut self, other: &Self) {
+            self.invited.extend(&other.invited);
+            self.banned.extend(&other.banned);
+            self.hosts.extend(&other.hosts);
+        }
+    }
+    let [mut new]: [Document<Merged<Newer>>; 1] = copies();
+    new.change(|it| it.update(|it| it.hosts.insert(9))).unwrap();
+    let mut old = Document::<Merged<Guests>>::open(&new.save().unwrap()).unwrap();
+    (1..=3).for_each(|guest| old.change(|it| invite(it, guest)));
+    assert_eq!(old.dots().count(), 2);
+
+    new.merge(&old.save().unwrap()).unwrap();
+    assert_eq!((new.hosts.len(), new.invited.len()), (1, 3));
+    new.change(|it| it.update(|_| ())).unwrap();
+    assert_eq!(new.dots().count(), 1);
+}
+
+#[test]
+fn file_with_a_value_of_another_type_is_refused_with_the_name_of_the_type() {
+    let mut replica = crdt::CausalReplica::<Merged<Guests>>::new(ObjectId(1), crdt::ReplicaId(1));
+    let bytes = crdt::encode(&replica.change(|it| invite(it, 1))).unwrap();
+    let error = crdt::decode::<Causal<Merged<GCounter>>>(&bytes, 1_000).unwrap_err();
+    assert!(error.to_string().contains("GCounter"), "{error}");
+}
+
+#[test]
+fn panic_in_an_edit_leaves_the_field_unchanged() {
+    let [mut a]: [Doc; 1] = copies();
+    a.change(|party| invite(&mut party.guests(), 1));
+    let edit = || {
+        a.change(|party| {
+            party.guests().update(|it| {
+                it.invited.insert(2);
+                panic!("the closure fails");
+            })
+        })
+    };
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(edit)).is_err());
+    assert_eq!(invited(&a.guests), [1]);
+}

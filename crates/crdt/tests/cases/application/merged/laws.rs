@@ -1,0 +1,113 @@
+//! The law kit on documents with such fields.
+
+use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair};
+use crdt::laws::{Choices, SampleEdit, Script, check, check_document, check_document_script};
+use crdt::{GSet, Lattice, LwwMap, LwwRegister, LwwSet, PnCounter, ReplicaId};
+use crdt::{TwoPhaseSet, VersionVector};
+use proptest::test_runner::{Config, TestRunner};
+use std::collections::BTreeMap;
+
+use super::*;
+
+#[test]
+fn fields_in_every_container_obey_the_laws_of_documents() {
+    let cases = std::env::var_os("FULL_TESTS").map_or(24, |_| 2_000);
+    let config = Config {
+        failure_persistence: None,
+        ..Config::with_cases(cases)
+    };
+    let check = |script| Ok(check_document_script::<Party>(&script)?);
+    let result = TestRunner::new(config).run(&Script::strategy(0..=30), check);
+    result.unwrap_or_else(|error| panic!("{error}"));
+}
+
+#[test]
+fn every_plain_lattice_works_as_a_field() {
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
+    struct All {
+        counts: Pair<PnCounter, VersionVector>,
+        extremes: Pair<Max<u64>, Min<String>>,
+        sets: Pair<TwoPhaseSet<u8>, LwwSet<u8>>,
+        timed: Pair<LwwRegister<String>, LwwMap<u8, String>>,
+        nested: MapOf<u8, LexicographicPair<u8, Option<GSet<u8>>>>,
+    }
+    for steps in 0..6 {
+        let changes = (0..steps).map(|n| crdt::laws::Step::change(n, steps, n));
+        check_document_script::<Merged<All>>(&Script::new(3, changes)).unwrap();
+    }
+}
+
+/// A number whose merge has the bug with the number `BUG`.
+#[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
+struct Wrong<const BUG: u8>(u8, u8);
+
+impl<const BUG: u8> Merge for Wrong<BUG> {
+    fn merge(&mut self, other: &Self) {
+        match BUG {
+            0 => {}
+            1 => *self = Self(other.0, other.1),
+            2 if (other.0, *self == Self(0, 0)) > (self.0, false) => *self = Self(other.0, other.1),
+            3 => *self = Self(self.0.wrapping_add(other.0), self.1.max(other.1)),
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn wrong_merge_is_reported_with_its_field() {
+    #[derive(Crdt)]
+    struct Game<T: Merge> {
+        best: OrMap<u8, Merged<T>>,
+    }
+    let violations = [
+        ("commutativity", check::<Game<Wrong<0>>>()),
+        ("commutativity", check::<Game<Wrong<1>>>()),
+        ("commutativity", check::<Game<Wrong<2>>>()),
+        ("idempotence", check::<Game<Wrong<3>>>()),
+        (
+            "commutativity",
+            check_document::<OrMap<u8, Merged<Wrong<2>>>>(),
+        ),
+    ];
+    for (index, (law, result)) in violations.into_iter().enumerate() {
+        let violation = result.unwrap_err();
+        let field = if index < 4 { "\"/best/" } else { "\"/" };
+        assert_eq!(violation.law, law, "{violation}");
+        assert!(
+            violation
+                .states
+                .contains(&format!("`Merged` field at {field}")),
+            "{violation}"
+        );
+    }
+}
+
+#[test]
+fn type_with_unique_tags_is_tested_through_its_operations() {
+    /// Each actor appends to its own log, so the longer of two logs starts with the shorter.
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Logs(BTreeMap<ReplicaId, Vec<u8>>);
+
+    impl Merge for Logs {
+        fn merge(&mut self, other: &Self) {
+            for (actor, theirs) in &other.0 {
+                let mine = self.0.entry(*actor).or_default();
+                assert!(
+                    mine.iter().zip(theirs).all(|(a, b)| a == b),
+                    "an ID was reused"
+                );
+                mine.extend(theirs.iter().skip(mine.len()));
+            }
+        }
+    }
+
+    impl SampleEdit for Logs {
+        fn sample_edit(&mut self, actor: ReplicaId, choices: &mut Choices) {
+            self.0
+                .entry(actor)
+                .or_default()
+                .push(choices.pick(256) as u8);
+        }
+    }
+    check_document::<OrMap<u8, Merged<Logs>>>().unwrap();
+}
