@@ -10,6 +10,7 @@ use core::mem;
 
 use super::wire::{decode_delta, encode_checked, encode_delta};
 use super::{DocumentType, SyncError};
+use crate::causal::inspect::{Inspection, inspect};
 use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, Knows as _, ObjectId, ReplicaId};
 use crate::codec::{Format, Shape};
 use crate::document::DocumentError;
@@ -22,6 +23,9 @@ const COMPACTED: u8 = 1;
 
 /// The bytes that a removal may add to a full document, because it can leave a tombstone.
 const TOMBSTONE_BYTES: usize = 64;
+
+/// The replica ID of a draft that no server code edits.
+const NO_WRITER: ReplicaId = ReplicaId(u64::MAX);
 
 /// The encoded effective delta of a join, if the join changed the state.
 pub(super) type News = Result<Option<Bytes>, SyncError>;
@@ -58,7 +62,7 @@ pub(super) struct Contents<T> {
     estimated_bytes: usize,
     /// The accepted changes that no request has carried yet.
     unstored: Causal<T>,
-    /// The copy that server code edits, so that a refused or failed edit leaves no trace.
+    /// The copy on which the application's code runs, so that a refused or failed edit leaves no trace.
     draft: Option<CausalReplica<T>>,
     conflict: Option<Dot>,
 }
@@ -87,8 +91,7 @@ impl<T: DocumentType + Send> Contents<T> {
         let writer = writer.map_or(ReplicaId(random), |dot| dot.replica);
         let mut draft = match self.draft.take().filter(|draft| draft.id() == writer) {
             Some(draft) => draft,
-            None => CausalReplica::restore(self.id, writer, self.state.clone())
-                .map_err(SyncError::incompatible)?,
+            None => self.new_draft(writer)?,
         };
         let (result, delta) = draft.change_returning(Format::Compact, change);
         if result.is_err() {
@@ -98,6 +101,25 @@ impl<T: DocumentType + Send> Contents<T> {
         *last = Some(Dot::new(writer, self.state.context().last_counter(writer)));
         self.draft = Some(draft);
         Ok((result, news))
+    }
+
+    /// Reads each `Merged` field that `news` edits, in the draft, which it takes and returns. A merge
+    /// that panics here would also panic for every reader.
+    fn try_merges(&mut self, news: &Causal<T>) -> Result<Option<CausalReplica<T>>, SyncError> {
+        if inspect(news.store(), news.context(), Inspection::Read).is_empty() {
+            return Ok(None);
+        }
+        let mut draft = match self.draft.take() {
+            Some(draft) => draft,
+            None => self.new_draft(NO_WRITER)?,
+        };
+        draft.join(news).map_err(SyncError::incompatible)?;
+        inspect(draft.state().store(), news.context(), Inspection::Read);
+        Ok(Some(draft))
+    }
+
+    fn new_draft(&self, writer: ReplicaId) -> Result<CausalReplica<T>, SyncError> {
+        CausalReplica::restore(self.id, writer, self.state.clone()).map_err(SyncError::incompatible)
     }
 
     fn accept_news(&mut self, news: Causal<T>) -> News {
@@ -156,15 +178,22 @@ impl<T: DocumentType + Send> Contents<T> {
 
 impl<T: DocumentType + Send> AnyContents for Contents<T> {
     fn accept(&mut self, bytes: &[u8], is_file: bool) -> News {
-        let delta = match is_file {
-            true => {
-                load::<T>(bytes, Some((self.id, Default::default())))?
-                    .0
-                    .state
-            }
-            false => decode_delta(bytes)?,
-        };
-        self.accept_news(valid(delta)?.difference(&self.state))
+        let (news, draft) = refusing_panics(|| {
+            let delta = if is_file {
+                let (file, _) = load::<T>(bytes, Some((self.id, Default::default())))?;
+                file.state
+            } else {
+                decode_delta(bytes)?
+            };
+            let news = valid(delta)?.difference(&self.state);
+            let draft = self.try_merges(&news)?;
+            Ok((news, draft))
+        })?;
+        let accepted = self.accept_news(news)?;
+        if draft.is_some() {
+            self.draft = draft;
+        }
+        Ok(accepted)
     }
 
     fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News {
@@ -225,6 +254,21 @@ fn encode_chunk<T: DocumentType>(kind: u8, delta: &Causal<T>) -> Result<Option<B
     }
     let (shape, delta) = (Causal::<T>::SHAPE.to_le_bytes(), encode_delta(delta)?);
     Ok(Some([&[kind][..], &shape, &delta].concat().into()))
+}
+
+/// Turns a panic of the application's decoder or merge into a refusal. `check` must not change the
+/// state.
+#[cfg(feature = "std")]
+fn refusing_panics<R>(check: impl FnOnce() -> Result<R, SyncError>) -> Result<R, SyncError> {
+    std::panic::catch_unwind(core::panic::AssertUnwindSafe(check)).unwrap_or_else(|_| {
+        let reason = "the application's decoder or merge function panicked on the node";
+        Err(SyncError::incompatible(reason))
+    })
+}
+
+#[cfg(not(feature = "std"))]
+fn refusing_panics<R>(check: impl FnOnce() -> Result<R, SyncError>) -> Result<R, SyncError> {
+    check()
 }
 
 fn valid<T: DocumentType>(delta: Causal<T>) -> Result<Causal<T>, DocumentError> {
