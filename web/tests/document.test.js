@@ -5,6 +5,7 @@ import {
   gives,
   newName,
   open,
+  reload,
   rustDevice,
   serveSite,
   test,
@@ -257,9 +258,29 @@ test("an application's own struct syncs between an editor and Rust", async () =>
     page.evaluate(() => doc.edit.rate("4")),
     /argument `stars`/,
   );
-  const card = { header: { title: "Tea" }, body: "green tea", stars: 4 };
+  const guests = { invited: [], banned: [] };
+  const card = { header: { title: "Tea" }, body: "green tea", stars: 4, guests };
   assert.deepEqual(await rustDevice(name).append(" tea"), card);
   await until(page, () => [doc.value, view.state.doc.toString()], [card, card.body]);
   const second = async () => (await client.document(app.documentType("Header"), "header")).value;
   await gives(page, second, { title: "" });
+});
+
+test("a field with the application's own merge keeps the offline edits of two browsers", async () => {
+  const name = newName("cards");
+  const a = await open(name, { offline: true });
+  const b = await open(name);
+  await a.evaluate(() => doc.edit.invite("Ada"));
+  await gives(a, () => doc.canUndo, false);
+  await b.evaluate(() => {
+    doc.edit.ban("Ben");
+    return doc.stored();
+  });
+  await a.evaluate(() => client.reconnect());
+  const guests = { invited: ["Ada"], banned: ["Ben"] };
+  for (const page of [a, b]) await until(page, () => doc.value.guests, guests);
+  await a.evaluate(() => doc.stored());
+  assert.deepEqual((await rustDevice(name).append("tea")).guests, guests);
+  await reload(a, name, { offline: true });
+  await gives(a, () => doc.value.guests, guests);
 });

@@ -73,13 +73,15 @@
 //!
 //! # Cargo features
 //!
-//! All features are on by default. They are tools for testing, so a server can turn them off.
+//! All features except `documents` are on by default. They are tools for testing, so a server can
+//! turn them off.
 //!
 //! | Feature | Provides |
 //! |---|---|
 //! | `check` | [`check`] |
 //! | `conformance` | [`storage::conformance`] and [`storage::FaultyStorage`] |
-//! | `sim` | [`sim`]; turns on the other two features |
+//! | `sim` | [`sim`]; turns on `check` and `conformance` |
+//! | `documents` | the storage of documents, and `sim::DocumentTest` for your own document type |
 
 #![cfg_attr(
     not(feature = "sim"),

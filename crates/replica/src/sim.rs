@@ -12,6 +12,9 @@
 //!   consistency level, and the replicas must converge within a time limit. Without this check, a
 //!   cluster that does nothing would pass.
 //!
+//! To test your own document type on devices and a cluster, use `DocumentTest`, which needs the
+//! Cargo feature `documents`.
+//!
 //! [`Shipped`] simulates a [`System`] or a [`Feature`], with or without layout changes, on nodes
 //! that run as they are deployed. [`Simulation::shipped`] gives you such nodes for a test of your own.
 //!
@@ -33,6 +36,8 @@
 #![doc(alias = "deterministic simulation")]
 
 mod campaign;
+#[cfg(feature = "documents")]
+mod document_test;
 mod feature;
 mod history;
 mod layouts;
@@ -52,6 +57,8 @@ mod system;
 mod workload;
 
 pub use campaign::{Campaign, record_seed, run_seed};
+#[cfg(feature = "documents")]
+pub use document_test::{DocumentFailure, DocumentTest};
 pub use feature::Feature;
 pub use history::{Action, History, Operation};
 pub use layouts::record_layout_seed;

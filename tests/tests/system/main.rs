@@ -9,5 +9,6 @@ mod examples;
 mod gossip;
 mod majority;
 mod mixed;
+mod own_merge;
 mod siblings;
 mod timestamped;

@@ -44,7 +44,10 @@ pub(super) fn run(schedule: Schedule, steps: Steps) -> (Report, Schedule) {
         Feature::Tables => play(schedule, steps, Clients::new(Tables::default())),
         Feature::Siblings => play(schedule, steps, Siblings::default()),
         #[cfg(feature = "documents")]
-        Feature::Documents => play(schedule, steps, super::workload::Documents::default()),
+        Feature::Documents => {
+            use super::workload::{Documents, PlainText};
+            play(schedule, steps, Documents::new(PlainText))
+        }
     }
 }
 
@@ -65,7 +68,7 @@ pub(super) const fn has_registers(seed: u64) -> bool {
     seed.is_multiple_of(2)
 }
 
-fn play<P: Simulated>(
+pub(super) fn play<P: Simulated>(
     mut schedule: Schedule,
     steps: Steps,
     workload: impl Workload<P> + 'static,

@@ -29,7 +29,16 @@ use crate::api::{Config, NodeId};
 pub fn shrink(
     schedule: &Schedule,
     max_runs: usize,
-    fails: impl FnMut(&Report) -> bool,
+    mut fails: impl FnMut(&Report) -> bool,
+) -> Option<Schedule> {
+    shrink_with(schedule, max_runs, |schedule| fails(&schedule.run()))
+}
+
+/// Shrinks a schedule that `fails` runs.
+pub(super) fn shrink_with(
+    schedule: &Schedule,
+    max_runs: usize,
+    fails: impl FnMut(&Schedule) -> bool,
 ) -> Option<Schedule> {
     let mut shrinker = Shrinker {
         best: schedule.clone(),
@@ -51,14 +60,14 @@ struct Shrinker<F> {
     fails: F,
 }
 
-impl<F: FnMut(&Report) -> bool> Shrinker<F> {
+impl<F: FnMut(&Schedule) -> bool> Shrinker<F> {
     /// Returns whether a candidate still fails, and keeps it if so.
     fn accepts(&mut self, candidate: Schedule) -> bool {
         if self.runs_left == 0 || candidate.node.validate().is_err() {
             return false;
         }
         self.runs_left -= 1;
-        let has_failed = (self.fails)(&candidate.run());
+        let has_failed = (self.fails)(&candidate);
         if has_failed {
             self.best = candidate;
         }

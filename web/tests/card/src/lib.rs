@@ -13,6 +13,12 @@ crdt_client::export_document!(Card {
         }
         card.stars().set(stars);
     }
+    fn invite(card, name: String) {
+        card.guests().update(|guests| guests.invited.insert(name))?;
+    }
+    fn ban(card, name: String) {
+        card.guests().update(|guests| guests.banned.insert(name))?;
+    }
 });
 
 crdt_client::export_document!(Header {

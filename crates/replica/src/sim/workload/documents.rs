@@ -1,4 +1,4 @@
-//! Devices and server code edit one text through the caches of the nodes.
+//! Devices and server code edit one document through the caches of the nodes.
 //!
 //! Devices and caches act only in client operations and in `Step::Run`. They stand still while the
 //! player waits for the cluster, so no device can repair a loss before the final check has seen it.
@@ -13,6 +13,7 @@
 //! starts with `K = 1` and at least three nodes has no restart timeout, because a wiped node that
 //! is cut off would otherwise serve alone.
 
+mod application;
 mod host;
 mod ledger;
 mod socket;
@@ -24,6 +25,8 @@ use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::mem;
 
+use self::application::Application;
+pub(in crate::sim) use self::application::{Log, Own, PlainText};
 use self::host::{Host, Mail};
 use self::ledger::Ledger;
 use self::user::User;
@@ -49,22 +52,21 @@ const DEVICE_SPEED: u64 = 10;
 /// The number of chunks at which every coordinator compacts.
 const MAX_CHUNKS: usize = 96;
 
-#[derive(Default)]
-pub(in crate::sim) struct Documents {
-    users: Vec<User>,
+pub(in crate::sim) struct Documents<A: Application> {
+    users: Vec<User<A>>,
     hosts: BTreeMap<NodeId, Host>,
     mail: Mail,
-    ledger: Ledger,
+    ledger: Ledger<A>,
     /// The requests that bypass the caches, and whether each deletes the document.
     direct: Open<bool>,
     seed: u64,
 }
 
-impl Workload<Chunks> for Documents {
+impl<A: Application> Workload<Chunks> for Documents<A> {
     fn set_up(&mut self, schedule: &Schedule) {
         self.seed = schedule.seed;
-        // With few devices, a lost edit has no other copy. The third device is read-only.
-        let user = |index| User::new(self.seed << 8 | index, index != 3);
+        // With few devices, a lost edit has no other copy.
+        let user = |index| User::new(index, self.seed << 8 | index);
         self.users = (1..=1 + self.seed / 2 % 5).map(user).collect();
         self.ledger.paste_bytes = [1, 1_500, 1_500, 9_000][(self.seed / 3 % 4) as usize];
     }
@@ -95,7 +97,7 @@ impl Workload<Chunks> for Documents {
                     host.visit(matches!(operation, Operation::Put(_)), ledger);
                 }
             }
-            Operation::Delete if self.seed % 13 < 3 && rng.random_bool(0.1) => {
+            Operation::Delete if A::IS_DISPOSABLE && self.seed % 13 < 3 && rng.random_bool(0.1) => {
                 ledger.may_be_deleted = true;
                 self.write(cluster, node, NAME.into(), None);
             }
@@ -133,6 +135,7 @@ impl Workload<Chunks> for Documents {
     }
 
     fn check(&mut self, cluster: &mut Cluster, _: &[Bytes]) -> Vec<String> {
+        self.ledger.is_final = true;
         self.read_without_devices(cluster);
         // Silent connections time out, and the presence of their devices expires.
         self.run_quietly(cluster, 5 * TICK_MS);
@@ -140,7 +143,9 @@ impl Workload<Chunks> for Documents {
             let mut users = it.users.iter();
             users.all(|user| user.is_settled(&it.users, &it.ledger))
         });
-        self.users.clear();
+        for user in mem::take(&mut self.users) {
+            user.check_finally(&mut self.ledger);
+        }
         self.wait_until(cluster, "all caches are freed", Self::is_idle);
         self.read_without_devices(cluster);
         assert!(cluster.settle(60 * TICK_MS), "the replicas stay different");
@@ -163,7 +168,18 @@ impl Workload<Chunks> for Documents {
     }
 }
 
-impl Documents {
+impl<A: Application> Documents<A> {
+    pub(in crate::sim) fn new(application: A) -> Self {
+        Self {
+            users: Vec::new(),
+            hosts: BTreeMap::new(),
+            mail: Mail::new(),
+            ledger: Ledger::new(application),
+            direct: Open::default(),
+            seed: 0,
+        }
+    }
+
     /// Appends a chunk without a cache, or deletes the key.
     fn write(&mut self, cluster: &mut Cluster, node: NodeId, key: Bytes, chunk: Option<Bytes>) {
         let deletes = chunk.is_none();
@@ -183,7 +199,7 @@ impl Documents {
         hosts.retain(|node, host| cluster.process(*node) == Some(host.process));
         for node in cluster.node_ids() {
             if let Some(process) = cluster.process(node) {
-                let start = || Host::new(node, process);
+                let start = || Host::new::<A>(node, process);
                 hosts.entry(node).or_insert_with(start);
             }
         }

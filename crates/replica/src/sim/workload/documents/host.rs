@@ -5,7 +5,7 @@ use crdt::document::cluster::internal::{
     Announcement, CONNECTION, Cache, Decoder, MISSED_HEARTBEATS, Member, Output, Request, ToDevice,
     ToNode, max_message_bytes,
 };
-use crdt::{Dot, DotStore as _, Text};
+use crdt::{Dot, DotStore as _};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::mem;
@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use super::ledger::{Edits, Ledger};
 use super::socket::Socket;
-use super::{Cluster, DEVICE_SPEED, NAME, TICK_MS};
+use super::{Application, Cluster, DEVICE_SPEED, NAME, TICK_MS};
 use crate::api::NodeId;
 use crate::policies::chunks::Chunks;
 use crate::sim::Ticket;
@@ -54,11 +54,11 @@ struct Connection {
 }
 
 impl Host {
-    pub(super) fn new(node: NodeId, process: u64) -> Self {
+    pub(super) fn new<A: Application>(node: NodeId, process: u64) -> Self {
         Self {
             node,
             process,
-            cache: Cache::new::<Text>(NAME, MAX_BYTES),
+            cache: Cache::new::<A::Document>(NAME, MAX_BYTES),
             request: None,
             connections: Vec::new(),
             visits: BTreeMap::new(),
@@ -85,18 +85,18 @@ impl Host {
     }
 
     /// Starts a call of server code, which reads the document and may then edit it.
-    pub(super) fn visit(&mut self, edits: bool, ledger: &Ledger) {
+    pub(super) fn visit(&mut self, edits: bool, ledger: &Ledger<impl Application>) {
         self.last_member += 1;
         self.cache.open(self.last_member, None, true);
         let visit = (edits, ledger.stored.clone());
         self.visits.insert(self.last_member, visit);
     }
 
-    pub(super) fn take_turn(
+    pub(super) fn take_turn<A: Application>(
         &mut self,
         cluster: &mut Cluster,
         mail: &mut Mail,
-        ledger: &mut Ledger,
+        ledger: &mut Ledger<A>,
     ) {
         let (now_ms, was_idle) = (cluster.now_ms(), self.is_idle());
         let inbox = mail.entry(self.node).or_default();
@@ -137,8 +137,12 @@ impl Host {
             }
         }
         if !was_idle && self.is_idle() {
-            self.cache = Cache::new::<Text>(NAME, MAX_BYTES);
+            self.cache = Cache::new::<A::Document>(NAME, MAX_BYTES);
         }
+    }
+
+    fn name(&self) -> String {
+        format!("server code on node {}", self.node.0)
     }
 
     fn has_key_changed(&mut self, cluster: &Cluster) -> bool {
@@ -185,7 +189,12 @@ impl Host {
         cluster.now_ms() < *heard_ms + TICK_MS * u64::from(MISSED_HEARTBEATS)
     }
 
-    fn take_reply(&mut self, cluster: &mut Cluster, mail: &mut Mail, ledger: &mut Ledger) {
+    fn take_reply<A: Application>(
+        &mut self,
+        cluster: &mut Cluster,
+        mail: &mut Mail,
+        ledger: &mut Ledger<A>,
+    ) {
         let Some(answer) = self
             .request
             .as_ref()
@@ -226,20 +235,24 @@ impl Host {
         }
     }
 
-    fn send(
+    fn send<A: Application>(
         &mut self,
         member: Member,
         mut message: ToDevice,
         cluster: &mut Cluster,
-        ledger: &mut Ledger,
+        ledger: &mut Ledger<A>,
     ) {
         // Some read-only devices send their edits anyway, so the cache has to refuse them.
         if let ToDevice::Opened { can_write, .. } = &mut message {
             *can_write |= member.is_multiple_of(2);
         }
         if let ToDevice::Refused(_, error) = &message {
-            assert_eq!(*error, SyncError::ReadOnly);
-            ledger.count("read-only edits refused");
+            match error {
+                SyncError::ReadOnly => ledger.count("read-only edits refused"),
+                _ => ledger
+                    .violations
+                    .push(format!("a node refuses an edit: {error}")),
+            }
         }
         if let Some(connection) = self.connections.iter().find(|it| it.member == member) {
             connection
@@ -249,9 +262,10 @@ impl Host {
         let Some((edits, awaited)) = self.visits.remove(&member) else {
             return;
         };
-        match (message, self.cache.read::<Text>(member)) {
-            (ToDevice::Opened { .. }, Some(text)) => {
-                ledger.check("server code", text, &awaited);
+        let name = self.name();
+        match (message, self.cache.read::<A::Document>(member)) {
+            (ToDevice::Opened { .. }, Some(document)) => {
+                ledger.check(&name, document, &awaited);
                 if edits {
                     return self.edit(member, cluster, ledger);
                 }
@@ -262,10 +276,16 @@ impl Host {
         self.cache.leave(member);
     }
 
-    fn edit(&mut self, member: Member, cluster: &mut Cluster, ledger: &mut Ledger) {
+    fn edit<A: Application>(
+        &mut self,
+        member: Member,
+        cluster: &mut Cluster,
+        ledger: &mut Ledger<A>,
+    ) {
+        let name = self.name();
         let writer = (&mut self.writer, cluster.rng().random());
-        let edited = self.cache.edit(member, writer, |text| {
-            Ok::<_, ()>(ledger.edit(text, true, cluster.rng()))
+        let edited = self.cache.edit(member, writer, |document| {
+            Ok::<_, ()>(ledger.edit(&name, document, true, cluster.rng()))
         });
         let Some(Ok(Ok(edits))) = edited else {
             panic!("the cache refuses an edit of server code: {edited:?}");

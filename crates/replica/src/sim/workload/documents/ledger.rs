@@ -9,6 +9,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IteratorRandom as _;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Application;
 use crate::sim::probes::DOCUMENT_PATHS;
 
 /// The edits that a text shows: the even character of an insertion, or the odd one of a removal.
@@ -19,8 +20,10 @@ const FIRST_MARK: u32 = 100_000;
 /// Stands for the deletion. No text shows it, so no client may be served once it is stored.
 const DELETION: u32 = 0;
 
-#[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct Ledger<A> {
+    pub(super) application: A,
+    /// Whether all faults and edits have ended.
+    pub(super) is_final: bool,
     /// The edits that were reported as stored, and those that they build on.
     pub(super) stored: Edits,
     /// Each edit of a writer, with the edits that all of its authors had seen.
@@ -45,22 +48,55 @@ pub(super) fn edits_in(text: &Text) -> Edits {
     insertions.chain(removals).collect()
 }
 
-impl Ledger {
+impl<A: Application> Ledger<A> {
+    pub(super) fn new(application: A) -> Self {
+        Self {
+            application,
+            is_final: false,
+            stored: Edits::new(),
+            causes: BTreeMap::new(),
+            insertions: 0,
+            compacted: BTreeSet::new(),
+            paste_bytes: 0,
+            may_be_deleted: false,
+            succeeded: 0,
+            failures: Vec::new(),
+            paths: [0; DOCUMENT_PATHS.len()],
+            violations: Vec::new(),
+        }
+    }
+
     pub(super) fn is_deleted(&self) -> bool {
         self.stored.contains(&DELETION)
     }
 
-    /// Makes a random insertion or removal, and returns the edits that the text then shows.
+    /// Makes a random edit, and returns the edits that the document then shows.
     pub(super) fn edit(
         &mut self,
-        text: &mut Edit<'_, Text>,
+        writer: &str,
+        document: &mut Edit<'_, A::Document>,
         can_write: bool,
         rng: &mut ChaCha8Rng,
     ) -> Edits {
-        let mut seen = edits_in(text);
+        let mut seen = edits_in(A::marks(document));
+        let mark = A::edit_marks(document, |text| self.mark(text, rng));
+        self.application.edit(writer, mark, document, rng);
+        self.application.check(writer, document);
+        if can_write {
+            let causes = self.causes.entry(mark);
+            let causes = causes.and_modify(|causes| *causes = &*causes & &seen);
+            causes.or_insert_with(|| seen.clone());
+        }
+        seen.insert(mark);
+        seen
+    }
+
+    /// Makes a random insertion or removal, and returns its mark.
+    fn mark(&mut self, text: &mut Edit<'_, Text>, rng: &mut ChaCha8Rng) -> u32 {
         let all = text.chars().map(u32::from).enumerate();
         let odd = all.filter(|(_, mark)| *mark >= FIRST_MARK && mark % 2 == 1);
-        let (mark, result) = match rng.random_bool(0.3).then(|| odd.choose(rng)).flatten() {
+        let removes = A::IS_DISPOSABLE && rng.random_bool(0.3);
+        let (mark, result) = match removes.then(|| odd.choose(rng)).flatten() {
             Some((at, mark)) => (mark, text.remove(at..=at)),
             None => {
                 let mark = FIRST_MARK + 2 * self.insertions;
@@ -73,19 +109,13 @@ impl Ledger {
             }
         };
         result.expect("the position is in the text");
-        if can_write {
-            let causes = self.causes.entry(mark);
-            let causes = causes.and_modify(|causes| *causes = &*causes & &seen);
-            causes.or_insert_with(|| seen.clone());
-        }
-        seen.insert(mark);
-        seen
+        mark
     }
 
     /// Checks that a copy has the `required` edits, and that all others come from writers and have
     /// their causes. Returns the edits of the copy.
-    pub(super) fn check(&mut self, reader: &str, text: &Text, required: &Edits) -> Edits {
-        let seen = edits_in(text);
+    pub(super) fn check(&mut self, reader: &str, copy: &A::Document, required: &Edits) -> Edits {
+        let seen = edits_in(A::marks(copy));
         let lost = required.difference(&seen).next().map(|edit| match *edit {
             DELETION => format!("{reader} opens a deleted document"),
             _ => format!("{reader} lacks the edit {edit}, which was stored or shown before"),
@@ -98,6 +128,10 @@ impl Ledger {
             Some(format!("{reader} sees the edit {edit} without {cause}"))
         });
         self.violations.extend(lost.or(wrong));
+        self.application.check(reader, copy);
+        if self.is_final {
+            self.application.check_contents(reader, copy, &seen);
+        }
         seen
     }
 

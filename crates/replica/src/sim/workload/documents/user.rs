@@ -1,11 +1,11 @@
 //! A device, driven as `crdt-client` drives it, and its faults.
 
+use crdt::Document;
 use crdt::document::cluster::internal::{
     Action, Device, Handle, SavedCopy, Syncable, Synced, object_id,
 };
-use crdt::document::cluster::{Status, SyncError};
+use crdt::document::cluster::{DocumentType, Status, SyncError};
 use crdt::document::{Format, SavePoint};
-use crdt::{Document, Text};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use std::cell::RefCell;
@@ -15,12 +15,17 @@ use std::rc::Rc;
 use super::host::Host;
 use super::ledger::{Edits, Ledger, edits_in};
 use super::socket::Socket;
-use super::{Cluster, DEVICE_SPEED, NAME, TICK_MS};
+use super::{Application, Cluster, DEVICE_SPEED, NAME, TICK_MS};
 use crate::api::NodeId;
 
-pub(super) struct User {
+/// The number of the device that may only read.
+const READER: u64 = 3;
+
+pub(super) struct User<A: Application> {
+    /// Counts the devices from 1. A device that replaces another keeps its number.
+    number: u64,
     device: Device<Shared>,
-    open: Rc<RefCell<Synced<Document<Text>>>>,
+    open: Rc<RefCell<Synced<Document<A::Document>>>>,
     socket: Option<Rc<Socket>>,
     can_write: bool,
     /// The edits of the copy and its revision, when it was last checked.
@@ -47,23 +52,30 @@ impl Handle for Shared {
     }
 }
 
-impl User {
-    pub(super) fn new(random: u64, can_write: bool) -> Self {
-        let document = Document::<Text>::new_with_random(object_id(NAME), random);
+impl<A: Application> User<A> {
+    pub(super) fn new(number: u64, random: u64) -> Self {
+        let document = Document::<A::Document>::new_with_random(object_id(NAME), random);
         let document = document.with_format(Format::Compact);
-        Self::start(document, None, random, can_write)
+        Self::start(number, document, None, random)
     }
 
-    fn start(copy: Document<Text>, is_stored: Option<bool>, random: u64, can_write: bool) -> Self {
-        let (seen, mut device) = (edits_in(&copy), Device::new(random));
+    fn start(
+        number: u64,
+        copy: Document<A::Document>,
+        is_stored: Option<bool>,
+        random: u64,
+    ) -> Self {
+        let seen = edits_in(A::marks(&copy));
+        let mut device = Device::new(random);
         let unconfirmed = (is_stored == Some(false)).then(|| (1, seen.clone()));
         let open = share(copy, is_stored);
         device.insert(NAME, Shared(open.clone()));
         Self {
+            number,
             device,
             open,
             socket: None,
-            can_write,
+            can_write: number != READER,
             seen: (seen, 0),
             required: None,
             unconfirmed: BTreeMap::from_iter(unconfirmed),
@@ -75,12 +87,17 @@ impl User {
         }
     }
 
+    fn name(&self) -> String {
+        let access = if self.can_write { "" } else { " (read-only)" };
+        format!("device {}{access}", self.number)
+    }
+
     pub(super) fn status(&self) -> Status {
         self.device.documents()[NAME].with(|it| it.status())
     }
 
-    /// Returns whether the device is stored, and has the text and the presence of all others.
-    pub(super) fn is_settled(&self, all: &[Self], ledger: &Ledger) -> bool {
+    /// Returns whether the device is stored, and has the contents and the presence of all others.
+    pub(super) fn is_settled(&self, all: &[Self], ledger: &Ledger<A>) -> bool {
         let (status, open) = (self.status(), self.open.borrow());
         if ledger.is_deleted() {
             return status.error == Some(SyncError::Deleted);
@@ -88,10 +105,7 @@ impl User {
         let others = all.iter().filter(|it| !Rc::ptr_eq(&it.open, &self.open));
         let handle = |it: &Self| Syncable::version(&it.open.borrow().document).0.0;
         let present = others.map(|it| (handle(it), it.cursor.to_string().into()));
-        let is_equal = open
-            .document
-            .chars()
-            .eq(all[0].open.borrow().document.chars());
+        let is_equal = *open.document == *all[0].open.borrow().document;
         status.is_online
             && *open.others() == present.collect()
             && self.seen.0.is_superset(&all[0].seen.0)
@@ -99,14 +113,14 @@ impl User {
             && (!self.can_write || (status.is_stored && is_equal))
     }
 
-    pub(super) fn edit(&mut self, rng: &mut ChaCha8Rng, ledger: &mut Ledger) {
+    pub(super) fn edit(&mut self, rng: &mut ChaCha8Rng, ledger: &mut Ledger<A>) {
         if self.is_uploading || (!self.can_write && rng.random_bool(0.8)) {
             return;
         }
         let open = &mut *self.open.borrow_mut();
         let edits = open
             .document
-            .change(|text| ledger.edit(text, self.can_write, rng));
+            .change(|document| ledger.edit(&self.name(), document, self.can_write, rng));
         self.unconfirmed.insert(open.edit_count(), edits.clone());
         (self.seen, self.cursor) = ((edits, open.revision()), rng.random());
         if rng.random_bool(0.05) {
@@ -115,21 +129,34 @@ impl User {
     }
 
     /// Injects a random fault.
-    pub(super) fn disturb(&mut self, cluster: &mut Cluster, ledger: &mut Ledger) {
+    pub(super) fn disturb(&mut self, cluster: &mut Cluster, ledger: &mut Ledger<A>) {
         let (now_ms, rng) = (cluster.now_ms(), cluster.rng());
-        match (rng.random_range(0..8), &self.socket) {
-            (0, Some(socket)) => socket.is_silent.set(true),
-            (1, _) => self.device.reconnect(),
+        let fault = match (rng.random_range(0..8), &self.socket) {
+            (0, Some(socket)) => {
+                socket.is_silent.set(true);
+                "has a connection that goes silent"
+            }
+            (1, _) => {
+                self.device.reconnect();
+                "reconnects"
+            }
             (2 | 3, _) => {
                 self.offline_until_ms = now_ms + rng.random_range(0..TICK_MS / 2);
                 self.device.handle_failure("offline", now_ms * DEVICE_SPEED);
+                "goes offline"
             }
             (4 | 5, _) => {
                 let backup = self.backup.take().filter(|_| rng.random());
+                let fault = match backup {
+                    Some(_) => "restarts from an older file",
+                    None => "restarts",
+                };
                 let (file, is_stored) = backup.unwrap_or_else(|| save(&self.open.borrow()));
-                let copy = Document::open_with_random(&file, rng.random()).expect("a sound file");
-                *self = Self::start(copy, Some(is_stored), rng.random(), self.can_write);
+                let copy = Document::open_with_random(&file, rng.random());
+                let copy = copy.expect("a saved document opens");
+                *self = Self::start(self.number, copy, Some(is_stored), rng.random());
                 ledger.count("devices restarted");
+                fault
             }
             (6, _) if self.can_write => {
                 let copy = SavedCopy::new(save(&self.open.borrow()).0).expect("a sound file");
@@ -137,16 +164,21 @@ impl User {
                 self.unconfirmed = [(1, self.seen.0.clone())].into();
                 (self.is_uploading, self.vanishes) = (true, true);
                 ledger.count("uploads of saved copies");
+                "closes the document, and uploads its file"
             }
-            _ => self.vanishes = true,
-        }
+            _ => {
+                self.vanishes = true;
+                return;
+            }
+        };
+        ledger.application.note(&self.name(), fault);
     }
 
     pub(super) fn take_turn(
         &mut self,
         cluster: &mut Cluster,
         hosts: &mut BTreeMap<NodeId, Host>,
-        ledger: &mut Ledger,
+        ledger: &mut Ledger<A>,
     ) {
         let now_ms = cluster.now_ms() * DEVICE_SPEED;
         if let Some(socket) = &self.socket {
@@ -158,7 +190,9 @@ impl User {
         }
         self.check(ledger);
         if self.report_stored(ledger) && self.vanishes {
-            *self = Self::new(cluster.rng().random(), self.can_write);
+            *self = Self::new(self.number, cluster.rng().random());
+            let replaced = "is replaced by an empty one, because its edit is stored";
+            ledger.application.note(&self.name(), replaced);
             ledger.count("devices gone once stored");
         }
         let cursor = Some(self.cursor.to_string().into());
@@ -190,18 +224,23 @@ impl User {
         }
     }
 
-    fn check(&mut self, ledger: &mut Ledger) {
+    /// Checks the copy once more, although it has not changed.
+    pub(super) fn check_finally(&self, ledger: &mut Ledger<A>) {
+        ledger.check(&self.name(), &self.open.borrow().document, &self.seen.0);
+    }
+
+    fn check(&mut self, ledger: &mut Ledger<A>) {
         let open = self.open.borrow();
         if open.revision() != self.seen.1 {
             let required = self.required.take_if(|_| open.status().is_online);
             self.seen.0.extend(required.into_iter().flatten());
-            let seen = ledger.check("a device", &open.document, &self.seen.0);
+            let seen = ledger.check(&self.name(), &open.document, &self.seen.0);
             self.seen = (seen, open.revision());
         }
     }
 
     /// Records the edits that the device newly shows as stored. Returns whether there are any.
-    fn report_stored(&mut self, ledger: &mut Ledger) -> bool {
+    fn report_stored(&mut self, ledger: &mut Ledger<A>) -> bool {
         let (synced, before) = (&self.device.documents()[NAME], self.unconfirmed.len());
         while let Some(first) = self.unconfirmed.first_entry()
             && synced.with(|it| it.stored(*first.key())) == Some(Ok(()))
@@ -217,8 +256,9 @@ fn share<D: Syncable>(copy: D, is_stored: Option<bool>) -> Rc<RefCell<Synced<D>>
     Rc::new(RefCell::new(synced))
 }
 
-fn save(open: &Synced<Document<Text>>) -> (Vec<u8>, bool) {
+fn save<T: DocumentType>(open: &Synced<Document<T>>) -> (Vec<u8>, bool) {
     let chunk = open.document.changes_since(SavePoint::default(), 0);
-    let chunk = chunk.ok().flatten().expect("a text can be saved");
+    let chunk = chunk.expect("the document can be saved");
+    let chunk = chunk.expect("a first save has a chunk");
     (chunk.bytes, open.status().is_stored)
 }

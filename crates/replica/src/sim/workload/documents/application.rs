@@ -1,0 +1,162 @@
+//! The type of the simulated document: a plain text, or a user's type beside such a text.
+
+use crdt::document::cluster::DocumentType;
+use crdt::laws::{Choice, Sample, check_merged_fields};
+use crdt::{CausalContext, Edit, Lattice as _, Text, Timestamp};
+use rand::RngExt as _;
+use rand::rngs::ChaCha8Rng;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::rc::Rc;
+
+use super::ledger::Edits;
+use crate::sim::DocumentTest;
+
+/// A document with a text of marks, by which the ledger recognises each edit in any copy.
+pub(in crate::sim) trait Application {
+    type Document: DocumentType + Send;
+
+    /// Whether a run may remove marks and delete the document.
+    const IS_DISPOSABLE: bool;
+
+    fn marks(document: &Self::Document) -> &Text;
+
+    fn edit_marks(
+        document: &mut Edit<'_, Self::Document>,
+        edit: impl FnOnce(&mut Edit<'_, Text>) -> u32,
+    ) -> u32;
+
+    /// Makes the rest of the edit that `mark` stands for.
+    fn edit(&mut self, _: &str, _: u32, _: &mut Edit<'_, Self::Document>, _: &mut ChaCha8Rng) {}
+
+    /// Checks a copy that a reader sees.
+    fn check(&self, _reader: &str, _: &Self::Document) {}
+
+    /// Checks that a copy is the result of the edits whose marks it has.
+    fn check_contents(&self, _reader: &str, _: &Self::Document, _: &Edits) {}
+
+    /// Records what happens to a device.
+    fn note(&self, _device: &str, _event: &str) {}
+}
+
+pub(in crate::sim) struct PlainText;
+
+impl Application for PlainText {
+    type Document = Text;
+
+    const IS_DISPOSABLE: bool = true;
+
+    fn marks(text: &Text) -> &Text {
+        text
+    }
+
+    fn edit_marks(text: &mut Edit<'_, Text>, edit: impl FnOnce(&mut Edit<'_, Text>) -> u32) -> u32 {
+        edit(text)
+    }
+}
+
+/// What has happened in a run of a user's type.
+#[derive(Default)]
+pub(in crate::sim) struct Log {
+    pub(in crate::sim) lines: Vec<String>,
+    /// The failed check of the user's type that has ended the run.
+    pub(in crate::sim) violation: Option<String>,
+    /// Whether any operation has changed the document.
+    pub(in crate::sim) has_effect: bool,
+}
+
+/// A user's type, with the user's operations and invariants.
+pub(in crate::sim) struct Own<T, Op> {
+    test: DocumentTest<T, Op>,
+    log: Rc<RefCell<Log>>,
+    /// The new events and the touched dots of each edit, by its mark. They were never encoded.
+    deltas: BTreeMap<u32, (T, CausalContext)>,
+}
+
+impl<T, Op> Own<T, Op> {
+    pub(in crate::sim) const fn new(test: DocumentTest<T, Op>, log: Rc<RefCell<Log>>) -> Self {
+        let deltas = BTreeMap::new();
+        Self { test, log, deltas }
+    }
+
+    /// Ends the run at once, which shortens its log and the shrinking. The player catches the
+    /// unwinding, for which no panic message is printed.
+    fn fail(&self, violation: String) -> ! {
+        self.log.borrow_mut().violation = Some(violation);
+        std::panic::resume_unwind(Box::new(()))
+    }
+}
+
+impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
+    type Document = (T, Text);
+
+    const IS_DISPOSABLE: bool = false;
+
+    fn marks(document: &(T, Text)) -> &Text {
+        &document.1
+    }
+
+    fn edit_marks(
+        document: &mut Edit<'_, (T, Text)>,
+        edit: impl FnOnce(&mut Edit<'_, Text>) -> u32,
+    ) -> u32 {
+        edit(&mut document.second())
+    }
+
+    fn edit(
+        &mut self,
+        writer: &str,
+        mark: u32,
+        document: &mut Edit<'_, (T, Text)>,
+        rng: &mut ChaCha8Rng,
+    ) {
+        let choice = Choice {
+            what: rng.random(),
+            which: rng.random(),
+            time: Timestamp(0),
+        };
+        let op: Op = choice.sample();
+        self.note(writer, &format!("performs {op:?}"));
+        let before: CausalContext = document.0.dot_ranges().collect();
+        (self.test.apply)(&mut document.first(), op);
+        let after: CausalContext = document.0.dot_ranges().collect();
+        let touched = after.difference(&before).joined(&before.difference(&after));
+        self.log.borrow_mut().has_effect |= !touched.is_empty();
+        let added = document.0.unknown_to(&before);
+        self.deltas.insert(mark, (added, touched));
+    }
+
+    fn check(&self, reader: &str, (copy, _): &(T, Text)) {
+        if let Err(violation) = check_merged_fields(copy) {
+            self.fail(format!("{violation}\n  in the copy of {reader}"));
+        }
+        for (name, holds) in &self.test.invariants {
+            if !holds(copy) {
+                self.fail(format!(
+                    "the invariant \"{name}\" does not hold\n  {reader} reads {copy:?}"
+                ));
+            }
+        }
+    }
+
+    fn check_contents(&self, reader: &str, (copy, _): &(T, Text), edits: &Edits) {
+        let mut expected = T::default();
+        let mut seen = CausalContext::default();
+        for (added, touched) in edits.iter().filter_map(|mark| self.deltas.get(mark)) {
+            expected.join(&seen, added, touched);
+            seen.join(touched);
+        }
+        if *copy != expected {
+            self.fail(format!(
+                "an edit was lost or changed on its way; check the serde forms of your types\n  \
+                 {reader} reads {copy:?}\n  the edits that it has received give {expected:?}"
+            ));
+        }
+    }
+
+    fn note(&self, device: &str, event: &str) {
+        let line = format!("{device} {event}");
+        self.log.borrow_mut().lines.push(line);
+    }
+}
