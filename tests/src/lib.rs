@@ -29,6 +29,12 @@ pub struct CrdtGuide;
 #[derive(Debug)]
 pub struct LawsGuide;
 
+/// The example of the guide to writing a merge.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/merge.md")]
+#[derive(Debug)]
+pub struct MergeGuide;
+
 /// The examples of the guide to documents.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library/documents.md")]
