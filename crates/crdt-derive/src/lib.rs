@@ -225,8 +225,9 @@ pub fn derive_lattice(input: TokenStream) -> TokenStream {
 /// Lets the checks in `crdt::laws` generate values of a struct or an enum, such as the operations
 /// of a test.
 ///
-/// Each field must implement `Sample`. All variants are equally likely. The attribute
-/// `#[crdt(crate = path)]` works as for [`Crdt`](macro@Crdt).
+/// Each field must implement `Sample`, or be a `Box<T>` or `Option<Box<T>>` of such a type. All
+/// variants are equally likely. The attribute `#[crdt(crate = path)]` works as for
+/// [`Crdt`](macro@Crdt).
 ///
 /// ```
 /// use crdt::laws::{Choices, Sample};

@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::spanned::Spanned as _;
-use syn::{Data, DeriveInput, Error, Fields, Path, Result};
+use syn::{Data, DeriveInput, Error, Fields, Path, Result, Type};
 
 use crate::input::Input;
 
@@ -26,7 +26,7 @@ pub(crate) fn derive(syntax: &DeriveInput, bounds: &TokenStream) -> Result<Token
     } else {
         let count = cases.len();
         let indices = 0..count;
-        let flat = (0..count).filter(|index| !cases[*index].has_box());
+        let flat = flat_cases(&cases, &syntax.ident.to_string());
         quote!(match _choices.pick_variant(#count, &[#(#flat),*]) {
             #(#indices => #values,)*
             _ => ::core::unreachable!(),
@@ -36,7 +36,7 @@ pub(crate) fn derive(syntax: &DeriveInput, bounds: &TokenStream) -> Result<Token
     // The fields of a packed struct cannot be borrowed.
     let literal = (!is_packed(syntax)).then(|| {
         quote! {
-            fn literal(value: &Self) -> #krate::derived::Literal {
+            fn literal(value: &Self) -> #krate::derived::sample::Literal {
                 match value { #(#arms)* }
             }
         }
@@ -91,21 +91,50 @@ fn is_packed(syntax: &DeriveInput) -> bool {
     layouts.any(|it| it.to_token_stream().to_string().contains("packed"))
 }
 
-impl Case<'_> {
-    fn has_box(&self) -> bool {
-        let types = self.fields.to_token_stream().to_string();
-        let mut words = types.split(|c: char| !c.is_alphanumeric());
-        words.any(|word| ["Box", "Rc", "Arc"].contains(&word))
+/// Returns the indices of the variants that do not contain the enum `name`. Recursion through
+/// another type needs a pointer, so the variants without one are preferred.
+fn flat_cases(cases: &[Case<'_>], name: &str) -> Vec<usize> {
+    let without = |words: &[&str]| -> Vec<usize> {
+        let is_flat = |index: &usize| {
+            !cases[*index]
+                .fields
+                .iter()
+                .any(|it| mentions(&it.ty, words))
+        };
+        (0..cases.len()).filter(is_flat).collect()
+    };
+    let flat = without(&["Self", name, "Box", "Rc", "Arc"]);
+    if flat.is_empty() {
+        return without(&["Self", name]);
     }
+    flat
+}
 
+fn mentions(ty: &Type, words: &[&str]) -> bool {
+    let text = ty.to_token_stream().to_string();
+    let mut all = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+    all.any(|word| words.contains(&word))
+}
+
+/// Returns a call of the function of `Sample` with this name, for a field of type `ty`.
+fn call(krate: &Path, ty: &Type, function: &str, argument: &TokenStream) -> TokenStream {
+    let function = format_ident!("{function}", span = ty.span());
+    if mentions(ty, &["Box"]) {
+        return quote!({
+            #[allow(unused_imports, reason = "the type may implement `Sample`")]
+            use #krate::derived::sample::Boxed as _;
+            <#krate::derived::sample::Probe<#ty>>::#function(#argument)
+        });
+    }
+    quote_spanned!(ty.span()=> <#ty as #krate::laws::Sample>::#function(#argument))
+}
+
+impl Case<'_> {
     fn sample(&self, krate: &Path) -> TokenStream {
         let path = &self.path;
         let members = self.fields.members();
         let choices = quote!(_choices);
-        let values = self.fields.iter().map(|field| {
-            let ty = &field.ty;
-            quote_spanned!(ty.span()=> <#ty as #krate::laws::Sample>::sample(#choices))
-        });
+        let values = (self.fields.iter()).map(|field| call(krate, &field.ty, "sample", &choices));
         quote!(#path { #(#members: #values,)* })
     }
 
@@ -123,9 +152,9 @@ impl Case<'_> {
         let parts = self.fields.iter().zip(bindings.clone());
         let parts = parts.map(|(field, binding)| {
             let label = field.ident.to_token_stream().to_string();
-            let ty = &field.ty;
-            quote_spanned!(ty.span()=> (#label, <#ty as #krate::laws::Sample>::literal(#binding)))
+            let literal = call(krate, &field.ty, "literal", &binding.to_token_stream());
+            quote!((#label, #literal))
         });
-        quote!(#path { #(#members: #bindings,)* } => #krate::derived::literal(#name, &[#(#parts),*]),)
+        quote!(#path { #(#members: #bindings,)* } => #krate::derived::sample::literal(#name, &[#(#parts),*]),)
     }
 }

@@ -41,6 +41,7 @@ macro_rules! fold {
 
 mod impls;
 pub mod product;
+pub mod sample;
 pub mod store;
 #[cfg(feature = "json")]
 pub mod undo;
@@ -52,9 +53,6 @@ pub mod view;
 #[cfg(feature = "serde")]
 pub mod wire;
 
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
@@ -185,24 +183,6 @@ type Operations<F> = (fn(&F, &F) -> Ordering, fn(&F, &mut dyn Hasher));
 #[inline]
 pub fn operations<F: ValueField>() -> Operations<F> {
     (F::cmp, |field, mut state| field.hash(&mut state))
-}
-
-/// The result of `Sample::literal`.
-pub type Literal = Option<String>;
-
-/// Returns the expression for a struct or variant. The fields of a tuple have empty names.
-pub fn literal(path: &str, fields: &[(&str, Literal)]) -> Literal {
-    let mut parts = Vec::new();
-    for (name, value) in fields {
-        let separator = if name.is_empty() { "" } else { ": " };
-        parts.push(format!("{name}{separator}{}", value.as_ref()?));
-    }
-    let parts = parts.join(", ");
-    Some(match fields.first() {
-        None => path.into(),
-        Some(("", _)) => format!("{path}({parts})"),
-        Some(_) => format!("{path} {{ {parts} }}"),
-    })
 }
 
 /// The bounds on the key of a map that is a [`Crdt`].

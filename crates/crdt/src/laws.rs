@@ -89,9 +89,6 @@ use alloc::vec::Vec;
 pub use crdt_derive::Sample;
 #[cfg(feature = "json")]
 pub use document::{check_document, check_document_script};
-#[cfg(feature = "postcard")]
-#[doc(hidden)]
-pub use generate::check_merged_fields;
 pub use generate::{Generated, check};
 pub use harness::{Delivery, Harness};
 pub use history::{Event, History};

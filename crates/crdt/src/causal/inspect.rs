@@ -3,6 +3,7 @@
 //! A join never calls the application's merge, so that a stored document always opens. A node and
 //! the law kit run it through this module, which follows [`Crdt::locate`].
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -42,4 +43,19 @@ pub(crate) fn inspect(
     paths.inspection = Some(inspection);
     store.locate(dots, &mut paths);
     paths.findings
+}
+
+/// Returns a merge law that a `Merged` field violates on the values that it stores, with a
+/// counterexample that names the field. Copies converge under any merge, so no other check fails.
+#[cfg_attr(
+    not(feature = "cluster"),
+    expect(unreachable_pub, reason = "`cluster::internal` exports it")
+)]
+pub fn find_violation(store: &impl Crdt) -> Option<(&'static str, String)> {
+    let fields = inspect(store, &store.dot_ranges().collect(), Inspection::Laws);
+    fields.into_iter().find_map(|field| {
+        let (law, states) = field.violation?;
+        let place = format!("  in the merge of the `Merged` field at \"{}\"", field.path);
+        Some((law, format!("{place}\n{states}")))
+    })
 }

@@ -36,5 +36,6 @@ pub mod internal {
         CONNECTION, Decoder, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, PROTOCOL, ToDevice, ToNode,
         check_name, encode, max_message_bytes, object_id,
     };
+    pub use crate::causal::inspect::find_violation;
     pub use bytes::Bytes;
 }

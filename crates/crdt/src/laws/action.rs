@@ -28,13 +28,13 @@ pub enum Action<Op> {
         /// The receiving replica.
         to: u8,
     },
-    /// A replica takes its pending delta, which can then be delivered.
+    /// A replica takes its pending delta, if it has made changes since the last time.
     Take {
         /// The replica.
         at: u8,
     },
     /// A replica receives the result of an earlier change: its delta, its message, or the state
-    /// that it led to.
+    /// that it led to. The author first takes a delta that is still pending.
     Deliver {
         /// The replica that made the change, and its number among that replica's changes, from 1.
         change: (u8, u8),
@@ -57,9 +57,8 @@ impl Action<usize> {
             },
             Step::Deliver { delta, to } => {
                 let index = usize::from(delta);
-                let author = tracker.author(index);
-                let at = author as u8 + 1;
-                if tracker.sites[author].pending.contains(index) {
+                let at = tracker.author(index) as u8 + 1;
+                if tracker.is_pending(step) {
                     return Self::Take { at };
                 }
                 let change = (at, tracker.changes[index].dot.counter as u8);
@@ -69,18 +68,25 @@ impl Action<usize> {
     }
 }
 
+/// A step of a replay. A take is a delivery that only takes the delta.
+pub(super) struct Replayed {
+    pub(super) step: Step,
+    pub(super) is_take: bool,
+}
+
 /// Converts actions into steps and operations. Fails if an action names something that does not
 /// exist, because skipping it could make a regression test pass.
 pub(super) fn into_steps<Op>(
     replicas: u8,
     actions: impl IntoIterator<Item = Action<Op>>,
-) -> Checked<(Vec<Step>, Vec<Op>)> {
+) -> Checked<(Vec<Replayed>, Vec<Op>)> {
     let mut steps = Vec::new();
     let mut operations = Vec::new();
     let mut authors = Vec::new();
     let index = |replica: u8| replica.checked_sub(1).filter(|index| *index < replicas);
     for (number, action) in (1..).zip(actions) {
         let changes_of = |author: u8| (0..).zip(&authors).filter(move |it| *it.1 == author);
+        let is_take = matches!(action, Action::Take { .. });
         let step = match action {
             Action::Join { from, to } => {
                 index(from).zip(index(to)).map(|it| Step::join(it.0, it.1))
@@ -97,14 +103,15 @@ pub(super) fn into_steps<Op>(
                 at.map(|at| Step::change(at, 0, 0))
             }
         };
-        steps.push(step.ok_or_else(|| LawViolation {
+        let step = step.ok_or_else(|| LawViolation {
             law: "a replay names only replicas and changes that exist",
             states: format!(
                 "  action {number} does not; there are {replicas} replicas, and at most \
                  {MAX_CHANGES} changes"
             ),
             script: None,
-        })?);
+        })?;
+        steps.push(Replayed { step, is_take });
     }
     Ok((steps, operations))
 }

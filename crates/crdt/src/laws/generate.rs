@@ -71,32 +71,15 @@ impl<T: Generate> Subject for Generated<T> {
 
     #[cfg(feature = "postcard")]
     fn check_state(state: &Causal<T>) -> Result<(), LawViolation> {
-        check_merged_fields(state.store())
-    }
-}
-
-/// Checks the merge function of each `Merged` field on the values that the field stores. Copies
-/// converge under any such function, so no other law fails.
-///
-/// Only for the other crates of this project.
-#[cfg(feature = "postcard")]
-#[doc(hidden)]
-pub fn check_merged_fields(store: &impl crate::causal::Crdt) -> Result<(), LawViolation> {
-    use crate::causal::inspect::{Inspection, inspect};
-
-    for field in inspect(store, &store.dot_ranges().collect(), Inspection::Laws) {
-        if let Some((law, states)) = field.violation {
-            let path = field.path;
-            return Err(LawViolation {
+        match crate::causal::inspect::find_violation(state.store()) {
+            None => Ok(()),
+            Some((law, states)) => Err(LawViolation {
                 law,
-                states: alloc::format!(
-                    "  in the merge of the `Merged` field at \"{path}\"\n{states}"
-                ),
+                states,
                 script: None,
-            });
+            }),
         }
     }
-    Ok(())
 }
 
 /// Makes the change that `choice` selects.

@@ -1,6 +1,7 @@
 //! The short way to test a type: a constructor, a merge function and operations.
 
 mod checks;
+mod clones;
 mod driver;
 mod messages;
 
@@ -43,7 +44,8 @@ enum Output<T> {
 ///
 /// - The merge is idempotent, commutative and associative.
 /// - Merging in the state from before an operation never undoes that operation.
-/// - States that compare equal stay equal after further merges.
+/// - The state after an operation and its merge with the previous state stay equal when both merge
+///   an earlier state. This exposes a lost tombstone that `==` ignores.
 /// - All replicas are equal after they have exchanged their states.
 ///
 /// | Your type | Constructor |
@@ -78,8 +80,6 @@ pub struct Harness<T, Op> {
     apply: Box<Apply<T, Op>>,
     /// `None` for a type that only has messages.
     merge: Option<Box<Merge<T>>>,
-    /// Whether the merge function's result has the type of a state.
-    returns_state: bool,
     /// `None` if a state is copied through its encoding, or not at all.
     clone: Option<fn(&T) -> T>,
     has_deltas: bool,
@@ -130,7 +130,9 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
     /// Adds the merge of states, as for [`new`](Self::new), to a harness with messages.
     ///
-    /// The harness then checks the laws of that merge, and mixes it with the messages.
+    /// The harness then checks the laws of that merge, and mixes it with the messages. Under
+    /// [`Delivery::Causal`], a replica takes its pending delta before it sends its state, and never
+    /// receives a message whose change it has merged.
     pub fn merge<R>(self, merge: impl Fn(&mut T, &T) -> R + 'static) -> Self {
         Self {
             clone: Some(T::clone),
@@ -164,7 +166,6 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
                 Ok(Output::Nothing)
             }),
             merge: None,
-            returns_state: false,
             clone: None,
             has_deltas: false,
             delivery: None,
@@ -181,7 +182,6 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
     fn with_merge<R>(mut self, merge: impl Fn(&mut T, &T) -> R + 'static) -> Self {
         self.merge = Some(Box::new(move |state, other| drop(merge(state, other))));
-        self.returns_state = core::any::type_name::<R>().contains(core::any::type_name::<T>());
         self
     }
 
@@ -296,7 +296,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     }
 
     /// Also runs each script among `count` replicas, but at most 64. Each replica that the script
-    /// does not name first performs one operation and sends the result.
+    /// does not name first performs one of the script's operations, and sends the result.
     ///
     /// This finds bugs that need many writers, such as a clock that is cut to a fixed size. Choose
     /// a count well above that size, because some operations change nothing.

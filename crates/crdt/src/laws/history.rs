@@ -65,6 +65,17 @@ pub struct Event<O> {
 }
 
 impl<O> Event<O> {
+    /// Returns this event with another form of its operation.
+    pub(super) fn map<P>(self, op: impl FnOnce(O) -> P) -> Event<P> {
+        Event {
+            op: op(self.op),
+            dot: self.dot,
+            time: self.time,
+            index: self.index,
+            seen: self.seen,
+        }
+    }
+
     /// Returns the replica that made the change.
     pub const fn replica(&self) -> ReplicaId {
         self.dot.replica

@@ -79,6 +79,11 @@ impl Transcript<'_> {
             Action::Join { from, to } if from != to && traits.has_only_messages => {
                 format!("replica {from} passes on its messages to replica {to}")
             }
+            Action::Join { from, to } if from != to && traits.has_pending && traits.is_causal => {
+                format!(
+                    "replica {from} takes any pending delta, and sends its state to replica {to}"
+                )
+            }
             Action::Join { from, to } if from != to => {
                 format!("replica {from} sends its state to replica {to}")
             }
@@ -108,7 +113,7 @@ impl Transcript<'_> {
         self.operations.first()?;
         let replicas = self.tracker.sites.len();
         let mut test = format!("{REPLAY}, import `crdt::laws::Action` and call:\n");
-        test += &format!("  harness.replay({replicas}, [\n");
+        test += &format!("  harness().replay({replicas}, [\n");
         for action in self.actions {
             let action = match action {
                 Action::Change { at, op } => {

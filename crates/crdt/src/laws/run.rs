@@ -7,9 +7,9 @@ use core::fmt::Debug;
 use core::hash::{BuildHasher as _, Hash, Hasher as _};
 use foldhash::quality::FixedState;
 
+use super::action::Replayed;
 use super::history::EventSet;
 use super::report::{Operation, Transcript};
-use super::script::MAX_REPLICAS;
 use super::tracker::{Tracker, id_of};
 use super::{Action, Choice, Event, History, LawViolation, Script, Step, check_equal};
 use crate::causal::ReplicaId;
@@ -134,6 +134,20 @@ impl<'a, D: Driver> Run<'a, D> {
         self.driver.finish(self)
     }
 
+    /// Plays the steps of a regression test, with all checks.
+    pub(super) fn replay(&mut self, steps: &[Replayed]) -> Checked {
+        self.check_value(0)?;
+        for &Replayed { step, is_take } in steps {
+            if self.tracker.is_pending(step) {
+                self.step(step)?;
+            }
+            if !is_take {
+                self.step(step)?;
+            }
+        }
+        self.driver.finish(self)
+    }
+
     /// Plays steps, with the checks of each step.
     pub(super) fn play(&mut self, steps: &[Step]) -> Checked {
         steps.iter().try_for_each(|step| self.step(*step))
@@ -174,15 +188,9 @@ impl<'a, D: Driver> Run<'a, D> {
 
     fn change(&mut self, at: usize, what: u8, which: u8) -> Checked {
         let index = self.events.len();
-        let seen = self.tracker.visible(at);
-        let change = self.tracker.change(at, what, which);
-        self.events.push(Event {
-            op: self.driver.op(change.choice),
-            dot: change.dot,
-            time: change.choice.time,
-            index,
-            seen,
-        });
+        let event = self.tracker.change(at, what, which);
+        let seen = event.seen;
+        self.events.push(event.map(|choice| self.driver.op(choice)));
         let before = self.copy(at);
         let replica = &mut self.replicas[at];
         let delta = self.driver.apply(replica, &self.events[index])?;
@@ -259,7 +267,7 @@ impl<'a, D: Driver> Run<'a, D> {
     }
 
     /// Brings all changes to each replica, in different orders, and checks that the results are
-    /// equal. Replicas that a script cannot name only send.
+    /// equal. The further replicas of a large run only send.
     pub(super) fn exchange_all(&mut self) -> Checked {
         self.is_exchanging = true;
         let count = self.replicas.len();
@@ -267,8 +275,10 @@ impl<'a, D: Driver> Run<'a, D> {
         let states: Vec<_> = (0..count).filter_map(|at| self.copy(at)).collect();
         let senders = self.tracker.sites.clone();
         (0..count).for_each(|at| self.send(at));
-        let receivers = 0..count.min(MAX_REPLICAS);
-        for at in receivers.clone() {
+        let receivers: Vec<usize> = (0..count)
+            .filter(|at| self.tracker.takes_part(*at))
+            .collect();
+        for &at in &receivers {
             if self.traits.has_messages {
                 let mut missing = self.tracker.missing_of(all, at);
                 if at % 2 == 1 {
@@ -278,7 +288,7 @@ impl<'a, D: Driver> Run<'a, D> {
             } else {
                 for from in (at + 1..count).chain(0..at) {
                     let sent = senders[from].arrived;
-                    if from < MAX_REPLICAS || !self.tracker.sites[at].arrived.includes(sent) {
+                    if receivers.contains(&from) || !self.tracker.sites[at].arrived.includes(sent) {
                         self.tracker.note_arrival(at, sent, 0);
                         self.driver.receive(&mut self.replicas[at], &states[from])?;
                     }
@@ -288,7 +298,7 @@ impl<'a, D: Driver> Run<'a, D> {
         }
         let before = [("states before the exchange", &states as &dyn Debug)];
         let first = D::state(&self.replicas[0]);
-        for replica in &self.replicas[receivers] {
+        for replica in receivers.into_iter().map(|at| &self.replicas[at]) {
             check_equal(
                 "replicas that have seen the same are equal",
                 if states.is_empty() { &[] } else { &before },

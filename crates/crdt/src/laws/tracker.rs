@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
 use super::history::EventSet;
-use super::{Choice, Step};
+use super::script::MAX_REPLICAS;
+use super::{Choice, Event, Step};
 use crate::causal::{Dot, ReplicaId};
 use crate::clock::Timestamp;
 
@@ -21,9 +22,10 @@ pub(super) struct Site {
     pub(super) clock: u64,
     /// The changes of this replica that are in its pending delta.
     pub(super) pending: EventSet,
+    has_received: bool,
 }
 
-/// The engine's own record of an [`Event`](super::Event).
+/// The engine's own record of an [`Event`].
 pub(super) struct Change {
     pub(super) choice: Choice,
     pub(super) dot: Dot,
@@ -49,6 +51,7 @@ impl Tracker {
             arrived: EventSet::default(),
             clock: if has_hostile_clocks { EARLIEST + 1 } else { 0 },
             pending: EventSet::default(),
+            has_received: false,
         };
         Self {
             sites: alloc::vec![site; replicas],
@@ -59,7 +62,8 @@ impl Tracker {
     }
 
     /// Records a change, which is pending until [`send`](Self::send).
-    pub(super) fn change(&mut self, at: usize, what: u8, which: u8) -> &Change {
+    pub(super) fn change(&mut self, at: usize, what: u8, which: u8) -> Event<Choice> {
+        let seen = self.visible(at);
         let index = self.changes.len();
         let own = self.changes.iter().filter(|it| it.dot.replica == id_of(at));
         let dot = Dot::new(id_of(at), own.count() as u64 + 1);
@@ -71,14 +75,21 @@ impl Tracker {
         site.arrived = site.arrived.union(only);
         site.pending = site.pending.union(only);
         let time = Timestamp(site.clock);
+        let choice = Choice { what, which, time };
         self.changes.push(Change {
-            choice: Choice { what, which, time },
+            choice,
             dot,
             needs: EventSet::default(),
             carried: only,
             batch: only,
         });
-        &self.changes[index]
+        Event {
+            op: choice,
+            dot,
+            time,
+            index,
+            seen,
+        }
     }
 
     /// Makes one delta of the pending changes of a replica, and returns those changes.
@@ -95,6 +106,20 @@ impl Tracker {
     /// Returns the index of the replica that made a change.
     pub(super) fn author(&self, index: usize) -> usize {
         self.changes[index].dot.replica.0 as usize - 1
+    }
+
+    /// Returns `true` if a step would deliver a delta that its author has not taken.
+    pub(super) fn is_pending(&self, step: Step) -> bool {
+        let Step::Deliver { delta, .. } = step else {
+            return false;
+        };
+        let index = usize::from(delta);
+        self.sites[self.author(index)].pending.contains(index)
+    }
+
+    /// Returns `false` for a replica that no script can name, and that has only sent.
+    pub(super) fn takes_part(&self, at: usize) -> bool {
+        at < MAX_REPLICAS || self.sites[at].has_received
     }
 
     /// Returns the deltas that a causal delivery of change `index` brings to `to`, oldest first.
@@ -117,6 +142,7 @@ impl Tracker {
 
     pub(super) fn note_arrival(&mut self, to: usize, changes: EventSet, clock: u64) {
         let site = &mut self.sites[to];
+        site.has_received = true;
         site.arrived = site.arrived.union(changes);
         site.clock = if self.has_hostile_clocks {
             site.clock + 1

@@ -10,7 +10,7 @@ use crate::causal::{Crdt, Edit, ReplicaId};
 /// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
 pub(crate) const WIDE: u8 = 0x80;
 
-/// At this depth, collections are empty and enums avoid boxes, so that a value of a recursive type
+/// At this depth, collections are empty and enums do not recurse, so that a value of a recursive type
 /// is finite.
 const MAX_DEPTH: u8 = 6;
 
@@ -61,7 +61,7 @@ impl Choices {
     }
 
     /// Picks one of the `count` variants of a derived enum, and deep in a value one of the `flat`
-    /// ones, which have no box.
+    /// ones, which do not recurse.
     #[doc(hidden)]
     pub fn pick_variant(&mut self, count: usize, flat: &[usize]) -> usize {
         if self.is_deep() && !flat.is_empty() {
@@ -74,10 +74,11 @@ impl Choices {
         self.depth >= MAX_DEPTH
     }
 
-    fn nested<T>(&mut self, sample: impl FnOnce(&mut Self) -> T) -> T {
-        self.depth = self.depth.saturating_add(1);
+    pub(crate) fn nested<T>(&mut self, sample: impl FnOnce(&mut Self) -> T) -> T {
+        let depth = self.depth;
+        self.depth = depth.saturating_add(1);
         let value = sample(self);
-        self.depth -= 1;
+        self.depth = depth;
         value
     }
 

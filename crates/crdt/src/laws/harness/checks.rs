@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::fmt::Debug;
 
-use super::driver::{CLONES, Mode, Pass};
+use super::driver::{Mode, Pass};
 use super::{Harness, MAX_CROWD};
 use crate::laws::action::into_steps;
 use crate::laws::run::{Checked, Run};
@@ -106,7 +106,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             };
             let pass = self.pass(mode, &next, None);
             let mut run = Run::among(&pass, replicas.into());
-            catching(&mut || run.check(&steps)).map_err(|violation| LawViolation {
+            catching(&mut || run.replay(&steps)).map_err(|violation| LawViolation {
                 script: None,
                 ..run.report(violation)
             })?;
@@ -117,17 +117,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
     /// Checks a script, and shrinks it if it fails.
     fn run(&self, script: &Script, op: &dyn Fn(Choice) -> Op, literal: Literal<Op>) -> Checked {
-        let Err(violation) = shrinking(script, &|script| self.attempt(script, op, literal)) else {
-            return Ok(());
-        };
-        // Shared data breaks any law, also in a script that has too few operations to show it.
-        let pass = self.pass(Mode::Clones, op, Some(literal));
-        let changes = (0..SOLO_CHANGES as u8).map(|which| Step::change(0, 0, which));
-        let sharing = shrinking(&Script::new(2, changes), &|script| attempt(&pass, script));
-        Err(sharing
-            .err()
-            .filter(|it| it.law == CLONES)
-            .unwrap_or(violation))
+        self.check_clones(op)?;
+        shrinking(script, &|script| self.attempt(script, op, literal))
     }
 
     fn attempt(&self, script: &Script, op: &dyn Fn(Choice) -> Op, literal: Literal<Op>) -> Checked {
@@ -153,7 +144,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
                 catching(&mut || run.play(&steps)).map_err(|it| reported(&run, it))?;
             }
             if self.crowd > script.replicas {
-                let steps = in_a_crowd(&script, self.crowd);
+                let steps = in_a_crowd(&script, changes.clone().cycle(), self.crowd);
                 let mut run = Run::among(&pass, self.crowd.into());
                 catching(&mut || run.check(&steps)).map_err(|it| reported(&run, it))?;
             }
@@ -184,11 +175,15 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     }
 }
 
-/// Returns the steps of a resolved script, after one change of each further replica.
-fn in_a_crowd(script: &Script, count: u8) -> Vec<Step> {
+/// Returns the steps of a resolved script, after one of the `changes` on each further replica.
+fn in_a_crowd<'a>(
+    script: &Script,
+    changes: impl Iterator<Item = &'a Step>,
+    count: u8,
+) -> Vec<Step> {
     let mut steps = Vec::new();
-    for at in script.replicas..count {
-        steps.push(Step::change(at, 0, at));
+    for (at, change) in (script.replicas..count).zip(changes) {
+        steps.push(change.map_replicas(|_| at));
         steps.push(Step::join(at, at % script.replicas));
     }
     for step in &script.steps {

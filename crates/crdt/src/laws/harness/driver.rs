@@ -10,7 +10,6 @@ use super::{Delivery, Harness, Message, Output};
 use crate::causal::ReplicaId;
 use crate::lattice::order_of_inclusion;
 use crate::laws::run::{Checked, Driver, Run, Traits, distinct};
-use crate::laws::script::MAX_REPLICAS;
 use crate::laws::tracker::id_of;
 use crate::laws::{Choice, Event, History, Inputs, LawViolation, check_equal, check_merge};
 use crate::traits::Choices;
@@ -21,8 +20,6 @@ const EXHAUSTIVE: usize = 4;
 /// The most earlier states that a run merges into two states that compare equal.
 const WITNESSES: usize = 4;
 
-pub(super) const CLONES: &str = "a clone is independent of its original";
-
 /// What a change yields for the other replicas.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Mode {
@@ -30,8 +27,6 @@ pub(super) enum Mode {
     Deltas,
     /// The whole state.
     States,
-    /// The whole state, but the run only checks [`CLONES`] and never merges.
-    Clones,
 }
 
 /// One run of a script on a harness.
@@ -108,6 +103,7 @@ impl<T: Debug, Op> State<'_, T, Op> {
         let merge = merge.expect("the engine joins no states of a type without a merge");
         let copy = other.clone();
         merge(&mut self.value, &copy.value);
+        self.check_copyable()?;
         if copy == *other || other.clone() != *other {
             return Ok(());
         }
@@ -136,18 +132,27 @@ impl<T: Debug, Op> State<'_, T, Op> {
         Ok(decoded.ok())
     }
 
+    /// Checks the encoding if copies go through it, so that no other law is blamed for its faults.
+    fn check_copyable(&self) -> Checked {
+        if self.harness.merge.is_some() && self.harness.clone.is_none() {
+            self.decoded()?;
+        }
+        Ok(())
+    }
+
     /// Checks that no merge with the state `before` an operation undoes the operation.
     fn check_survives(&self, before: &Self) -> Checked {
         let forwards = before.join(self)?;
         let backwards = self.join(before)?;
         let is_inert = before != self && forwards == *before && backwards == *self;
-        if is_inert && self.harness.returns_state {
+        let is_new = || (self.harness.equal)(&before.value, &(self.harness.new)(self.author));
+        if is_inert && is_new() {
             return Err(LawViolation {
                 law: "a merge changes its first argument",
                 states: format!(
                     "  a = {before:?}\n  b = {self:?}\n  a after join(a, b) = {forwards:?}\n\
-                     the merge returns a state, which the harness ignores; if that is the result, \
-                     assign it: `|a, b| *a = merge(a, b)`"
+                     if the merge returns its result, assign it: `|a, b| *a = merge(a, b)`; \
+                     otherwise it ignores what the operation has changed"
                 ),
                 script: None,
             });
@@ -201,19 +206,13 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
 
     fn apply(&self, replica: &mut Self::State, event: &Event<Op>) -> Checked<Self::Delta> {
         let before = self.harness.merge.as_ref().map(|_| replica.clone());
-        let shown = before.as_ref().map(|it| format!("{it:?}"));
         let output = (self.harness.apply)(&mut replica.value, event)?;
-        if let Some((before, shown)) = before.as_ref().zip(shown) {
-            check_independent(before, &shown)?;
-            if self.harness.clone.is_none() {
-                replica.decoded()?;
-            }
-            if self.mode != Mode::Clones {
-                replica.check_survives(before)?;
-            }
+        if let Some(before) = &before {
+            replica.check_copyable()?;
+            replica.check_survives(before)?;
         }
         let delta = match (output, before) {
-            (_, Some(_)) if self.mode != Mode::Deltas => replica.clone(),
+            _ if self.mode == Mode::States => replica.clone(),
             (Output::Delta(value), Some(before)) => {
                 let delta = State { value, ..*replica };
                 let inputs: &Inputs<'_> = &[("before", &before), ("delta", &delta)];
@@ -261,18 +260,16 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
     }
 
     fn includes(&self, _: &Self::State, _: &Self::Delta, _: &Self::Delta) -> bool {
-        self.mode != Mode::Deltas
+        self.mode == Mode::States
     }
 
     fn check_value(&self, state: &Self::State, history: &History<'_, Op>) -> Checked {
+        state.check_copyable()?;
         let mut properties = self.harness.properties.iter();
         properties.try_for_each(|check| check(&state.value, history))
     }
 
     fn finish(&self, run: &mut Run<'_, Self>) -> Checked {
-        if self.mode == Mode::Clones {
-            return Ok(());
-        }
         if self.harness.merge.is_some() {
             self.check_triples(run)?;
             Self::check_changes(run)?;
@@ -313,10 +310,11 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
         Ok(())
     }
 
-    /// Checks the changes of the replicas that a script names against earlier changes.
+    /// Checks the changes against earlier ones, except those of replicas that only send.
     fn check_changes(run: &Run<'_, Self>) -> Checked {
         let all = run.events.iter().zip(&run.transitions);
-        let named = all.filter(|(event, _)| event.replica() < id_of(MAX_REPLICAS));
+        let named =
+            all.filter(|(event, _)| run.tracker.takes_part(run.tracker.author(event.index)));
         let changes: Vec<_> = named.collect();
         for (n, (later, [a, new_a])) in changes.iter().enumerate() {
             // An equality that ignores tombstones takes an operation that drops one for harmless.
@@ -357,21 +355,4 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
         }
         Ok(())
     }
-}
-
-/// Checks that a `clone` still looks as it was `shown` before an operation on its original.
-fn check_independent(clone: &dyn Debug, shown: &str) -> Checked {
-    let now = format!("{clone:?}");
-    if now == shown {
-        return Ok(());
-    }
-    Err(LawViolation {
-        law: CLONES,
-        states: format!(
-            "  clone before the operation = {shown}\n  clone after the operation = {now}\n\
-             clones that share data, as through `Rc` or `Arc`, hide every bug of a merge; make \
-             `Clone` copy the data, or use `Harness::without_clone`"
-        ),
-        script: None,
-    })
 }

@@ -124,7 +124,8 @@ macro_rules! pointers {
     };
 }
 
-pointers!(Box: "Box", Rc: "std::rc::Rc", Arc: "std::sync::Arc");
+// A user may implement `Sample` for a box of their own type, so only the derive handles `Box<T>`.
+pointers!(Rc: "std::rc::Rc", Arc: "std::sync::Arc");
 
 /// Returns two samples in ascending order, so that a range can index a slice.
 fn bounds<T: Sample + PartialOrd>(choices: &mut Choices) -> (T, T) {

@@ -90,6 +90,6 @@ impl<T: Sample + serde::Serialize + serde::de::DeserializeOwned> Sample for crat
 
     fn literal(value: &Self) -> Option<String> {
         let value = T::literal(value)?;
-        Some(format!("crdt::encoding::Cbor::new(&{value}).unwrap()"))
+        Some(format!("crdt::encoding::Cbor::new(&({value})).unwrap()"))
     }
 }

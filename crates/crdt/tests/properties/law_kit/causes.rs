@@ -33,6 +33,19 @@ fn clones_that_share_data_are_reported_with_advice() {
 }
 
 #[test]
+fn clones_that_share_only_data_outside_the_equality_pass() {
+    let harness = Harness::<(Numbers, Shared), u8>::new(
+        |_| Default::default(),
+        |state, other| state.0.extend(&other.0),
+        |state, event| {
+            state.0.insert(event.op);
+            insert(&mut state.1, event);
+        },
+    );
+    harness.equality(|a, b| a.0 == b.0).check().unwrap();
+}
+
+#[test]
 fn type_without_clone_is_tested_through_its_encoding() {
     #[derive(Debug, Default, PartialEq)]
     struct Handle(Shared);

@@ -33,7 +33,7 @@ in this history:
   replica 1 makes change 1.1 at time 1: 18446744073709551615, and can send 18446744073709551615
   replica 1 makes change 1.2 at time 2: 1
 to replay it, import `crdt::laws::Action` and call:
-  harness.replay(2, [
+  harness().replay(2, [
       Action::Change { at: 1, op: 18446744073709551615 },
       Action::Change { at: 1, op: 1 },
   ]).unwrap();

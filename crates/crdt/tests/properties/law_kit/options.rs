@@ -4,6 +4,7 @@ use crdt::laws::{Action, Delivery, Event, Harness, LawViolation, Sample, Script}
 use crdt::{Dot, ReplicaId};
 use proptest::prelude::any;
 use proptest::test_runner::{Config, TestRunner};
+use serde::de::DeserializeOwned;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -17,7 +18,7 @@ fn unite(counts: &mut Counts, other: &Counts) {
     }
 }
 
-fn increment(counts: &mut Counts, event: &Event<()>) {
+fn increment<Op>(counts: &mut Counts, event: &Event<Op>) {
     *counts.entry(event.replica()).or_default() += 1;
 }
 
@@ -33,13 +34,42 @@ fn passes<T: Debug + PartialEq, Op: Debug + Sample>(harness: &Harness<T, Op>, ca
     result.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Requires a violation, whose script fails on its own.
+/// Requires a violation, and that its script and its printed test both fail in the same way.
 #[track_caller]
-fn fails<T: Debug + PartialEq, Op: Debug + Sample>(harness: &Harness<T, Op>) -> LawViolation {
+fn fails<T, Op>(harness: &Harness<T, Op>) -> LawViolation
+where
+    T: Debug + PartialEq,
+    Op: Debug + Sample + DeserializeOwned,
+{
     let violation = harness.check().unwrap_err();
     let again = harness.check_script(violation.script.as_ref().unwrap());
     assert_eq!(again.as_ref(), Err(&violation));
+    let (_, test) = violation.states.split_once(".replay(").unwrap();
+    let (replicas, actions) = test.split_once(',').unwrap();
+    let actions = actions.split("Action::").skip(1).map(parse);
+    let replayed = harness.replay(replicas.parse().unwrap(), actions);
+    assert_eq!(replayed.unwrap_err().law, violation.law);
     violation
+}
+
+fn parse<Op: DeserializeOwned>(action: &str) -> Action<Op> {
+    let (action, _) = action.split_once(" }").unwrap();
+    let (head, op) = action.split_once("op: ").unwrap_or((action, ""));
+    let words = head.split(|c: char| !c.is_alphanumeric());
+    let numbers: Vec<u8> = words.clone().filter_map(|it| it.parse().ok()).collect();
+    match (words.clone().next().unwrap(), &numbers[..]) {
+        ("Change", &[at]) => {
+            let op = serde_json::from_str(&op.replace("()", "null")).unwrap();
+            Action::Change { at, op }
+        }
+        ("Join", &[from, to]) => Action::Join { from, to },
+        ("Take", &[at]) => Action::Take { at },
+        ("Deliver", &[author, number, to]) => {
+            let change = (author, number);
+            Action::Deliver { change, to }
+        }
+        _ => panic!("{action} is no action"),
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -89,6 +119,11 @@ fn pending_delta_that_is_taken_before_the_merge_survives() {
     let merge = Action::Join { from: 2, to: 1 };
     let harness = buffered(true, Delivery::Arbitrary);
     harness.replay(2, [change, take, merge]).unwrap();
+    let deliver = Action::Deliver {
+        change: (1, 1),
+        to: 2,
+    };
+    harness.replay(2, [change, deliver, merge]).unwrap();
     let report = harness.replay(2, [change, merge, take]).unwrap_err().states;
     assert!(
         report.contains("replica 1 takes its pending delta"),
@@ -149,21 +184,27 @@ fn causal_delivery_brings_each_batch_once_and_after_all_that_its_author_had() {
     passes(&merging.equality(|a, b| a.0 == b.0).replicas(8), 64);
 }
 
-fn clock(most_entries: usize) -> Harness<Counts, ()> {
+/// A clock that only the operation 0, which is not the most frequent, advances.
+fn clock(most_entries: usize) -> Harness<Counts, u8> {
     let merge = move |clock: &mut Counts, other: &Counts| {
         unite(clock, other);
         while clock.len() > most_entries {
             clock.pop_first();
         }
     };
-    Harness::new(|_| Counts::new(), merge, increment)
+    let tick = |clock: &mut Counts, event: &Event<u8>| {
+        if event.op == 0 {
+            increment(clock, event);
+        }
+    };
+    Harness::new(|_| Counts::new(), merge, tick)
 }
 
 #[test]
 fn clock_that_is_cut_to_20_entries_is_found_among_many_replicas() {
     passes(&clock(20), 32);
-    let violation = fails(&clock(20).replicas(24));
-    assert!(violation.states.contains("replay(24, ["), "{violation}");
+    let violation = fails(&clock(20).replicas(64));
+    assert!(violation.states.contains("replay(64, ["), "{violation}");
     passes(&clock(usize::MAX).replicas(24), 16);
 }
 

@@ -25,7 +25,7 @@ macro_rules! pasted {
     ($harness:ident $($test:tt)*) => {
         const TEST: &str = stringify!($harness $($test)*);
 
-        fn pasted($harness: &Harness<(u64, String), later::Op>) {
+        fn pasted($harness: fn() -> Harness<(u64, String), later::Op>) {
             use later::Op;
             $harness $($test)*
         }
@@ -49,7 +49,7 @@ fn pasted_test_still_finds_the_bug_after_the_operations_gain_a_variant() {
         Clear,
     }
     pasted! {
-        harness.replay(2, [
+        harness().replay(2, [
             Action::Change { at: 2, op: Op::Write { text: "a".into() } },
             Action::Change { at: 1, op: Op::Write { text: "b".into() } },
         ]).unwrap();
@@ -63,10 +63,12 @@ fn pasted_test_still_finds_the_bug_after_the_operations_gain_a_variant() {
     assert!(squeezed(&report).ends_with(&squeezed(TEST)), "{report}");
 
     let changed = || {
-        pasted(&register(|op| match op {
-            later::Op::Write { text } => text.clone(),
-            later::Op::Clear | later::Op::Unused => String::new(),
-        }));
+        pasted(|| {
+            register(|op| match op {
+                later::Op::Write { text } => text.clone(),
+                later::Op::Clear | later::Op::Unused => String::new(),
+            })
+        });
     };
     let panic = std::panic::catch_unwind(changed).unwrap_err();
     assert!(
@@ -105,7 +107,7 @@ enum Wide {
     Tags { of: [u8; 2], all: BTreeSet<char> },
     Names(HashMap<u8, String>, BTreeMap<bool, ()>),
     Cut(Range<usize>, Option<Vec<(i8, f32)>>),
-    Both(Box<Wide>, Box<Wide>, Box<Wide>),
+    Both(Box<Wide>, Option<Box<Wide>>),
 }
 
 #[test]
@@ -122,7 +124,7 @@ fn literal_of_an_operation_is_the_code_that_constructs_it() {
         Wide::Tags { of: [1, 2], all: ['\n', 'a'].into_iter().collect() };
         Wide::Names([(1, "\"".into())].into_iter().collect(), [].into_iter().collect());
         Wide::Cut(1..2, Some(vec![(-1, 0.5)]));
-        Box::new(Wide::Cut(0..0, None));
+        Wide::Both(Box::new(Wide::Cut(0..0, None)), None);
     }
 }
 
@@ -155,15 +157,36 @@ fn operations_with_ids_collections_ranges_and_boxes_are_sampled() {
 fn sample_of_a_type_that_mostly_contains_itself_in_boxes_is_finite() {
     #[derive(Sample)]
     enum Tree {
-        Fork([Box<Self>; 4]),
-        Leaf,
+        Fork(Box<Self>, Box<Self>, Option<Box<Self>>, Box<Self>),
+        Leaf(std::rc::Rc<u8>),
     }
     fn depth(tree: &Tree) -> usize {
         match tree {
-            Tree::Fork(children) => 1 + children.iter().map(|it| depth(it)).max().unwrap(),
-            Tree::Leaf => 0,
+            Tree::Fork(a, b, c, d) => {
+                let children = [a, b, d].into_iter().chain(c);
+                1 + children.map(|it| depth(it)).max().unwrap()
+            }
+            Tree::Leaf(_) => 0,
         }
     }
     let trees = (0..20).map(|seed| Tree::sample(&mut Choices::new(seed)));
     assert_eq!(trees.map(|it| depth(&it)).max(), Some(6));
+}
+
+/// `Box` is a fundamental type, so this crate must not implement `Sample` for all boxes.
+#[test]
+fn derive_prefers_the_users_own_implementation_for_a_box() {
+    #[derive(Debug, PartialEq, Sample)]
+    struct Inner(u8);
+
+    impl Sample for Box<Inner> {
+        fn sample(_: &mut Choices) -> Self {
+            Self::new(Inner(77))
+        }
+    }
+
+    #[derive(Sample)]
+    struct Outer(Box<Inner>);
+
+    assert_eq!(*Outer::sample(&mut Choices::new(0)).0, Inner(77));
 }

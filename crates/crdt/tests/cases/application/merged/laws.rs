@@ -11,7 +11,7 @@ use super::*;
 
 #[test]
 fn fields_in_every_container_obey_the_laws_of_documents() {
-    let cases = std::env::var_os("FULL_TESTS").map_or(24, |_| 2_000);
+    let cases = std::env::var_os("FULL_TESTS").map_or(Config::default().cases / 4, |_| 2_000);
     let config = Config {
         failure_persistence: None,
         ..Config::with_cases(cases)

@@ -1,7 +1,8 @@
 //! The type of the simulated document: a plain text, or a user's type beside such a text.
 
 use crdt::document::cluster::DocumentType;
-use crdt::laws::{Choice, Sample, check_merged_fields};
+use crdt::document::cluster::internal::find_violation;
+use crdt::laws::{Choice, Sample};
 use crdt::{CausalContext, Edit, Lattice as _, Text, Timestamp};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
@@ -128,8 +129,10 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
     }
 
     fn check(&self, reader: &str, (copy, _): &(T, Text)) {
-        if let Err(violation) = check_merged_fields(copy) {
-            self.fail(format!("{violation}\n  in the copy of {reader}"));
+        if let Some((law, states)) = find_violation(copy) {
+            self.fail(format!(
+                "the law \"{law}\" does not hold\n{states}\n  in the copy of {reader}"
+            ));
         }
         for (name, holds) in &self.test.invariants {
             if !holds(copy) {

@@ -1,0 +1,59 @@
+//! Detects clones that share data with their original, which would hide every bug of a merge.
+
+use alloc::format;
+use core::fmt::Debug;
+
+use super::Harness;
+use crate::laws::run::Checked;
+use crate::laws::shrink::catching;
+use crate::laws::tracker::{Tracker, id_of};
+use crate::laws::{Choice, Event, LawViolation};
+
+/// The number of operations that the check performs.
+const CHANGES: u8 = 12;
+
+const LAW: &str = "a clone is independent of its original";
+
+impl<T: Debug, Op: Debug> Harness<T, Op> {
+    /// Checks that a clone stays equal to a twin of its original, which has performed the same
+    /// operations except the last. Shared data that the harness's equality ignores is allowed.
+    pub(super) fn check_clones(&self, op: &dyn Fn(Choice) -> Op) -> Checked {
+        let Some(clone) = self.clone else {
+            return Ok(());
+        };
+        let mut check = || {
+            let mut tracker = Tracker::new(1, false);
+            let mut original = (self.new)(id_of(0_u8));
+            let mut twin = (self.new)(id_of(0_u8));
+            for which in 0..CHANGES {
+                let event = tracker.change(0, 0, which).map(op);
+                let copy = clone(&original);
+                let was_equal = (self.equal)(&copy, &twin);
+                (self.apply)(&mut original, &event)?;
+                if was_equal && !(self.equal)(&copy, &twin) {
+                    return Err(shared(&twin, &event, &copy));
+                }
+                (self.apply)(&mut twin, &event)?;
+            }
+            Ok(())
+        };
+        // The script reports any other failure, with a history.
+        match catching(&mut check) {
+            Err(violation) if violation.law == LAW => Err(violation),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn shared(before: &dyn Debug, event: &Event<impl Debug>, after: &dyn Debug) -> LawViolation {
+    LawViolation {
+        law: LAW,
+        states: format!(
+            "  clone = {before:?}\n  clone after {:?} on its original = {after:?}\n\
+             clones that share data, as through `Rc` or `Arc`, hide every bug of a merge; make \
+             `Clone` copy the data, or use `Harness::without_clone`",
+            event.op
+        ),
+        script: None,
+    }
+}
