@@ -126,7 +126,7 @@ fn call(krate: &Path, ty: &Type, function: &str, argument: &TokenStream) -> Toke
             <#krate::derived::sample::Probe<#ty>>::#function(#argument)
         });
     }
-    quote_spanned!(ty.span()=> <#ty as #krate::laws::Sample>::#function(#argument))
+    quote_spanned!(ty.span()=> #krate::laws::Sample::#function(#argument))
 }
 
 impl Case<'_> {

@@ -1,5 +1,6 @@
 //! A float that can be a value, key or element.
 
+use alloc::string::String;
 use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -89,7 +90,7 @@ impl Sample for Float {
         Self([-0.0, 0.0, 1.5, f64::NAN][choices.pick(4)])
     }
 
-    fn literal(value: &Self) -> Option<alloc::string::String> {
+    fn literal(value: &Self) -> Option<String> {
         if value.0.is_nan() {
             return Some("crdt::Float(f64::NAN)".into());
         }

@@ -128,7 +128,8 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         }
     }
 
-    /// Adds the merge of states, as for [`new`](Self::new), to a harness with messages.
+    /// Adds the merge of states, as for [`new`](Self::new), to a harness with messages. For a type
+    /// without `Clone`, test that merge in a second harness, from `without_clone`.
     ///
     /// The harness then checks the laws of that merge, and mixes it with the messages. Under
     /// [`Delivery::Causal`], a replica takes its pending delta before it sends its state, and never

@@ -27,7 +27,8 @@ pub(super) struct Transcript<'a> {
     pub(super) traits: Traits,
     pub(super) actions: &'a [Action<usize>],
     pub(super) operations: Vec<Operation>,
-    pub(super) is_exchanging: bool,
+    /// The deliveries of the final exchange, as `(change, replica)`, if it has started.
+    pub(super) exchange: Option<&'a [(usize, usize)]>,
 }
 
 impl Transcript<'_> {
@@ -39,14 +40,30 @@ impl Transcript<'_> {
         for action in self.actions {
             violation.states += &format!("\n  {}", self.describe(*action));
         }
-        if self.is_exchanging && self.traits.has_messages {
-            violation.states += "\n  all replicas send their changes, and receive those they lack";
-        } else if self.is_exchanging {
-            violation.states += "\n  all replicas exchange their states";
+        if let Some(deliveries) = self.exchange {
+            violation.states += &self.describe_exchange(deliveries);
         }
         violation.states.extend(self.regression_test());
         violation.script = Some(script.clone());
         violation
+    }
+
+    fn describe_exchange(&self, deliveries: &[(usize, usize)]) -> String {
+        if !self.traits.has_messages {
+            return "\n  all replicas exchange their states".into();
+        }
+        let mut lines = String::from("\n  all replicas send their changes");
+        for group in deliveries.chunk_by(|a, b| a.1 == b.1) {
+            let dots = group
+                .iter()
+                .map(|it| format!("{}", self.tracker.changes[it.0].dot));
+            let dots = dots.collect::<Vec<_>>().join(", ");
+            lines += &format!(
+                "\n  replica {} receives the messages of {dots}",
+                group[0].1 + 1
+            );
+        }
+        lines
     }
 
     fn describe(&self, action: Action<usize>) -> String {

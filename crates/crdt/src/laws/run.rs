@@ -97,8 +97,8 @@ pub(super) struct Run<'a, D: Driver> {
     pub(super) transitions: Vec<[D::State; 2]>,
     /// The state of the affected replica after each step.
     pub(super) reached: Vec<D::State>,
-    /// Whether the final exchange has started.
-    is_exchanging: bool,
+    /// `Some` once the final exchange has started, with its deliveries as `(change, replica)`.
+    exchange: Option<Vec<(usize, usize)>>,
 }
 
 impl<'a, D: Driver> Run<'a, D> {
@@ -123,7 +123,7 @@ impl<'a, D: Driver> Run<'a, D> {
             deltas: Vec::new(),
             transitions: Vec::new(),
             reached: Vec::new(),
-            is_exchanging: false,
+            exchange: None,
         }
     }
 
@@ -250,6 +250,9 @@ impl<'a, D: Driver> Run<'a, D> {
             alloc::vec![index]
         };
         for index in indices {
+            if let Some(deliveries) = &mut self.exchange {
+                deliveries.push((index, to));
+            }
             self.tracker.note_delta(index, to);
             let replica = &mut self.replicas[to];
             self.driver.deliver(replica, &self.deltas[index])?;
@@ -269,7 +272,7 @@ impl<'a, D: Driver> Run<'a, D> {
     /// Brings all changes to each replica, in different orders, and checks that the results are
     /// equal. The further replicas of a large run only send.
     pub(super) fn exchange_all(&mut self) -> Checked {
-        self.is_exchanging = true;
+        self.exchange = Some(Vec::new());
         let count = self.replicas.len();
         let all = EventSet::all(self.events.len());
         let states: Vec<_> = (0..count).filter_map(|at| self.copy(at)).collect();
@@ -298,12 +301,13 @@ impl<'a, D: Driver> Run<'a, D> {
         }
         let before = [("states before the exchange", &states as &dyn Debug)];
         let first = D::state(&self.replicas[0]);
-        for replica in receivers.into_iter().map(|at| &self.replicas[at]) {
+        for at in receivers {
+            let label = format!("replica {} after the exchange", at + 1);
             check_equal(
                 "replicas that have seen the same are equal",
                 if states.is_empty() { &[] } else { &before },
-                ("first replica after the exchange", first),
-                ("other replica after the exchange", D::state(replica)),
+                ("replica 1 after the exchange", first),
+                (&label, D::state(&self.replicas[at])),
             )?;
         }
         Ok(())
@@ -345,7 +349,7 @@ impl<'a, D: Driver> Run<'a, D> {
             traits: self.traits,
             actions: &self.actions,
             operations,
-            is_exchanging: self.is_exchanging,
+            exchange: self.exchange.as_deref(),
         };
         transcript.add_to(violation, &self.script)
     }

@@ -119,7 +119,8 @@ impl Choices {
 ///
 /// An implementation should choose from only a few values, so that concurrent changes often
 /// collide. With the feature `derive`, `#[derive(Sample)]` implements this trait for a struct or an
-/// enum.
+/// enum. The standard collections implement it; `HashMap` and `HashSet` need the feature `std`, or
+/// that of a test framework.
 ///
 /// The implementations for numbers and strings choose from three small values each. In changes that
 /// come from [`Choice::sample`](crate::laws::Choice::sample) or a
@@ -146,7 +147,33 @@ pub trait Sample {
 ///
 /// Every [`Sample`] implements this trait: its edit merges a random value into the field. Implement
 /// this trait instead if random fields would form an invalid state, such as one tag on two
-/// elements.
+/// elements, or for a struct that wraps another crate's type.
+///
+/// ```
+/// use crdt::laws::{Choices, Sample, SampleEdit};
+/// use crdt::{Merge, Merged, ReplicaId};
+/// # mod library { pub use crdt::GCounter; }
+/// # use crdt::Lattice as _;
+///
+/// #[derive(Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+/// struct Visits(library::GCounter);
+///
+/// impl Merge for Visits {
+///     fn merge(&mut self, other: &Self) {
+///         self.0.join(&other.0);
+///     }
+/// }
+///
+/// impl SampleEdit for Visits {
+///     fn sample_edit(&mut self, actor: ReplicaId, choices: &mut Choices) {
+///         // For a type with its own actor IDs, pass the `u64` in `actor.0`.
+///         let _delta = self.0.increment(actor, u64::sample(choices));
+///     }
+/// }
+///
+/// crdt::laws::check_document::<Merged<Visits>>()?;
+/// # Ok::<(), crdt::laws::LawViolation>(())
+/// ```
 #[diagnostic::on_unimplemented(
     message = "the law kit cannot make random edits of `{Self}`",
     note = "if any values of its fields form a valid state, derive `crdt::laws::Sample`",

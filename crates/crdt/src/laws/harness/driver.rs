@@ -103,9 +103,8 @@ impl<T: Debug, Op> State<'_, T, Op> {
         let merge = merge.expect("the engine joins no states of a type without a merge");
         let copy = other.clone();
         merge(&mut self.value, &copy.value);
-        self.check_copyable()?;
-        if copy == *other || other.clone() != *other {
-            return Ok(());
+        if self.harness.clone.is_none() {
+            self.decoded()?;
         }
         let law = "a merge leaves the other state unchanged";
         check_equal(law, &[], ("b after join(a, b)", &copy), ("b", other))
@@ -132,9 +131,13 @@ impl<T: Debug, Op> State<'_, T, Op> {
         Ok(decoded.ok())
     }
 
-    /// Checks the encoding if copies go through it, so that no other law is blamed for its faults.
+    /// Checks that a copy equals this state, so that no other law is blamed for a faulty copy.
     fn check_copyable(&self) -> Checked {
-        if self.harness.merge.is_some() && self.harness.clone.is_none() {
+        if self.harness.clone.is_some() {
+            let law = "a clone equals its original";
+            return check_equal(law, &[], ("state.clone()", &self.clone()), ("state", self));
+        }
+        if self.harness.merge.is_some() {
             self.decoded()?;
         }
         Ok(())

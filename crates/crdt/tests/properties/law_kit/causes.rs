@@ -126,3 +126,24 @@ fn equality_of_reads_does_not_hide_a_compaction_that_lets_an_element_return() {
     assert!(violation.states.contains("Op::Compact"), "{violation}");
     by_reads(false).check().unwrap();
 }
+
+#[test]
+fn clone_that_loses_data_is_reported_as_such() {
+    #[derive(Debug, Default, PartialEq)]
+    struct Shallow(Numbers);
+
+    impl Clone for Shallow {
+        fn clone(&self) -> Self {
+            Self(self.0.iter().copied().take(1).collect())
+        }
+    }
+    let harness = Harness::<Shallow, u8>::new(
+        |_| Shallow::default(),
+        |set, other| set.0.extend(&other.0),
+        |set, event| _ = set.0.insert(event.op),
+    );
+    assert_eq!(
+        harness.check().unwrap_err().law,
+        "a clone equals its original"
+    );
+}

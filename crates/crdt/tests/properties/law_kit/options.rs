@@ -159,6 +159,8 @@ fn operation_based_set_passes_under_causal_delivery_only() {
 #[test]
 fn concurrent_operations_that_do_not_commute_are_found() {
     let violation = fails(&operation_based(true, Delivery::Causal));
+    let order = "replica 2 receives the messages of 1.1";
+    assert!(violation.states.contains(order), "{violation}");
     assert_eq!(violation.script.unwrap().steps.len(), 2);
 }
 
