@@ -72,7 +72,7 @@ struct Party {
     host: Register<Lossy>,
 }
 
-#[derive(Debug, Sample)]
+#[derive(Debug, Clone, Copy, Sample)]
 enum Op {
     Invite(u8),
     Ban(u8),

@@ -123,7 +123,13 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
         (self.test.apply)(&mut document.first(), op);
         let after: CausalContext = document.0.dot_ranges().collect();
         let touched = after.difference(&before).joined(&before.difference(&after));
-        self.log.borrow_mut().has_effect |= !touched.is_empty();
+        let mut log = self.log.borrow_mut();
+        if touched.is_empty() {
+            // The line was written first in case the operation panics.
+            log.lines.pop();
+        } else {
+            log.has_effect = true;
+        }
         let added = document.0.unknown_to(&before);
         self.deltas.insert(mark, (added, touched));
     }

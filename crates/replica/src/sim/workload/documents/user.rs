@@ -191,7 +191,7 @@ impl<A: Application> User<A> {
         self.check(ledger);
         if self.report_stored(ledger) && self.vanishes {
             *self = Self::new(self.number, cluster.rng().random());
-            let replaced = "is replaced by an empty one, because its edit is stored";
+            let replaced = "is wiped, after the cluster has confirmed one of its edits";
             ledger.application.note(&self.name(), replaced);
             ledger.count("devices gone once stored");
         }
