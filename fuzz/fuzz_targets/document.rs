@@ -29,6 +29,7 @@ enum Block {
 #[derive(Crdt)]
 struct Book {
     blocks: RecordList<OneOf<Block>>,
+    counts: OrMap<bool, crdt::Merged<crdt::GCounter>>,
     data: Json,
     lists: OrMap<bool, List<Text>>,
     records: RecordMap<bool, Text>,

@@ -127,7 +127,7 @@ pub trait ProductVisitor<S> {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a field of a struct that derives `Crdt`",
     label = "this type, or a type nested in it, is not a CRDT that can be nested",
-    note = "for a `Lattice` such as `GSet`, or a type with your own merge function, use `Merged<{Self}>`",
+    note = "for a `Lattice` or your own merge function, use `Merged<T>`, where `T` implements `Serialize`, `Deserialize`, and `Lattice` or `Merge`",
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter, or instead of `PnCounter`, use `Counter`; for editable text use `Text`; for a float use `Register<Float>`",
     note = "for a collection use `List<V>`, `AddWinsSet<T>` or `OrMap<K, V>`, where `V` is a CRDT and `K` implements `Ord`, `Hash` and `Display`",

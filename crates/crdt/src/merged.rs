@@ -53,13 +53,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::causal::inspect::Inspection;
 use crate::causal::search::has_any;
-use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotSet, DotStore};
-use crate::causal::{Knows, Paths, forward_store};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotStore};
+use crate::causal::{Knows, Paths, ReplicaId, forward_store};
 use crate::codec::envelope::MERGED;
 use crate::codec::{Enveloped, Shape, shape_of};
 use crate::collections::lazy::Lazy;
 use crate::lattice::Lattice;
 use encoded::Encoded;
+
+/// The concurrent values, and the markers with the writers' actor IDs. See [`edit`].
+type Store = (DotFun<Encoded>, DotFun<ReplicaId>);
 
 /// A type with a merge function, which can be a field of a document as [`Merged<Self>`].
 ///
@@ -97,33 +100,33 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// **Order and join.** An edit replaces the stored values with one. A join keeps concurrent values
 /// side by side, as a [`DotFun`] does, and the next read merges them.
 ///
-/// **Undo.** Edits are not undone, because the value only grows. Undo reverts `clear`, and the
-/// removal or creation of the container. The undo of a creation leaves a value that includes
-/// another user's edit.
+/// **Undo.** Edits are not undone, because the value only grows. That includes the first edit under
+/// a key of an `OrMap`. Undo reverts `clear`, and the removal or creation of a record around the
+/// field. The undo of a creation leaves a value that includes another user's edit.
 ///
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
-/// needs `#[serde(default)]`. An edit of an older program keeps the values whose fields it does not
-/// know, except under serde's `flatten`, `tag` and `untagged`. A value that does not decode as `T`
-/// is refused.
+/// needs `#[serde(default)]`. An edit keeps a value with a field that `T` lacks beside its own, so
+/// an older program loses nothing, except under serde's `flatten`, `tag` and `untagged`. A value
+/// that does not decode as `T` is refused.
 ///
-/// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics. If two nodes
-/// accept values whose merge panics, reading this field panics until a writer calls `clear`. The
-/// rest of the document keeps working.
+/// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics, unless it
+/// was built with `panic = "abort"`. A copy can still get two values whose merge panics: its own
+/// and another, or those of two nodes. It then opens, syncs and serves its other fields, but reading
+/// this field or the JSON view panics until a writer calls `clear`.
 ///
 /// **Cost.** The field stores one value for each concurrent writer. Each edit encodes and sends the
-/// whole value.
+/// whole value. A node keeps a second copy of an open document in which a device edits such a field.
 ///
 /// **When not to use it.** Split large data into an [`OrMap`](crate::OrMap) of such fields.
 #[doc(alias("custom", "lattice field", "own merge"))]
 pub struct Merged<T> {
-    /// The concurrent values, and one marker for each writer that has asked for an actor ID.
-    store: (DotFun<Encoded>, DotSet),
+    store: Store,
     /// The merge of the values. Copies share it, so that a hash set keeps its order in views.
     merged: Lazy<Arc<T>>,
 }
 
 impl<T> Merged<T> {
-    const fn from_store(store: (DotFun<Encoded>, DotSet)) -> Self {
+    const fn from_store(store: Store) -> Self {
         let merged = Lazy::new();
         Self { store, merged }
     }
@@ -240,9 +243,7 @@ impl<T: Merge> Debug for Merged<T> {
         for (dot, value) in self.stored().iter() {
             events.entry(&dot, &value.decode::<T>());
         }
-        for marker in self.store.1.dots() {
-            events.entry(&marker, &format_args!("actor"));
-        }
+        events.entries(self.store.1.iter());
         events.finish()
     }
 }

@@ -13,7 +13,7 @@ use crate::causal::search::has_any;
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a CRDT that can be nested",
     label = "concurrent changes to this type cannot be merged here",
-    note = "for a `Lattice` such as `GSet`, or a type with your own merge function, use `Merged<{Self}>`",
+    note = "for a `Lattice` or your own merge function, use `Merged<T>`, where `T` implements `Serialize`, `Deserialize`, and `Lattice` or `Merge`",
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter use `Counter`, for editable text `Text`, and for a float `Register<Float>`",
     note = "for a collection use `List<T>`, `AddWinsSet<T>` or `OrMap<K, V>`",

@@ -1,5 +1,6 @@
 //! Reverts the changes to maps and optional values.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
@@ -13,6 +14,18 @@ where
     K: Clone + Ord + Debug + Display + Hash + Send + Sync + 'static,
 {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        // A new entry with only `Merged` fields is an edit of them, which is not undone.
+        let is_kept = |values: [Option<&T>; 2]| match values {
+            [None, Some(new)] => new.is_visible() && new.inverse(&Box::default(), dots).is_empty(),
+            _ => false,
+        };
+        touched_entries([old, self], dots)
+            .filter(|(_, values)| !is_kept(*values))
+            .map(|(key, values)| inverse_of_entry(values, dots).in_entry(key))
+            .collect()
+    }
+
+    fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         touched_entries([old, self], dots)
             .map(|(key, values)| inverse_of_entry(values, dots).in_entry(key))
             .collect()

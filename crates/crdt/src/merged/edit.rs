@@ -5,31 +5,30 @@
 //! **A writer uses an actor ID only while the value that it reads includes all of its earlier edits
 //! under that ID.** Otherwise it would issue a count or a tag twice.
 //!
-//! The ID is the hash of a marker, an event that the writer adds with its first such edit. Edits
-//! replace values and never markers. A value is therefore lost only to a removal, and a removal that
-//! has seen the value has also seen the marker and removes it.
+//! Each such edit replaces the writer's *marker*, an event that holds the ID. Each value lists the
+//! markers of the edits that it includes. A writer keeps its ID only if its marker is live and a
+//! live value lists it. That holds after any removal, and for any order of deltas.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use twox_hash::XxHash3_64;
 
 use super::{Encoded, Merge, Merged};
-use crate::causal::{Dot, DotFun, DotSet, DotStore as _, Edit, ReplicaId};
+use crate::causal::{Dot, DotFun, DotStore as _, Edit, ReplicaId};
 use crate::codec::EnvelopeError;
 
 impl<T: Merge> Edit<'_, Merged<T>> {
     /// Applies `change` to a copy of the value, merges the result into the field, and returns the
     /// result of the closure.
     ///
-    /// Anything that the closure removes and the merge brings back therefore stays.
+    /// Anything that the closure removes and the merge brings back therefore stays. An edit that
+    /// leaves the encoded value as it was writes nothing.
     ///
     /// # Errors
     /// [`EnvelopeError::InvalidValue`] if the new value does not survive encoding and decoding, for
     /// example because it has `Some(None)`, a NaN or a skipped field. The field is then unchanged.
     pub fn update<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> Result<R, EnvelopeError> {
-        let (result, value) = self.edited(change);
-        let (encoded, value) = Encoded::exactly(&value)?;
-        self.replace_values(encoded, value);
-        Ok(result)
+        self.write(change, None)
     }
 
     /// Edits the value like [`update`](Self::update), and passes the closure an *actor ID* for the
@@ -37,7 +36,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     ///
     /// No other writer has the ID, and the value includes all earlier edits under it. Do not store
     /// the ID elsewhere: a writer gets a new one when it opens the document again, and after a
-    /// removal of the field. Each ID adds about 12 bytes to the field.
+    /// removal of the field. Each ID stays in the field and takes about 30 bytes, besides the entry
+    /// that your type keeps for it.
     ///
     /// ```
     /// use crdt::{Document, Merged, PnCounter};
@@ -55,25 +55,45 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         change: impl FnOnce(&mut T, ReplicaId) -> R,
     ) -> Result<R, EnvelopeError> {
         let next = self.parts().2.next_dot();
-        let own = self.store.1.dots().filter(|it| it.replica == next.replica);
-        let marker = own.last().filter(|_| !self.stored().is_empty());
-        let actor = actor_of(marker.unwrap_or(next));
-        let (result, value) = self.edited(|value| change(value, actor));
-        let (encoded, value) = Encoded::exactly(&value)?;
-        if marker.is_none() {
-            let (field, delta, events) = self.parts();
-            let marker = events.mint();
-            field.store.1.insert(marker);
-            delta.store.1.insert(marker);
-        }
-        self.replace_values(encoded, value);
-        Ok(result)
+        let actor = self.actor(next.replica).unwrap_or_else(|| new_actor(next));
+        self.write(|value| change(value, actor), Some(actor))
     }
 
     /// Empties the field. A concurrent edit keeps its whole value.
     pub fn clear(&mut self) {
         self.stored_values().clear();
         self.markers().clear();
+    }
+
+    /// Returns the actor ID that `writer` may keep.
+    fn actor(&self, writer: ReplicaId) -> Option<ReplicaId> {
+        let (marker, actor) = self.store.1.iter().find(|(dot, _)| dot.replica == writer)?;
+        let mut values = self.stored().values();
+        values
+            .any(|it| it.markers.contains(&marker))
+            .then_some(*actor)
+    }
+
+    fn write<R>(
+        &mut self,
+        change: impl FnOnce(&mut T) -> R,
+        actor: Option<ReplicaId>,
+    ) -> Result<R, EnvelopeError> {
+        let (result, value) = self.edited(change);
+        let (mut encoded, value) = Encoded::exactly(&value)?;
+        let is_same = |old: &Encoded| old.bytes == encoded.bytes;
+        if self.stored().len() == 1 && self.stored().values().all(is_same) {
+            return Ok(result);
+        }
+        let listed = self.stored().values().flat_map(|it| &it.markers);
+        let mut markers: BTreeSet<Dot> = listed.copied().collect();
+        if let Some(actor) = actor {
+            markers.insert(self.replace_marker(actor));
+        }
+        markers.retain(|marker| self.store.1.is_live(*marker));
+        encoded.markers = markers.into_iter().collect();
+        self.replace_values(encoded, value);
+        Ok(result)
     }
 
     /// Returns the result of `change`, and the value to store.
@@ -91,6 +111,20 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         both.merge(&edited);
         edited.merge(&both);
         (result, edited)
+    }
+
+    /// Returns the dot of the writer's new marker.
+    fn replace_marker(&mut self, actor: ReplicaId) -> Dot {
+        let mut markers = self.markers();
+        let (store, delta, events) = markers.parts();
+        let next = events.next_dot();
+        for old in store.dots().filter(|dot| dot.replica == next.replica) {
+            events.supersede(old);
+        }
+        store.retain(|dot, _| dot.replica != next.replica);
+        delta.clear();
+        markers.add(actor);
+        next
     }
 
     /// Replaces all values that `value` includes, even those that the change has not observed.
@@ -117,13 +151,14 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         Edit::nested(&mut field.store.0, &mut delta.store.0, events)
     }
 
-    pub(super) const fn markers(&mut self) -> Edit<'_, DotSet> {
+    pub(super) const fn markers(&mut self) -> Edit<'_, DotFun<ReplicaId>> {
         let (field, delta, events) = self.parts();
         Edit::nested(&mut field.store.1, &mut delta.store.1, events)
     }
 }
 
-fn actor_of(marker: Dot) -> ReplicaId {
-    let bytes = marker.counter.to_le_bytes();
-    ReplicaId(XxHash3_64::oneshot_with_seed(marker.replica.0, &bytes))
+/// Derives an ID from a dot that the edit is about to generate.
+fn new_actor(dot: Dot) -> ReplicaId {
+    let bytes = dot.counter.to_le_bytes();
+    ReplicaId(XxHash3_64::oneshot_with_seed(dot.replica.0, &bytes))
 }

@@ -9,21 +9,31 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Merge;
+use crate::causal::Dot;
 use crate::codec::EnvelopeError;
 use crate::codec::cbor::tree::{self, Keys};
-use crate::codec::cbor::{Bytes, CHANGED, invalid};
+use crate::codec::cbor::{self, CHANGED, invalid};
 
 /// The CBOR bytes of a value. They pass through every format unchanged, because a value with a hash
-/// set would encode differently each time. The flags are neither stored nor compared.
-#[derive(Debug, Clone, Default)]
+/// set would encode differently each time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Bytes(Arc<[u8]>);
+
+/// A value, with flags that are neither stored nor compared.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Encoded {
-    bytes: Arc<[u8]>,
+    pub(super) bytes: Bytes,
+    /// The markers of the edits that the value includes.
+    pub(super) markers: Vec<Dot>,
     /// Whether the value has a field that this program's type lacks.
+    #[serde(skip)]
     pub(super) has_unknown_field: bool,
     /// Whether the value contains only edits of its writer. Only that writer knows.
+    #[serde(skip)]
     pub(super) has_one_author: bool,
     /// Whether an undo wrote the value. Only its writer knows.
     #[cfg(feature = "json")]
+    #[serde(skip)]
     pub(super) is_restored: bool,
 }
 
@@ -40,12 +50,15 @@ impl Encoded {
 
     /// Encodes any serde value. The result must pass [`checked`](Self::checked) before it is stored.
     pub(super) fn from_plain(value: &impl Serialize) -> Result<Self, String> {
-        Ok(Self::from_bytes(&tree::encode(value, Keys::All)?))
+        Ok(Self {
+            bytes: Bytes(tree::encode(value, Keys::All)?.into()),
+            ..Self::default()
+        })
     }
 
     /// Returns this value if it decodes as a `T`.
     pub(super) fn checked<T: Merge>(&self) -> Result<Self, EnvelopeError> {
-        let (_, has_unknown_field) = self.read::<T>().map_err(invalid::<T>)?;
+        let has_unknown_field = self.has_more_than::<T>().map_err(invalid::<T>)?;
         Ok(Self {
             has_unknown_field,
             ..self.clone()
@@ -57,21 +70,25 @@ impl Encoded {
         read.expect("a value that has decoded once decodes again").0
     }
 
-    fn from_bytes(bytes: &[u8]) -> Self {
-        Self {
-            bytes: bytes.into(),
-            ..Self::default()
-        }
+    /// Returns `true` if `T` ignores more fields here than in its own encoding of the value, where
+    /// it may ignore a tag.
+    fn has_more_than<T: Merge>(&self) -> Result<bool, String> {
+        let (value, ignored) = self.read::<T>()?;
+        Ok(ignored > 0 && ignored > Self::from_plain(&value)?.read::<T>()?.1)
     }
 
-    fn read<T: DeserializeOwned>(&self) -> Result<(T, bool), String> {
-        tree::read_noting_unknown(&tree::parse(&self.bytes)?)
+    fn key(&self) -> (&Bytes, &[Dot]) {
+        (&self.bytes, &self.markers)
+    }
+
+    fn read<T: DeserializeOwned>(&self) -> Result<(T, usize), String> {
+        tree::read_counting_ignored(&tree::parse(&self.bytes.0)?)
     }
 }
 
 impl PartialEq for Encoded {
     fn eq(&self, other: &Self) -> bool {
-        self.bytes == other.bytes
+        self.key() == other.key()
     }
 }
 
@@ -85,30 +102,30 @@ impl PartialOrd for Encoded {
 
 impl Ord for Encoded {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.bytes.cmp(&other.bytes)
+        self.key().cmp(&other.key())
     }
 }
 
 impl Hash for Encoded {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.bytes.hash(state);
+        self.key().hash(state);
     }
 }
 
-impl Serialize for Encoded {
+impl Serialize for Bytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return serializer.collect_seq(&*self.bytes);
+            return serializer.collect_seq(&*self.0);
         }
-        serializer.serialize_bytes(&self.bytes)
+        serializer.serialize_bytes(&self.0)
     }
 }
 
-impl<'de> Deserialize<'de> for Encoded {
+impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {
-            return Ok(Self::from_bytes(&Vec::deserialize(deserializer)?));
+            return Ok(Self(Vec::deserialize(deserializer)?.into()));
         }
-        deserializer.deserialize_byte_buf(Bytes(|bytes: &[u8]| Ok(Self::from_bytes(bytes))))
+        deserializer.deserialize_byte_buf(cbor::Bytes(|bytes: &[u8]| Ok(Self(bytes.into()))))
     }
 }

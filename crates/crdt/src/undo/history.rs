@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Inverse, Undo};
+use crate::causal::inspect::{Inspection, inspect};
 use crate::causal::{CausalContext, Crdt, Edit};
 use crate::codec::{Format, Shape};
 use crate::document::follower::Follower;
@@ -182,6 +183,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     ) -> R {
         self.catch_up(document);
         let result = change(document);
+        if !self.undone.is_empty() && self.has_edited_merged_field(document) {
+            self.undone.clear();
+        }
         let inverse = take_inverse(&mut self.seen, document, self.scope.as_ref());
         if !inverse.is_empty() {
             match self.done.back_mut() {
@@ -193,6 +197,13 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             self.drop_oldest();
         }
         result
+    }
+
+    /// Returns `true` if the change that `seen` lacks has edited a `Merged` field. Such an edit is
+    /// no step, but a redo would not account for it.
+    fn has_edited_merged_field(&self, document: &Document<T>) -> bool {
+        let delta = self.seen.missing(document);
+        delta.is_some_and(|it| !inspect(it.store(), it.context(), Inspection::Read).is_empty())
     }
 
     /// Applies `step`, and returns the inverse of that.

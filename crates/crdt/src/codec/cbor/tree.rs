@@ -32,14 +32,16 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
-    read_noting_unknown(tree).map(|(value, _)| value)
+    read_counting_ignored(tree).map(|(value, _)| value)
 }
 
-/// Returns the value of `tree`, and whether the tree has a field that `T` lacks.
-pub(crate) fn read_noting_unknown<T: DeserializeOwned>(tree: &Tree) -> Result<(T, bool), String> {
+/// Returns the value of `tree`, and the number of its fields that `T` has ignored.
+pub(crate) fn read_counting_ignored<T: DeserializeOwned>(
+    tree: &Tree,
+) -> Result<(T, usize), String> {
     let limit = Limit::default();
     match T::deserialize(limit.apply(Readable(tree))) {
-        Ok(value) => Ok((value, limit.has_ignored.get())),
+        Ok(value) => Ok((value, limit.ignored.get())),
         Err(_) if limit.is_exceeded() => Err(too_deep()),
         Err(error) => Err(error.to_string()),
     }

@@ -26,8 +26,8 @@ pub(crate) struct Limit {
     is_exceeded: Cell<bool>,
     /// Whether `skip_serializing_if` has omitted a field.
     pub(crate) has_skipped: Cell<bool>,
-    /// Whether the decoded type has ignored a part of the data, such as an unknown field.
-    pub(crate) has_ignored: Cell<bool>,
+    /// Counts the parts of the data that the decoded type has ignored, such as unknown fields.
+    pub(crate) ignored: Cell<usize>,
     is_for_tree: bool,
 }
 

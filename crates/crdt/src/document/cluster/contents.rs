@@ -24,9 +24,6 @@ const COMPACTED: u8 = 1;
 /// The bytes that a removal may add to a full document, because it can leave a tombstone.
 const TOMBSTONE_BYTES: usize = 64;
 
-/// The replica ID of a draft that no server code edits.
-const NO_WRITER: ReplicaId = ReplicaId(u64::MAX);
-
 /// The encoded effective delta of a join, if the join changed the state.
 pub(super) type News = Result<Option<Bytes>, SyncError>;
 
@@ -106,12 +103,13 @@ impl<T: DocumentType + Send> Contents<T> {
     /// Reads each `Merged` field that `news` edits, in the draft, which it takes and returns. A merge
     /// that panics here would also panic for every reader.
     fn try_merges(&mut self, news: &Causal<T>) -> Result<Option<CausalReplica<T>>, SyncError> {
-        if inspect(news.store(), news.context(), Inspection::Read).is_empty() {
+        if T::ALWAYS_DECODES || inspect(news.store(), news.context(), Inspection::Read).is_empty() {
             return Ok(None);
         }
         let mut draft = match self.draft.take() {
             Some(draft) => draft,
-            None => self.new_draft(NO_WRITER)?,
+            // Nothing is written under this ID, which is as unlikely to be in use as a random one.
+            None => self.new_draft(ReplicaId(self.id.0))?,
         };
         draft.join(news).map_err(SyncError::incompatible)?;
         inspect(draft.state().store(), news.context(), Inspection::Read);

@@ -137,9 +137,9 @@ fn file_does_not_grow_with_the_edits_of_one_writer_or_of_two_that_take_turns() {
         "each writer has kept its actor ID"
     );
     // Only the numbers get longer.
-    assert!(sizes[0] < 120, "{}", sizes[0]);
+    assert!(sizes[0] < 150, "{}", sizes[0]);
     assert!(
-        sizes[9_999] <= sizes[1] + 10,
+        sizes[9_999] <= sizes[1] + 16,
         "{:?}",
         [sizes[1], sizes[9_999]]
     );
@@ -258,4 +258,57 @@ fn panic_in_an_edit_leaves_the_field_unchanged() {
     };
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(edit)).is_err());
     assert_eq!(invited(&a.guests), [1]);
+}
+
+#[test]
+fn edit_that_changes_nothing_does_not_defeat_a_concurrent_removal() {
+    let [mut a, mut b]: [Doc; 2] = copies();
+    a.change(|party| invite(&mut party.guests(), 1));
+    send(&a, &mut b);
+    a.change(|party| party.guests().clear());
+    b.change(|party| invite(&mut party.guests(), 1));
+    send(&b, &mut a);
+    assert!(a.is_bottom());
+}
+
+/// A flag whose encoding has a field that its decoder ignores, and whose merge panics on a conflict.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+struct Touchy {
+    owner: u8,
+}
+
+impl Merge for Touchy {
+    fn merge(&mut self, other: &Self) {
+        assert_ne!(self.owner + other.owner, 201, "a conflict");
+        self.owner = self.owner.max(other.owner);
+    }
+}
+
+#[test]
+fn value_with_a_tag_that_its_own_type_ignores_is_replaced_by_the_next_edit() {
+    let [mut document]: [Document<Merged<Touchy>>; 1] = copies();
+    for owner in 1..4 {
+        (document.change(|it| it.update(|it| it.owner = owner))).unwrap();
+        document = Document::open(&document.save().unwrap()).unwrap();
+    }
+    assert_eq!(document.dots().count(), 1);
+}
+
+#[test]
+fn document_whose_values_do_not_merge_opens_and_is_repaired_by_clearing_the_field() {
+    let [mut a, mut b]: [Document<(Text, Merged<Touchy>)>; 2] = copies();
+    (a.change(|it| it.second().update(|it| it.owner = 100))).unwrap();
+    (b.change(|it| it.second().update(|it| it.owner = 101))).unwrap();
+    a.merge(&b.save().unwrap()).unwrap();
+    a.change(|it| it.first().push_str("tea"));
+    b = Document::open(&a.save().unwrap()).unwrap();
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| b.1.owner)).is_err());
+
+    b.change(|it| it.second().clear());
+    a.merge(&b.save().unwrap()).unwrap();
+    assert_eq!(
+        a.to_json().unwrap(),
+        json!(["tea", {"kind": "Touchy", "owner": 0}])
+    );
 }

@@ -48,7 +48,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     requests! { deeper: deserialize_seq() deserialize_map() }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.depth.limit.has_ignored.set(true);
+        self.depth.limit.ignored.update(|count| count + 1);
         self.inner.deserialize_ignored_any(visitor)
     }
 

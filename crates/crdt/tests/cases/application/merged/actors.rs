@@ -2,6 +2,7 @@
 
 use crdt::laws::Choices;
 use crdt::undo::History;
+use crdt::{CausalReplica, ReplicaId};
 
 use super::*;
 
@@ -74,6 +75,34 @@ fn merge_of_all_values_of_a_random_history_counts_each_increment_once() {
                     add(document, 1 << step);
                     total += 1 << step;
                     all.merge(document.counts.get(&0).unwrap());
+                }
+            }
+        }
+        assert_eq!(all.value(), total, "seed {seed}");
+    }
+}
+
+/// Bare deltas arrive in any order, so a removal can miss a marker.
+#[test]
+fn reordered_deltas_count_each_increment_once() {
+    for seed in 0..std::env::var_os("FULL_TESTS").map_or(150, |_| 20_000) {
+        let mut choices = Choices::new(seed);
+        let replica = |id| CausalReplica::<Merged<GCounter>>::new(ObjectId(1), ReplicaId(id));
+        let mut replicas = [1, 2, 3].map(replica);
+        let mut deltas = vec![Causal::default()];
+        let mut all = GCounter::default();
+        let mut total = 0;
+        for step in 0..60 {
+            let replica = &mut replicas[choices.pick(3)];
+            let recent = deltas.len().saturating_sub(1 + choices.pick(3));
+            match choices.pick(8) {
+                0 => deltas.push(replica.change(|it| it.clear())),
+                1..=5 => _ = replica.join(&deltas[recent]).unwrap(),
+                _ => {
+                    let add = |count: &mut GCounter, actor| count.increment(actor, 1 << step);
+                    deltas.push(replica.change(|it| drop(it.update_as(add).unwrap())));
+                    total += 1 << step;
+                    all.merge(replica);
                 }
             }
         }

@@ -15,6 +15,37 @@ fn fill(card: &mut Edit<'_, Card>) {
     invite(&mut card.guests(), 1);
 }
 
+fn count(party: &mut Edit<'_, Party>) {
+    let increment = |count: &mut GCounter, actor| count.increment(actor, 1).map(drop);
+    let result = party.counts().update(0, |it| it.update_as(increment));
+    result.unwrap().unwrap();
+}
+
+#[test]
+fn first_edit_under_a_key_of_a_map_is_not_undone_either() {
+    let (mut a, mut history) = start();
+    history.change(&mut a, |party| {
+        party.notes().push_str("tea");
+        count(party);
+    });
+    history.change(&mut a, count);
+    assert_eq!(history.undo_len(), 1);
+    history.undo(&mut a);
+    assert_eq!(a.notes.to_string(), "");
+    assert_eq!(a.counts.get(&0).unwrap().value(), 2);
+}
+
+#[test]
+fn edit_of_the_field_ends_the_redo_of_a_removal() {
+    let (mut a, mut history) = start();
+    a.change(|party| party.cards().push(fill));
+    (history.change(&mut a, |party| party.cards().remove(0))).unwrap();
+    history.undo(&mut a);
+    let edit = |card: &mut Edit<'_, Card>| invite(&mut card.guests(), 2);
+    (history.change(&mut a, |party| party.cards().update(0, edit))).unwrap();
+    assert!(!history.redo(&mut a));
+}
+
 #[test]
 fn undo_of_a_step_reverts_its_text_and_leaves_the_field() {
     let (mut a, mut history) = start();
@@ -37,15 +68,22 @@ fn undo_of_a_step_reverts_its_text_and_leaves_the_field() {
 
 #[test]
 fn removed_card_returns_with_its_value_and_goes_again_on_redo() {
-    let removals: [fn(&mut Edit<'_, Party>); 3] = [
+    let removals: [fn(&mut Edit<'_, Party>); 5] = [
         |party| party.cards().remove(0).map(drop).unwrap(),
         |party| party.records().remove(0).map(drop).unwrap(),
         |party| party.venue().set_unknown(),
+        |party| party.counts().remove(&0),
+        |party| {
+            let root = party.outline.children(None).next().unwrap();
+            party.outline().remove(root).unwrap();
+        },
     ];
     let (mut a, mut history) = start();
     a.change(|party| {
         party.cards().push(fill);
         party.records().push(fill);
+        party.outline().insert(None, 0, fill).unwrap();
+        count(party);
         party.venue().set_home();
         invite(&mut party.venue().home().unwrap(), 1);
     });
@@ -91,7 +129,7 @@ fn undo_of_a_creation_removes_the_card_unless_another_user_has_edited_the_field(
     for is_shared in [false, true] {
         let (mut a, mut history) = start();
         history.change(&mut a, |party| {
-            party.cards().push(|it| it.title().push_str("Tea"))
+            party.cards().push(|it| it.title().push_str("Tea"));
         });
         let edit = |party: &mut Edit<'_, Party>, guest| {
             let mut cards = party.cards();
