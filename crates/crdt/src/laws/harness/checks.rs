@@ -117,8 +117,10 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
     /// Checks a script, and shrinks it if it fails.
     fn run(&self, script: &Script, op: &dyn Fn(Choice) -> Op, literal: Literal<Op>) -> Checked {
-        self.check_clones(op)?;
-        shrinking(script, &|script| self.attempt(script, op, literal))
+        shrinking(script, &|script| {
+            self.check_clones(script, op)?;
+            self.attempt(script, op, literal)
+        })
     }
 
     fn attempt(&self, script: &Script, op: &dyn Fn(Choice) -> Op, literal: Literal<Op>) -> Checked {

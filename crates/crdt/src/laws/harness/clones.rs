@@ -7,9 +7,10 @@ use super::Harness;
 use crate::laws::run::Checked;
 use crate::laws::shrink::catching;
 use crate::laws::tracker::{Tracker, id_of};
-use crate::laws::{Choice, Event, LawViolation};
+use crate::laws::{Choice, Event, LawViolation, Script, Step};
 
-/// The number of operations that the check performs.
+/// The operations that the check performs after those of a script. With them, a script that fails
+/// because of shared data gets this report even if it has no operations.
 const CHANGES: u8 = 12;
 
 const LAW: &str = "a clone is independent of its original";
@@ -17,7 +18,7 @@ const LAW: &str = "a clone is independent of its original";
 impl<T: Debug, Op: Debug> Harness<T, Op> {
     /// Checks that a clone stays equal to a twin of its original, which has performed the same
     /// operations except the last. Shared data that the harness's equality ignores is allowed.
-    pub(super) fn check_clones(&self, op: &dyn Fn(Choice) -> Op) -> Checked {
+    pub(super) fn check_clones(&self, script: &Script, op: &dyn Fn(Choice) -> Op) -> Checked {
         let Some(clone) = self.clone else {
             return Ok(());
         };
@@ -25,8 +26,13 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
             let mut tracker = Tracker::new(1, false);
             let mut original = (self.new)(id_of(0_u8));
             let mut twin = (self.new)(id_of(0_u8));
-            for which in 0..CHANGES {
-                let event = tracker.change(0, 0, which).map(op);
+            let more = (0..CHANGES).map(|which| Step::change(0, 0, which));
+            let steps = script.steps.iter().copied().chain(more);
+            for step in Script::new(script.replicas, steps).resolved().steps {
+                let Step::Change { what, which, .. } = step else {
+                    continue;
+                };
+                let event = tracker.change(0, what, which).map(op);
                 let copy = clone(&original);
                 let was_equal = (self.equal)(&copy, &twin);
                 (self.apply)(&mut original, &event)?;
@@ -39,7 +45,10 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
         };
         // The script reports any other failure, with a history.
         match catching(&mut check) {
-            Err(violation) if violation.law == LAW => Err(violation),
+            Err(violation) if violation.law == LAW => Err(LawViolation {
+                script: Some(script.clone()),
+                ..violation
+            }),
             _ => Ok(()),
         }
     }

@@ -123,7 +123,10 @@ fn pending_delta_that_is_taken_before_the_merge_survives() {
         change: (1, 1),
         to: 2,
     };
-    harness.replay(2, [change, deliver, merge]).unwrap();
+    let result = harness.replay(2, [change, deliver, change, merge]);
+    let report = result.unwrap_err().states;
+    let delivery = "pending delta\n  replica 2 receives [(ReplicaId(1), 1)]";
+    assert!(report.contains(delivery), "{report}");
     let report = harness.replay(2, [change, merge, take]).unwrap_err().states;
     assert!(
         report.contains("replica 1 takes its pending delta"),
