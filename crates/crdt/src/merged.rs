@@ -106,8 +106,8 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 ///
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
 /// needs `#[serde(default)]`. An edit keeps a value with a field that `T` lacks beside its own, so
-/// an older program loses nothing, except under serde's `flatten`, `tag` and `untagged`. A value
-/// that does not decode as `T` is refused.
+/// an older program loses nothing. Under serde's `flatten`, `tag` and `untagged` it cannot notice
+/// such a field and drops it, so never add one there. A value that does not decode as `T` is refused.
 ///
 /// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics, unless it
 /// was built with `panic = "abort"`. A copy can still get two values whose merge panics: its own

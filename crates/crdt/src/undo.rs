@@ -36,7 +36,7 @@
 //! | formatted text | restores the old formats, except where another user has formatted since |
 //! | switched the variant of a `OneOf` | restores the old variant with its fields, unless another user has switched since |
 //! | added to a counter | adds the opposite amount, unless the counter has been reset and this user has not changed it since |
-//! | edited a [`Merged`](crate::Merged) field | leaves the field, also under a new key of an `OrMap`; such an edit alone is no step |
+//! | edited a [`Merged`](crate::Merged) field | leaves the field, unless the step also created a record around it; such an edit alone is no step |
 //! | moved an item | moves it back, unless another user has moved it; a concurrent move wins |
 //! | removed an item or entry | restores it with its ID, and with the content that others added concurrently |
 //! | edited an item or entry | does nothing if the item or entry has been removed |

@@ -21,8 +21,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// Applies `change` to a copy of the value, merges the result into the field, and returns the
     /// result of the closure.
     ///
-    /// Anything that the closure removes and the merge brings back therefore stays. An edit that
-    /// leaves the encoded value as it was writes nothing.
+    /// Anything that the closure removes and the merge brings back therefore stays. If the field
+    /// stores one value and the edit leaves its bytes the same, nothing is written.
     ///
     /// # Errors
     /// [`EnvelopeError::InvalidValue`] if the new value does not survive encoding and decoding, for
@@ -85,7 +85,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         if self.stored().len() == 1 && self.stored().values().all(is_same) {
             return Ok(result);
         }
-        let listed = self.stored().values().flat_map(|it| &it.markers);
+        let included = self.stored().values().filter(|it| !it.has_unknown_field);
+        let listed = included.flat_map(|it| &it.markers);
         let mut markers: BTreeSet<Dot> = listed.copied().collect();
         if let Some(actor) = actor {
             markers.insert(self.replace_marker(actor));

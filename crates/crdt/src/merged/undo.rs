@@ -15,11 +15,11 @@ impl<T: Merge + 'static> Undo for Merged<T> {
         if !is_undo && self.includes(old) {
             return Inverse::default();
         }
-        self.reversal(old)
+        self.reversal(old, !is_undo)
     }
 
     fn inverse_of_creation(&self, old: &Self, _: &CausalContext) -> Inverse<Self> {
-        self.reversal(old)
+        self.reversal(old, true)
     }
 }
 
@@ -44,13 +44,13 @@ impl<T: Merge + 'static> Merged<T> {
     }
 
     /// Returns the edit that removes the values of the change from `old`, and restores the values
-    /// that the change removed. The user's later edits go too, unless they include an edit of
-    /// another user.
-    fn reversal(&self, old: &Self) -> Inverse<Self> {
+    /// that the change removed. With `takes_edits`, the user's later edits go too, unless they
+    /// include an edit of another user.
+    fn reversal(&self, old: &Self, takes_edits: bool) -> Inverse<Self> {
         let owned = |(dot, value): (Dot, &Encoded)| (dot.replica, value.clone());
         let added: Vec<_> = self.missing_from(old).map(owned).collect();
         let removed: Vec<_> = old.missing_from(self).map(owned).collect();
-        let takes_edits = old.is_bottom() || !added.is_empty();
+        let takes_edits = takes_edits && (old.is_bottom() || !added.is_empty());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let local = edit.parts().2.next_dot().replica;
             let is_reverted = |dot: Dot, value: &Encoded| {

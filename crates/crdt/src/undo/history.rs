@@ -106,8 +106,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
 
     /// Edits the document like [`Document::change`], and records the edit as a new undo step.
     ///
-    /// Recording a step clears the redo stack. No step is recorded if the edit has no net effect on
-    /// the stored writes, for example if it adds a new element to a set and removes it again.
+    /// Recording a step clears the redo stack, and so does an edit of a [`Merged`](crate::Merged)
+    /// field. No step is recorded if the edit has no net effect on the stored writes, for example
+    /// if it adds a new element to a set and removes it again.
     pub fn change<R>(
         &mut self,
         document: &mut Document<T>,
@@ -202,8 +203,14 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// Returns `true` if the change that `seen` lacks has edited a `Merged` field. Such an edit is
     /// no step, but a redo would not account for it.
     fn has_edited_merged_field(&self, document: &Document<T>) -> bool {
-        let delta = self.seen.missing(document);
-        delta.is_some_and(|it| !inspect(it.store(), it.context(), Inspection::Read).is_empty())
+        let Some(delta) = self.seen.missing(document) else {
+            return false;
+        };
+        let dots = match &self.scope {
+            Some(scope) => &scope(document, delta.context()).unwrap_or_default(),
+            None => delta.context(),
+        };
+        !inspect(delta.store(), dots, Inspection::Read).is_empty()
     }
 
     /// Applies `step`, and returns the inverse of that.

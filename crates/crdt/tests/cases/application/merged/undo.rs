@@ -170,3 +170,25 @@ fn clearing_and_replacing_the_value_are_undone_and_redone() {
         }
     }
 }
+
+#[test]
+fn redo_of_a_clearing_keeps_an_edit_that_followed_the_clearing() {
+    let (mut a, mut history) = start();
+    a.change(|party| invite(&mut party.guests(), 1));
+    history.change(&mut a, |party| party.guests().clear());
+    history.change(&mut a, |party| invite(&mut party.guests(), 2));
+    history.undo(&mut a);
+    assert_eq!(invited(&a.guests), [1, 2]);
+    history.redo(&mut a);
+    assert_eq!(invited(&a.guests), [2]);
+}
+
+#[test]
+fn edit_outside_the_scope_of_a_history_keeps_its_redo() {
+    let (mut a, history) = start();
+    let mut history = history.with_scope(|party| Some(&party.notes));
+    history.change(&mut a, |party| party.notes().push_str("tea"));
+    history.undo(&mut a);
+    history.change(&mut a, |party| invite(&mut party.guests(), 1));
+    assert!(history.redo(&mut a));
+}
