@@ -1,5 +1,7 @@
 //! Tests of fields with the application's own merge function.
 
+#![expect(clippy::disallowed_types, reason = "users store hash tables")]
+
 mod actors;
 mod laws;
 mod undo;
@@ -14,7 +16,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeSet;
-#[expect(clippy::disallowed_types, reason = "users store them")]
 use std::collections::{HashMap, HashSet};
 
 /// A two-phase set without `Clone`, `Ord` or `Hash`.
@@ -33,7 +34,6 @@ impl Merge for Guests {
 
 /// Equal values of this type encode differently.
 #[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
-#[expect(clippy::disallowed_types, reason = "users store them")]
 struct Tags(HashMap<u8, HashSet<u8>>);
 
 impl Merge for Tags {

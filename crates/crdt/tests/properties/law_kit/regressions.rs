@@ -1,8 +1,12 @@
 //! The regression test at the end of a report, and the operations that it can spell out.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "users put hash tables in operations"
+)]
+
 use crdt::laws::{Action, Choice, Choices, Harness, Sample};
 use crdt::{ReplicaId, Timestamp};
-#[expect(clippy::disallowed_types, reason = "users put them in operations")]
 use std::collections::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -101,7 +105,6 @@ fn replay_refuses_replicas_and_changes_that_do_not_exist() {
 }
 
 #[derive(Debug, PartialEq, Sample)]
-#[expect(clippy::disallowed_types, reason = "users put them in operations")]
 enum Wide {
     Vote(ReplicaId, Timestamp),
     Tags { of: [u8; 2], all: BTreeSet<char> },
