@@ -107,15 +107,17 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
 /// needs `#[serde(default)]`. An edit keeps a value with a field that `T` lacks beside its own, so
 /// an older program loses nothing. Under serde's `flatten`, `tag` and `untagged` it cannot notice
-/// such a field and drops it, so never add one there. A value that does not decode as `T` is refused.
+/// such a field and drops it, so never add one there. A value that does not decode as `T` is
+/// refused.
 ///
 /// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics, unless it
 /// was built with `panic = "abort"`. A copy can still get two values whose merge panics: its own
-/// and another, or those of two nodes. It then opens, syncs and serves its other fields, but reading
-/// this field or the JSON view panics until a writer calls `clear`.
+/// and another, or those of two nodes. It then opens, syncs and serves its other fields, but
+/// reading this field or the JSON view panics until a writer calls `clear`.
 ///
 /// **Cost.** The field stores one value for each concurrent writer. Each edit encodes and sends the
-/// whole value. A node keeps a second copy of an open document in which a device edits such a field.
+/// whole value. A node keeps a second copy of an open document in which a device edits such a
+/// field.
 ///
 /// **When not to use it.** Split large data into an [`OrMap`](crate::OrMap) of such fields.
 #[doc(alias("custom", "lattice field", "own merge"))]

@@ -111,9 +111,9 @@ impl fmt::Debug for Step {
 ///
 /// There is no step for message loss; a delta that is never delivered is lost.
 ///
-/// Both `Display` and `Debug` print the Rust expression that constructs the script. Its changes hold
-/// seeds, which select other operations once you change the type of the operations. For a regression
-/// test, use [`Harness::replay`](super::Harness::replay).
+/// Both `Display` and `Debug` print the Rust expression that constructs the script. Its changes
+/// hold seeds, which select other operations once you change the type of the operations. For a
+/// regression test, use [`Harness::replay`](super::Harness::replay).
 ///
 /// ```
 /// use crdt::laws::{Script, Step};

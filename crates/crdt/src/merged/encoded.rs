@@ -48,7 +48,8 @@ impl Encoded {
         Ok((encoded, decoded))
     }
 
-    /// Encodes any serde value. The result must pass [`checked`](Self::checked) before it is stored.
+    /// Encodes any serde value. The result must pass [`checked`](Self::checked) before it is
+    /// stored.
     pub(super) fn from_plain(value: &impl Serialize) -> Result<Self, String> {
         Ok(Self {
             bytes: Bytes(tree::encode(value, Keys::All)?.into()),

@@ -10,8 +10,8 @@ use crate::causal::{Crdt, Edit, ReplicaId};
 /// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
 pub(crate) const WIDE: u8 = 0x80;
 
-/// At this depth, collections are empty and enums do not recurse, so that a value of a recursive type
-/// is finite.
+/// At this depth, collections are empty and enums do not recurse, so that a value of a recursive
+/// type is finite.
 const MAX_DEPTH: u8 = 6;
 
 /// A seeded source of pseudo-random numbers, from which the property checks in

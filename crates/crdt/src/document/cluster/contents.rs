@@ -59,7 +59,8 @@ pub(super) struct Contents<T> {
     estimated_bytes: usize,
     /// The accepted changes that no request has carried yet.
     unstored: Causal<T>,
-    /// The copy on which the application's code runs, so that a refused or failed edit leaves no trace.
+    /// The copy on which the application's code runs, so that a refused or failed edit leaves no
+    /// trace.
     draft: Option<CausalReplica<T>>,
     conflict: Option<Dot>,
 }
@@ -100,8 +101,8 @@ impl<T: DocumentType + Send> Contents<T> {
         Ok((result, news))
     }
 
-    /// Reads each `Merged` field that `news` edits, in the draft, which it takes and returns. A merge
-    /// that panics here would also panic for every reader.
+    /// Reads each `Merged` field that `news` edits, in the draft, which it takes and returns. A
+    /// merge that panics here would also panic for every reader.
     fn try_merges(&mut self, news: &Causal<T>) -> Result<Option<CausalReplica<T>>, SyncError> {
         if T::ALWAYS_DECODES || inspect(news.store(), news.context(), Inspection::Read).is_empty() {
             return Ok(None);

@@ -342,7 +342,8 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
                     ("join(join(before, after), earlier)", &equal.join(c)?),
                 )?;
             }
-            // Each side has one of two concurrent changes, and the state that the other one replaced.
+            // Each side has one of two concurrent changes, and the state that the other one
+            // replaced.
             for (earlier, [b, new_b]) in &changes[..n] {
                 if a == new_a || b == new_b || later.seen.contains(earlier.index) {
                     continue;
