@@ -33,8 +33,8 @@ pub mod internal {
     pub use super::store::{Operation, Reply, Request};
     pub use super::syncable::{SavedCopy, Syncable};
     pub use super::wire::{
-        CONNECTION, Decoder, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, PROTOCOL, ToDevice, ToNode,
-        check_name, encode, max_message_bytes, object_id,
+        CONNECTION, Decoder, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, PROTOCOL, PROTOCOL_2,
+        ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,
     };
     pub use crate::causal::inspect::find_violation;
     pub use bytes::Bytes;

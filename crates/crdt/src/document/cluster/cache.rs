@@ -126,6 +126,19 @@ impl Cache {
         }
     }
 
+    /// Ends a member's access, but keeps its presence until [`leave`](Self::leave). A device that
+    /// opens the document again in the meantime never vanishes for the others.
+    pub fn suspend(&mut self, member: Member) {
+        self.requests.opening.remove(&member);
+        if let Some(flight) = &mut self.requests.in_flight {
+            flight.opening.remove(&member);
+        }
+        if let Some(channel) = self.members.get_mut(&member) {
+            channel.is_watching = false;
+            channel.takes_changes = false;
+        }
+    }
+
     /// Handles a device's change.
     pub fn change(&mut self, member: Member, number: u64, bytes: &[u8]) {
         let Some(channel) = self.members.get_mut(&member).filter(|it| it.takes_changes) else {

@@ -323,7 +323,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
                 link.stop(Stage::Failed { retry_ms }, error);
             }
             ToDevice::Closed(error) => link.stop(Stage::Ended, error),
-            ToDevice::Ping { .. } => {}
+            ToDevice::Ping { .. } | ToDevice::Replicas(_) => {}
         }
         false
     }

@@ -23,6 +23,9 @@ use crate::document::error::{refused, unreadable, unwritable};
 /// The name of the WebSocket subprotocol.
 pub const PROTOCOL: &str = "crdt-sync.1";
 
+/// The subprotocol that adds [`ToDevice::Replicas`]. Both ends prefer it to [`PROTOCOL`].
+pub const PROTOCOL_2: &str = "crdt-sync.2";
+
 /// The channel of the messages that concern no single document.
 pub const CONNECTION: u64 = 0;
 
@@ -98,6 +101,9 @@ pub enum ToDevice {
     Expired,
     /// The channel or the connection is closed.
     Closed(SyncError),
+    /// Lists some of the cluster's replicas, each as a lasting key and its current incarnation. A
+    /// restored replica has a new incarnation. Only for [`PROTOCOL_2`].
+    Replicas(Vec<(u64, u64)>),
 }
 
 impl Open {
