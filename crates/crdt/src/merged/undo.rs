@@ -15,7 +15,7 @@ impl<T: Merge + 'static> Undo for Merged<T> {
         if !is_undo && self.includes(old) {
             return Inverse::default();
         }
-        self.reversal(old, !is_undo)
+        self.reversal(old, false)
     }
 
     fn inverse_of_creation(&self, old: &Self, _: &CausalContext) -> Inverse<Self> {
@@ -47,15 +47,25 @@ impl<T: Merge + 'static> Merged<T> {
     /// that the change removed. With `takes_edits`, the user's later edits go too, unless they
     /// include an edit of another user.
     fn reversal(&self, old: &Self, takes_edits: bool) -> Inverse<Self> {
-        let owned = |(dot, value): (Dot, &Encoded)| (dot.replica, value.clone());
+        let owned = |(dot, value): (Dot, &Encoded)| (dot, value.clone());
         let added: Vec<_> = self.missing_from(old).map(owned).collect();
         let removed: Vec<_> = old.missing_from(self).map(owned).collect();
         let takes_edits = takes_edits && (old.is_bottom() || !added.is_empty());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let local = edit.parts().2.next_dot().replica;
+            let mut matched: Vec<Dot> = Vec::new();
+            for (own, value) in &added {
+                // Undo rewrites a value under a new dot, and a separate edit can have equal bytes.
+                let values = edit.stored().iter();
+                let equal = values.filter(|(dot, it)| {
+                    dot.replica == local && *it == value && !matched.contains(dot)
+                });
+                let best = equal.min_by_key(|(dot, it)| (dot != own, !it.is_restored));
+                matched.extend(best.map(|(dot, _)| dot));
+            }
             let is_reverted = |dot: Dot, value: &Encoded| {
-                let was_added = added.iter().any(|(_, it)| it == value);
-                dot.replica == local && (was_added || takes_edits && value.has_one_author)
+                let is_own_edit = dot.replica == local && value.has_one_author;
+                matched.contains(&dot) || (takes_edits && is_own_edit)
             };
             if edit.stored().iter().any(|it| is_reverted(it.0, it.1)) {
                 let mut values = edit.stored_values();
@@ -64,8 +74,8 @@ impl<T: Merge + 'static> Merged<T> {
                 delta.retain(|dot, _| store.is_live(dot));
                 edit.markers().clear();
             }
-            for (writer, mut value) in removed {
-                value.has_one_author &= writer == local;
+            for (dot, mut value) in removed {
+                value.has_one_author &= dot.replica == local;
                 value.is_restored = true;
                 edit.stored_values().add(value);
             }

@@ -173,14 +173,35 @@ fn clearing_and_replacing_the_value_are_undone_and_redone() {
 
 #[test]
 fn redo_of_a_clearing_keeps_an_edit_that_followed_the_clearing() {
-    let (mut a, mut history) = start();
-    a.change(|party| invite(&mut party.guests(), 1));
-    history.change(&mut a, |party| party.guests().clear());
-    history.change(&mut a, |party| invite(&mut party.guests(), 2));
-    history.undo(&mut a);
-    assert_eq!(invited(&a.guests), [1, 2]);
-    history.redo(&mut a);
-    assert_eq!(invited(&a.guests), [2]);
+    for guest in [1, 2] {
+        let (mut a, mut history) = start();
+        a.change(|party| invite(&mut party.guests(), 1));
+        history.change(&mut a, |party| party.guests().clear());
+        history.change(&mut a, |party| invite(&mut party.guests(), guest));
+        history.undo(&mut a);
+        assert_eq!(invited(&a.guests), Vec::from_iter(1..=guest));
+        history.redo(&mut a);
+        assert_eq!(invited(&a.guests), [guest]);
+    }
+}
+
+#[test]
+fn undo_of_a_replacement_keeps_a_later_edit_whether_or_not_it_was_redone() {
+    for is_redone in [false, true] {
+        let (mut a, mut history) = start();
+        a.change(|party| invite(&mut party.guests(), 1));
+        history.change(&mut a, |party| {
+            party.guests().clear();
+            invite(&mut party.guests(), 2);
+        });
+        if is_redone {
+            history.undo(&mut a);
+            history.redo(&mut a);
+        }
+        history.change(&mut a, |party| invite(&mut party.guests(), 3));
+        history.undo(&mut a);
+        assert_eq!(invited(&a.guests), [1, 2, 3]);
+    }
 }
 
 #[test]
