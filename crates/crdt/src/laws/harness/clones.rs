@@ -7,7 +7,7 @@ use super::Harness;
 use crate::laws::run::Checked;
 use crate::laws::shrink::catching;
 use crate::laws::tracker::{Tracker, id_of};
-use crate::laws::{Choice, Event, LawViolation, Script, Step};
+use crate::laws::{Choice, LawViolation, Script, Step};
 
 /// The operations that the check performs after those of a script. With them, a script that fails
 /// because of shared data gets this report even if it has no operations.
@@ -37,9 +37,21 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
                 let was_equal = (self.equal)(&copy, &twin);
                 (self.apply)(&mut original, &event)?;
                 if was_equal && !(self.equal)(&copy, &twin) {
-                    return Err(shared(&twin, &event, &copy));
+                    return Err(shared(&twin, &format!("{:?}", event.op), &copy));
                 }
                 (self.apply)(&mut twin, &event)?;
+            }
+            let Some(merge) = &self.merge else {
+                return Ok(());
+            };
+            // The operations may replace the shared data, so that only the merge changes it.
+            let mut receiver = (self.new)(id_of(1_u8));
+            let empty = (self.new)(id_of(1_u8));
+            let copy = clone(&receiver);
+            let was_equal = (self.equal)(&copy, &empty);
+            merge(&mut receiver, &original);
+            if was_equal && !(self.equal)(&copy, &empty) {
+                return Err(shared(&empty, "a merge", &copy));
             }
             Ok(())
         };
@@ -54,14 +66,13 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
     }
 }
 
-fn shared(before: &dyn Debug, event: &Event<impl Debug>, after: &dyn Debug) -> LawViolation {
+fn shared(before: &dyn Debug, change: &str, after: &dyn Debug) -> LawViolation {
     LawViolation {
         law: LAW,
         states: format!(
-            "  clone = {before:?}\n  clone after {:?} on its original = {after:?}\n\
+            "  clone = {before:?}\n  clone after {change} on its original = {after:?}\n\
              clones that share data, as through `Rc` or `Arc`, hide every bug of a merge; make \
-             `Clone` copy the data, or use `Harness::without_clone`",
-            event.op
+             `Clone` copy the data, or use `Harness::without_clone`"
         ),
         script: None,
     }

@@ -33,6 +33,34 @@ fn clones_that_share_data_are_reported_with_advice() {
 }
 
 #[test]
+fn shared_data_that_only_the_merge_or_one_operation_changes_is_reported() {
+    let replace = |set: &mut Shared, event: &Event<u8>| {
+        let mut copy = set.borrow().clone();
+        copy.insert(event.op);
+        *set = Rc::new(copy.into());
+    };
+    let by_merge = Harness::new(|_| Shared::default(), overwrite, replace);
+    let by_operation = Harness::<Shared, u8>::new(
+        |_| Shared::default(),
+        |set, other| {
+            let both = &*set.borrow() | &*other.borrow();
+            *set = Rc::new(both.into());
+        },
+        move |set, event| {
+            if event.op >= 100 {
+                insert(set, event);
+            } else {
+                replace(set, event);
+            }
+        },
+    );
+    for harness in [by_merge, by_operation] {
+        let violation = harness.check().unwrap_err();
+        assert_eq!(violation.law, "a clone is independent of its original");
+    }
+}
+
+#[test]
 fn clones_that_share_only_data_outside_the_equality_pass() {
     let harness = Harness::<(Numbers, Shared), u8>::new(
         |_| Default::default(),
