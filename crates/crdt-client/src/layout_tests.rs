@@ -5,5 +5,5 @@ mod layers;
 
 #[test]
 fn modules_import_only_from_lower_modules() {
-    layers::assert_layers("", &["native", "web"]);
+    layers::assert_layers("", &["advice", "native", "web"]);
 }

@@ -8,6 +8,8 @@
 //!
 //! `docs/library/sync.md` in the repository is the guide.
 
+#[cfg(any(feature = "native", feature = "web"))]
+mod advice;
 #[cfg(test)]
 mod layout_tests;
 #[cfg(feature = "native")]
@@ -19,7 +21,9 @@ pub mod web;
 pub use crdt;
 pub use crdt::document::cluster::{DocumentType, Status, SyncError};
 #[cfg(feature = "native")]
-pub use native::{Client, Error, SharedDocument, Token};
+pub use native::{Client, ClientBuilder, Error, SharedDocument, Token};
+#[cfg(feature = "tls")]
+pub use tokio_rustls::rustls;
 
 /// Exports a document type from a WebAssembly module, for the npm package `crdt-client`.
 ///
@@ -106,7 +110,7 @@ macro_rules! export_document {
                 name: &str,
                 random: u64,
                 chunks: &[u8],
-                is_stored: bool,
+                marks: u8,
             ) -> ::core::result::Result<$crate::web::Content, $crate::web::Failure> {
                 let exports = $crate::web::Exports::<$type> {
                     texts: &[$((
@@ -123,7 +127,7 @@ macro_rules! export_document {
                         Ok(())
                     })),*],
                 };
-                exports.open(name, random, chunks, is_stored)
+                exports.open(name, random, chunks, marks)
             }
         };
     };

@@ -1,19 +1,22 @@
 //! The client for programs with tokio and a file system.
 //!
-//! One task drives the connection, and one task for each document saves it and closes it.
+//! One task drives the device, and runs its storage jobs on the blocking threads.
 
+mod builder;
 mod client;
-mod connection;
 mod directory;
 mod document;
 mod error;
-mod keeper;
+mod shared;
 mod slot;
 mod socket;
+mod storage;
+mod task;
 mod token;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use builder::ClientBuilder;
 pub use client::Client;
 pub use document::SharedDocument;
 pub use error::Error;

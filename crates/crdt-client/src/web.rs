@@ -10,6 +10,7 @@
 
 mod content;
 mod device;
+mod marks;
 mod patch;
 mod texts;
 
@@ -18,7 +19,7 @@ pub use texts::Texts;
 pub use {serde_json, wasm_bindgen};
 
 /// The version of the interface in `web/src/wasm.ts`. Raise both after an incompatible change.
-const INTERFACE: u32 = 1;
+const INTERFACE: u32 = 2;
 
 /// The message of an error. JavaScript catches it as a string, and adds the code.
 #[derive(Debug)]

@@ -94,7 +94,7 @@ mod chunks;
 pub mod cluster;
 #[cfg(feature = "postcard")]
 mod error;
-#[cfg(feature = "json")]
+#[cfg(any(feature = "json", feature = "cluster"))]
 pub(crate) mod follower;
 #[cfg(feature = "postcard")]
 mod format;

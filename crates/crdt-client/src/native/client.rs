@@ -1,8 +1,6 @@
 //! The handle of a device's connection and directory.
 
-use crdt::document::DocumentError;
 use crdt::document::cluster::DocumentType;
-use crdt::document::cluster::internal::Device;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
@@ -10,9 +8,8 @@ use std::sync::Arc;
 use tokio_util::sync::DropGuard;
 
 use super::directory::{Directory, blocking};
-use super::keeper::Keeper;
-use super::socket::parse_url;
-use super::{Error, SharedDocument, Token, lock};
+use super::shared::{Request, Shared};
+use super::{Error, SharedDocument, Token, lock, slot, storage};
 
 /// A client that keeps local copies of documents, and syncs them over one connection to any node of
 /// a cluster.
@@ -39,13 +36,14 @@ use super::{Error, SharedDocument, Token, lock};
 /// are saved.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) keeper: Arc<Keeper>,
+    pub(super) shared: Arc<Shared>,
     _closes_on_drop: Arc<DropGuard>,
 }
 
 impl Client {
     /// Starts a client that saves to `directory`, which is created if necessary. It does not wait
-    /// for a connection. Use one directory for each user and cluster.
+    /// for a connection. Use one directory for each user and cluster. If an earlier client of this
+    /// program is still stopping there, the call waits for it.
     ///
     /// # Errors
     /// Fails if a URL is invalid, or if the directory cannot be used or is in use.
@@ -54,7 +52,7 @@ impl Client {
         urls: impl IntoIterator<Item = impl AsRef<str>>,
         token: impl Into<Token>,
     ) -> Result<Self, Error> {
-        Self::start(Some(directory.into()), urls, token.into()).await
+        Self::builder(urls, token).directory(directory).open().await
     }
 
     /// Starts a client that keeps its documents only in memory. Edits are lost if the client stops
@@ -66,7 +64,7 @@ impl Client {
         urls: impl IntoIterator<Item = impl AsRef<str>>,
         token: impl Into<Token>,
     ) -> Result<Self, Error> {
-        Self::start(None, urls, token.into()).await
+        Self::builder(urls, token).open().await
     }
 
     /// Opens the local copy of a document, or an empty one, and starts to sync it. To wait for the
@@ -78,8 +76,26 @@ impl Client {
         &self,
         name: impl AsRef<str>,
     ) -> Result<SharedDocument<T>, Error> {
-        let (slot, user) = self.keeper.open(name.as_ref()).await?;
-        Ok(SharedDocument::new(self.clone(), slot, user))
+        if let Some(document) = self.acquire(name.as_ref())? {
+            return Ok(document);
+        }
+        let client = self.clone();
+        let name = name.as_ref().to_owned();
+        self.on_disk(move |shared| match client.acquire(&name)? {
+            Some(document) => Ok(document),
+            None => Ok(SharedDocument::new(client, storage::open(shared, &name)?)),
+        })
+        .await
+    }
+
+    /// Returns the names of the documents of which this device has a copy, whether or not they are
+    /// open. A copy from version 0.1.2 is listed only once it has been opened or has unconfirmed
+    /// edits.
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read.
+    pub async fn local_documents(&self) -> Result<BTreeSet<String>, Error> {
+        self.on_disk(storage::names).await
     }
 
     /// Returns the names of the documents with local edits that the cluster has not confirmed as
@@ -89,7 +105,7 @@ impl Client {
     /// # Errors
     /// Fails if the directory cannot be read.
     pub async fn unconfirmed(&self) -> Result<BTreeSet<String>, Error> {
-        self.keeper.unconfirmed().await
+        self.on_disk(storage::unconfirmed).await
     }
 
     /// Removes the local copy of a document, including edits that the cluster lacks. Use this for a
@@ -99,30 +115,34 @@ impl Client {
     /// Fails if the document is still open, if a file cannot be removed, or if the client is
     /// closed.
     pub async fn forget(&self, name: impl Into<String>) -> Result<(), Error> {
-        // The task finishes even if this future is dropped.
-        let task = Arc::clone(&self.keeper).forget(name.into());
-        self.keeper
-            .tasks
-            .spawn(task)
-            .await
-            .unwrap_or(Err(Error::Closed))
+        let name = name.into();
+        self.on_disk(|shared| {
+            shared.check_running()?;
+            storage::forget(shared, name)
+        })
+        .await
     }
 
     /// Reconnects without a backoff delay, and tries again to sync the documents for which the
     /// cluster returned an error. Call this when the network has returned, or when the user has
     /// signed in again.
     pub fn reconnect(&self) {
-        self.keeper.connection.input(Device::reconnect);
+        self.shared.request(Request::Reconnect);
+        // A wait that follows must not see the old error. A closure cannot lock the device.
+        if !slot::is_any_locked() {
+            drop(self.shared.device());
+        }
     }
 
-    /// Saves all documents, disconnects and releases the directory. It does not wait for the
-    /// cluster. Later edits are neither saved nor sent.
+    /// Saves all documents, disconnects and releases the directory. Later edits are neither saved
+    /// nor sent. Only a client without a directory waits for the cluster, for at most 3 seconds.
     ///
     /// # Errors
-    /// Fails if a document could not be saved.
+    /// Fails if a document could not be saved. [`Error::Dropped`] if the client has no directory,
+    /// and the cluster has not confirmed all edits.
     pub async fn close(self) -> Result<(), Error> {
         self.stop().await;
-        lock(&self.keeper.failure).clone().map_or(Ok(()), Err)
+        lock(&self.shared.failure).clone().map_or(Ok(()), Err)
     }
 
     /// Closes the client and removes its local copies, including edits that the cluster lacks. Call
@@ -132,54 +152,49 @@ impl Client {
     /// Fails if a file cannot be removed, or if another client has taken the directory.
     pub async fn erase(self) -> Result<(), Error> {
         self.stop().await;
-        blocking(move || self.keeper.directory.iter().try_for_each(Directory::erase)).await
+        blocking(move || self.shared.directory.iter().try_for_each(Directory::erase)).await
     }
 
-    async fn start(
-        path: Option<PathBuf>,
-        urls: impl IntoIterator<Item = impl AsRef<str>>,
-        token: Token,
-    ) -> Result<Self, Error> {
-        let urls: Result<Vec<_>, _> = urls
-            .into_iter()
-            .map(|url| parse_url(url.as_ref()))
-            .collect();
-        let urls = Some(urls?)
-            .filter(|urls| !urls.is_empty())
-            .ok_or(Error::NoUrl)?;
-        let random = getrandom::u64().map_err(|error| DocumentError::NoRandomness {
-            reason: error.to_string(),
-        })?;
-        let (unsent, directory) = blocking(|| {
-            let directory = path.map(Directory::open).transpose()?;
-            Ok((
-                directory.as_ref().map(Directory::unsent).transpose()?,
-                directory,
-            ))
-        })
-        .await?;
-        let keeper = Keeper::new(directory, random);
-        for name in unsent.unwrap_or_default() {
-            keeper.tasks.spawn(Arc::clone(&keeper).upload(name));
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            _closes_on_drop: Arc::new(shared.closing.clone().drop_guard()),
+            shared,
         }
-        let shared = Arc::clone(&keeper);
-        keeper.tasks.spawn(async move {
-            // After a panic in the token function, waiters get an error.
-            let _closes_on_panic = shared.closing.drop_guard_ref();
-            let running = shared.connection.run(urls, token);
-            shared.closing.run_until_cancelled(running).await;
-        });
-        keeper.tasks.close();
-        Ok(Self {
-            _closes_on_drop: Arc::new(keeper.closing.clone().drop_guard()),
-            keeper,
+    }
+
+    /// Returns a further handle of a document, if that is in memory.
+    fn acquire<T: DocumentType + Send>(
+        &self,
+        name: &str,
+    ) -> Result<Option<SharedDocument<T>>, Error> {
+        self.shared.check_running()?;
+        self.shared.input(|device| {
+            let Some(open) = device.get(name).and_then(|it| it.open.clone()) else {
+                return Ok(None);
+            };
+            let open = open.downcast();
+            let open = open.map_err(|_| Error::OpenAsOtherType(name.into()))?;
+            device.acquire(name);
+            Ok(Some(SharedDocument::new(self.clone(), open)))
         })
+    }
+
+    /// Runs `work` while no other code uses the files. It finishes even if the future is dropped.
+    async fn on_disk<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Shared) -> Result<R, Error> + Send + 'static,
+    ) -> Result<R, Error> {
+        let shared = Arc::clone(&self.shared);
+        blocking(move || {
+            let _disk = lock(&shared.disk);
+            work(&shared)
+        })
+        .await
     }
 
     async fn stop(&self) {
-        self.keeper.closing.cancel();
-        self.keeper.tasks.wait().await;
-        self.keeper.directory.iter().for_each(Directory::unlock);
+        self.shared.closing.cancel();
+        self.shared.stopped.cancelled().await;
     }
 }
 

@@ -3,15 +3,20 @@
 //! | File | Contents |
 //! |---|---|
 //! | `ID.crdt` | the chunks of the document whose name has this SHA-256 hash, in hexadecimal |
+//! | `ID.name` | the name; version 0.1.2 did not write it |
 //! | `ID.unsent` | the name, while the chunks may have edits that the cluster has not confirmed |
 //! | `ID.loading` | the name, while the chunks have never had the cluster's contents |
-//! | `ID.new` | a file that is being replaced |
+//! | `ID.reader` | the name, while the device can only read the document |
+//! | `ID.withheld` | the name, while the unconfirmed edits must not be uploaded |
+//! | `replicas` | the incarnations of the cluster's replicas, which reveal a restore |
+//! | `ID.new`, `replicas.new` | a file that is being replaced |
 //! | `lock` | nothing; one client has it locked |
 
 use crdt::document::Chunk;
-use crdt::document::cluster::Status;
+use crdt::document::cluster::internal::Marks;
 use sha2::{Digest as _, Sha256};
-use std::fs::{self, File, TryLockError};
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -19,9 +24,18 @@ use std::path::{Path, PathBuf};
 use super::Error;
 
 const CHUNKS: &str = "crdt";
+const NAME: &str = "name";
 const UNSENT: &str = "unsent";
 const LOADING: &str = "loading";
+const READER: &str = "reader";
+const WITHHELD: &str = "withheld";
 const TEMPORARY: &str = "new";
+
+/// The extensions of a document's files. The chunks come first, so that they never lack a marker.
+const EXTENSIONS: [&str; 7] = [CHUNKS, TEMPORARY, UNSENT, LOADING, READER, WITHHELD, NAME];
+
+const LOCK: &str = "lock";
+const REPLICAS: &str = "replicas";
 
 /// All methods block.
 pub(super) struct Directory {
@@ -41,16 +55,25 @@ impl Directory {
         let create = || {
             let absolute = std::path::absolute(&path)?;
             let new: Vec<_> = absolute.ancestors().take_while(|it| !it.exists()).collect();
-            fs::create_dir_all(&path)?;
+            let mut builder = DirBuilder::new();
+            #[cfg(unix)]
+            std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+            builder.recursive(true).create(&path)?;
             new.into_iter().try_for_each(sync_parent)?;
-            File::create(path.join("lock"))
+            private().open(path.join(LOCK))
         };
         let lock = create().map_err(at(&path))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path, lock }),
-            Err(TryLockError::WouldBlock) => Err(Error::Locked(path)),
-            Err(TryLockError::Error(error)) => Err(at(&path)(error)),
+            Ok(()) => {}
+            // Android has no such lock, and gives each app a directory of its own.
+            Err(TryLockError::Error(error)) if error.kind() == ErrorKind::Unsupported => {}
+            Err(TryLockError::WouldBlock) => return Err(Error::Locked(path)),
+            Err(TryLockError::Error(error)) => return Err(at(&path)(error)),
         }
+        let directory = Self { path, lock };
+        #[cfg(unix)]
+        directory.restrict()?;
+        Ok(directory)
     }
 
     pub(super) fn files(&self, name: &str) -> Files {
@@ -63,24 +86,61 @@ impl Directory {
     }
 
     /// Returns the names of the documents that have unconfirmed edits.
-    pub(super) fn unsent(&self) -> Result<Vec<String>, Error> {
-        let markers = self.list(&[UNSENT])?.into_iter();
-        // A damaged marker still counts when its document is opened.
-        Ok(markers
-            .filter_map(|path| fs::read_to_string(path).ok())
-            .collect())
+    pub(super) fn unsent(&self) -> Result<BTreeSet<String>, Error> {
+        self.read_names(&[UNSENT])
+    }
+
+    pub(super) fn names(&self) -> Result<BTreeSet<String>, Error> {
+        self.read_names(&[NAME, UNSENT, LOADING])
+    }
+
+    pub(super) fn replicas(&self) -> Result<Vec<u8>, Error> {
+        let path = self.path.join(REPLICAS);
+        or_absent(fs::read(&path)).map_err(at(&path))
+    }
+
+    pub(super) fn set_replicas(&self, bytes: &[u8]) -> Result<(), Error> {
+        let path = self.path.join(REPLICAS);
+        replace(&path, bytes).map_err(at(&path))
     }
 
     /// Removes the files of all documents, and no others. The directory must be unlocked.
     pub(super) fn erase(&self) -> Result<(), Error> {
         let locked = Self::open(self.path.clone())?;
-        let all = locked.list(&[CHUNKS, UNSENT, LOADING, TEMPORARY])?;
-        all.iter()
-            .try_for_each(|path| fs::remove_file(path).map_err(at(path)))
+        let mut all = locked.list(&[CHUNKS])?;
+        all.extend(locked.list(&EXTENSIONS)?);
+        all.push(self.path.join(REPLICAS));
+        all.iter().try_for_each(|path| remove(path))
     }
 
     pub(super) fn unlock(&self) {
         let _closing_unlocks_too = self.lock.unlock();
+    }
+
+    /// Hides the files that version 0.1.2 left readable for other users. The lock's mode shows
+    /// whether that is done.
+    #[cfg(unix)]
+    fn restrict(&self) -> Result<(), Error> {
+        use std::os::unix::fs::PermissionsExt as _;
+
+        let metadata = self.lock.metadata().map_err(at(&self.path))?;
+        if metadata.permissions().mode() & 0o077 == 0 {
+            return Ok(());
+        }
+        let mut all = self.list(&EXTENSIONS)?;
+        all.push(self.path.join(LOCK));
+        for path in all {
+            // Some file systems have no modes.
+            let _best_effort = fs::set_permissions(path, fs::Permissions::from_mode(0o600));
+        }
+        Ok(())
+    }
+
+    fn read_names(&self, extensions: &[&str]) -> Result<BTreeSet<String>, Error> {
+        let markers = self.list(extensions)?.into_iter();
+        // A damaged marker still counts when its document is opened.
+        let names = markers.filter_map(|path| fs::read_to_string(path).ok());
+        Ok(names.collect())
     }
 
     fn list(&self, extensions: &[&str]) -> Result<Vec<PathBuf>, Error> {
@@ -109,40 +169,50 @@ impl Files {
         fs::metadata(&self.chunks).map_or(0, |file| file.len())
     }
 
-    pub(super) fn is_unsent(&self) -> bool {
-        self.chunks.with_extension(UNSENT).exists()
-    }
-
-    pub(super) fn is_loading(&self) -> bool {
-        self.chunks.with_extension(LOADING).exists()
+    pub(super) fn marks(&self) -> Marks {
+        let has = |extension| self.chunks.with_extension(extension).exists();
+        Marks {
+            is_unconfirmed: has(UNSENT),
+            is_loading: has(LOADING),
+            is_read_only: has(READER),
+            is_withheld: has(WITHHELD),
+        }
     }
 
     /// Stores a chunk durably. Each marker exists whenever the chunks on disk call for it.
-    pub(super) fn write(&self, chunk: Option<&Chunk>, status: &Status) -> Result<(), Error> {
-        self.set_unsent(!status.is_stored)?;
-        if !status.is_loaded && chunk.is_some() {
-            self.mark(LOADING, true)?;
+    pub(super) fn write(&self, chunk: Option<&Chunk>, marks: Marks) -> Result<(), Error> {
+        self.mark(WITHHELD, marks.is_withheld)?;
+        self.mark(READER, marks.is_read_only)?;
+        self.mark(UNSENT, marks.is_unconfirmed)?;
+        if let Some(chunk) = chunk {
+            self.record_name()?;
+            if marks.is_loading {
+                self.mark(LOADING, true)?;
+            }
+            let write = if chunk.is_whole { replace } else { append };
+            write(&self.chunks, &chunk.bytes).map_err(at(&self.chunks))?;
         }
-        let written = match chunk {
-            Some(chunk) if chunk.is_whole => replace(&self.chunks, &chunk.bytes),
-            Some(chunk) => append(&self.chunks, &chunk.bytes),
-            None => Ok(()),
-        };
-        written.map_err(at(&self.chunks))?;
-        if status.is_loaded {
+        if !marks.is_loading {
             self.mark(LOADING, false)?;
         }
         Ok(())
     }
 
-    pub(super) fn set_unsent(&self, is_unsent: bool) -> Result<(), Error> {
-        self.mark(UNSENT, is_unsent)
+    pub(super) fn record_name(&self) -> Result<(), Error> {
+        self.mark(NAME, true)
+    }
+
+    /// Marks the copy as unconfirmed, unless the device cannot upload it.
+    pub(super) fn doubt(&self) -> Result<(), Error> {
+        if self.marks().is_read_only || !self.chunks.exists() {
+            return Ok(());
+        }
+        self.mark(UNSENT, true)
     }
 
     pub(super) fn remove(&self) -> Result<(), Error> {
-        for extension in [CHUNKS, TEMPORARY, UNSENT, LOADING] {
-            let path = self.chunks.with_extension(extension);
-            or_absent(fs::remove_file(&path)).map_err(at(&path))?;
+        for extension in EXTENSIONS {
+            remove(&self.chunks.with_extension(extension))?;
         }
         sync_parent(&self.chunks).map_err(at(&self.chunks))
     }
@@ -178,10 +248,23 @@ fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension(TEMPORARY);
-    File::create(&temporary)?;
+    private().open(&temporary)?;
     append(&temporary, bytes)?;
     fs::rename(&temporary, path)?;
     sync_parent(path)
+}
+
+fn remove(path: &Path) -> Result<(), Error> {
+    or_absent(fs::remove_file(path)).map_err(at(path))
+}
+
+/// Returns the options for an empty file that only its owner can read.
+fn private() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {

@@ -6,48 +6,53 @@ use crdt::{Document, Edit};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
-use super::keeper::User;
-use super::slot::Slot;
-use super::{Client, Error};
+use super::shared::Request;
+use super::slot::{Open, Slot};
+use super::{Client, Error, lock};
 
 /// A document that its [`Client`] saves and syncs in the background.
 ///
 /// | To wait until | Call |
 /// |---|---|
 /// | this device has the cluster's contents | [`synced`](Self::synced) |
+/// | this device has all that the cluster has stored so far | [`refresh`](Self::refresh) |
 /// | the edits so far are on this device's disk | [`saved_locally`](Self::saved_locally) |
 /// | the edits so far are on a write quorum's disks | [`stored`](Self::stored) |
 /// | the contents, the status or the presence change | [`changed`](Self::changed) |
 ///
 /// The handle is cheap to clone. After the last one is dropped, the client still uploads the edits.
-/// A closure that you pass to a method runs while the document is locked, so it must not call this
-/// document or its client.
+///
+/// # Panics
+/// A closure that you pass to a method runs while the document is locked. A call of the same
+/// document from that closure panics.
 #[derive(Clone)]
 pub struct SharedDocument<T> {
-    client: Client,
-    slot: Arc<Slot<Document<T>>>,
-    revision: watch::Receiver<u64>,
-    _user: User,
+    user: Arc<User<T>>,
+    changes: watch::Receiver<()>,
 }
 
-/// Wakes the connection even after a panic, because the edits before it stay.
-struct WakeOnDrop<'a>(&'a Notify);
+/// Counts as one user of the document in the device.
+struct User<T> {
+    client: Client,
+    open: Arc<Open<T>>,
+}
+
+/// Tells the device of a change even after a panic, because the edits before it stay.
+struct TouchOnDrop<'a, T>(&'a User<T>);
 
 impl<T: DocumentType> SharedDocument<T> {
-    pub(super) fn new(client: Client, slot: Arc<Slot<Document<T>>>, user: User) -> Self {
+    pub(super) fn new(client: Client, open: Arc<Open<T>>) -> Self {
         Self {
-            revision: slot.revision.subscribe(),
-            client,
-            slot,
-            _user: user,
+            changes: open.slot.changes.subscribe(),
+            user: Arc::new(User { client, open }),
         }
     }
 
     /// Reads the local copy, and returns the result of the closure.
     pub fn read<R>(&self, read: impl FnOnce(&Document<T>) -> R) -> R {
-        self.slot.with(|it| read(&it.document))
+        self.slot().with(|it| read(&it.document))
     }
 
     /// Edits the local copy like [`Document::change`]. This works offline.
@@ -59,23 +64,23 @@ impl<T: DocumentType> SharedDocument<T> {
     /// to call `Document::try_change` or `Document::fill_template`.
     ///
     /// To import a saved file, open it as a [`Document`] and assign that to the closure's argument.
-    /// The imported contents then merge with the cluster's. Edits of the replaced local copy are
-    /// lost if no node has received them yet.
+    /// The imported contents merge with the local copy. To allow that, the first call makes the
+    /// client keep a second copy of the document in memory.
     pub fn update<R>(&self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
-        self.input(|it| it.update(update))
+        self.input(|it| it.update(&mut lock(&self.user.open.backup), update))
     }
 
     /// Returns the current status of the sync.
     pub fn status(&self) -> Status {
-        self.slot.with(|it| it.status())
+        self.slot().with(|it| it.status())
     }
 
     /// Returns the reason why edits are not being saved on this device, if there is one.
     pub fn storage_error(&self) -> Option<Error> {
-        match &self.client.keeper {
-            keeper if keeper.closing.is_cancelled() => Some(Error::Closed),
-            keeper if keeper.directory.is_none() => Some(Error::InMemory),
-            _ => self.slot.saved.borrow().1.clone().err(),
+        match &self.user.client.shared {
+            shared if shared.closing.is_cancelled() => Some(Error::Closed),
+            shared if shared.directory.is_none() => Some(Error::InMemory),
+            _ => self.slot().saved.borrow().1.clone().err(),
         }
     }
 
@@ -95,7 +100,8 @@ impl<T: DocumentType> SharedDocument<T> {
     /// Any device with access can send any value under any ID, so treat it as untrusted input.
     pub fn presence(&self) -> BTreeMap<u64, Vec<u8>> {
         let copy = |(id, value): (&u64, &Bytes)| (*id, value.to_vec());
-        self.slot.with(|it| it.others().iter().map(copy).collect())
+        self.slot()
+            .with(|it| it.others().iter().map(copy).collect())
     }
 
     /// Waits until the document is online: connected to a node, with its initial sync complete. The
@@ -109,13 +115,30 @@ impl<T: DocumentType> SharedDocument<T> {
         self.wait_for(Synced::synced).await
     }
 
+    /// Waits until the local copy has all changes that the cluster stored before this call. Unlike
+    /// [`synced`](Self::synced), this always asks a quorum. While offline, this waits indefinitely.
+    ///
+    /// # Errors
+    /// The errors of `synced`.
+    pub async fn refresh(&self) -> Result<(), Error> {
+        let ticket = self.input(Synced::refresh);
+        self.wait_for(|it| it.refreshed(ticket)).await
+    }
+
+    /// Lets the client upload the edits that it holds back with [`SyncError::Withheld`], because
+    /// they were made or refused while this device could only read. Ask the user first: the edits
+    /// may be stray keystrokes. [`Client::forget`] discards them instead.
+    pub fn upload_withheld(&self) {
+        self.input(Synced::upload_withheld);
+    }
+
     /// Waits until a write quorum has stored the edits so far. While offline, this waits
     /// indefinitely.
     ///
     /// # Errors
     /// [`Error::Sync`] if the cluster refuses the edits. [`Error::Closed`] if the client is closed.
     pub async fn stored(&self) -> Result<(), Error> {
-        let count = self.slot.with(|it| it.edit_count());
+        let count = self.slot().with(|it| it.edit_count());
         self.wait_for(|it| it.stored(count)).await
     }
 
@@ -125,16 +148,14 @@ impl<T: DocumentType> SharedDocument<T> {
     /// Fails if the client has no directory or is closed, or if its last attempt to save failed.
     /// The client retries a failed save every second.
     pub async fn saved_locally(&self) -> Result<(), Error> {
-        let keeper = &self.client.keeper;
-        keeper.directory.as_ref().ok_or(Error::InMemory)?;
-        let (count, mut saved) = (
-            self.slot.with(|it| it.edit_count()),
-            self.slot.saved.subscribe(),
-        );
+        let shared = &self.user.client.shared;
+        shared.directory.as_ref().ok_or(Error::InMemory)?;
+        let count = self.slot().with(|it| it.edit_count());
+        let mut saved = self.slot().saved.subscribe();
         tokio::select! {
             biased;
             Ok(saved) = saved.wait_for(|(edits, _)| *edits >= count) => saved.1.clone(),
-            () = keeper.tasks.wait() => Err(Error::Closed),
+            () = shared.stopped.cancelled() => Err(Error::Closed),
         }
     }
 
@@ -145,14 +166,18 @@ impl<T: DocumentType> SharedDocument<T> {
     /// # Errors
     /// [`Error::Closed`] if the client is closed.
     pub async fn changed(&mut self) -> Result<(), Error> {
-        let closing = &self.client.keeper.closing;
-        let changed = closing.run_until_cancelled(self.revision.changed()).await;
+        let closing = &self.user.client.shared.closing;
+        let changed = closing.run_until_cancelled(self.changes.changed()).await;
         changed.map(drop).ok_or(Error::Closed)
     }
 
+    fn slot(&self) -> &Slot<Document<T>> {
+        &self.user.open.slot
+    }
+
     fn input<R>(&self, input: impl FnOnce(&mut Synced<Document<T>>) -> R) -> R {
-        let _wake = WakeOnDrop(&self.client.keeper.connection.has_input);
-        self.slot.with(input)
+        let _touch = TouchOnDrop(&self.user);
+        self.slot().with(input)
     }
 
     async fn wait_for(
@@ -161,15 +186,23 @@ impl<T: DocumentType> SharedDocument<T> {
     ) -> Result<(), Error> {
         tokio::select! {
             biased;
-            result = self.slot.wait_for(check) => Ok(result?),
-            () = self.client.keeper.closing.cancelled() => Err(Error::Closed),
+            result = self.slot().wait_for(check) => Ok(result?),
+            () = self.user.client.shared.closing.cancelled() => Err(Error::Closed),
         }
     }
 }
 
-impl Drop for WakeOnDrop<'_> {
+impl<T> Drop for TouchOnDrop<'_, T> {
     fn drop(&mut self) {
-        self.0.notify_one();
+        let User { client, open } = self.0;
+        client.shared.request(Request::Touch(open.name.clone()));
+    }
+}
+
+impl<T> Drop for User<T> {
+    fn drop(&mut self) {
+        let release = Request::Release(self.open.name.clone());
+        self.client.shared.request(release);
     }
 }
 

@@ -2,9 +2,12 @@
 
 use crdt::document::DocumentError;
 use crdt::document::cluster::SyncError;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+use crate::advice::advice;
 
 /// The reason why a call of a [`Client`](super::Client) or of one of its documents failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -34,10 +37,9 @@ pub enum Error {
         /// The error of the operating system.
         cause: Arc<io::Error>,
     },
-    /// The local copy of a document is corrupt or has another type. The file is unchanged.
-    #[error(
-        "cannot open {path:?}: {cause}; to load the document from the cluster, call `Client::forget`"
-    )]
+    /// The local copy of a document is corrupt, has another type, or comes from a newer program.
+    /// The file is unchanged.
+    #[error("cannot open {path:?}: {cause}; {}", advice(.cause))]
     #[non_exhaustive]
     LocalCopy {
         /// The file.
@@ -57,4 +59,8 @@ pub enum Error {
     /// The client was closed.
     #[error("the client was closed")]
     Closed,
+    /// A client without a directory was closed before the cluster had confirmed the edits of these
+    /// documents. The edits may be lost.
+    #[error("the client has no directory, and was closed with unconfirmed edits in {0:?}")]
+    Dropped(BTreeSet<String>),
 }

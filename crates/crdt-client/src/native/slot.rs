@@ -1,34 +1,54 @@
-//! The memory that a document's handles and tasks share.
+//! The memory that a document's handles and its client share.
 
-use crdt::document::cluster::internal::{Handle, Syncable, Synced};
+use crdt::Document;
+use crdt::document::SavePoint;
+use crdt::document::cluster::internal::{Backup, Handle, Name, Syncable, Synced};
+use std::any::Any;
+use std::cell::RefCell;
+use std::ptr;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use super::{Error, lock};
 
+thread_local! {
+    /// The addresses of the slots that this thread has locked.
+    static LOCKED: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+}
+
 pub(super) struct Slot<D: ?Sized> {
-    /// The document's [revision](Synced::revision). Every waiter watches it.
-    pub(super) revision: watch::Sender<u64>,
+    /// Signals a new [revision](Synced::revision), or a change of the storage error.
+    pub(super) changes: watch::Sender<()>,
     /// The count of edits at the last attempt to save, and its result.
     pub(super) saved: watch::Sender<(u64, Result<(), Error>)>,
-    /// Cancelled when the connection drops the document.
-    pub(super) removed: CancellationToken,
-    /// Locked while the document's task uses its files.
-    pub(super) saving: tokio::sync::Mutex<()>,
+    pub(super) save_point: Mutex<SavePoint>,
     synced: Mutex<Synced<D>>,
 }
 
-/// A document of any type, for the connection.
-pub(super) struct AnySlot(pub(super) Arc<Slot<dyn Syncable + Send>>);
+/// A document that the application can use.
+pub(super) struct Open<T> {
+    pub(super) name: Name,
+    pub(super) slot: Arc<Slot<Document<T>>>,
+    /// Lock it after the slot.
+    pub(super) backup: Mutex<Backup<T>>,
+}
+
+/// A document of any type, for the device.
+pub(super) struct AnySlot {
+    pub(super) slot: Arc<Slot<dyn Syncable + Send>>,
+    /// An [`Open`], unless the document is a saved copy.
+    pub(super) open: Option<Arc<dyn Any + Send + Sync>>,
+}
+
+/// Keeps an address in [`LOCKED`].
+struct Entered;
 
 impl<D: Syncable> Slot<D> {
-    pub(super) fn new(synced: Synced<D>) -> Arc<Self> {
+    pub(super) fn new(synced: Synced<D>, save_point: SavePoint) -> Arc<Self> {
         Arc::new(Self {
-            revision: watch::Sender::new(synced.revision()),
+            changes: watch::Sender::new(()),
             saved: watch::Sender::new((synced.edit_count(), Ok(()))),
-            removed: CancellationToken::new(),
-            saving: tokio::sync::Mutex::default(),
+            save_point: Mutex::new(save_point),
             synced: Mutex::new(synced),
         })
     }
@@ -36,36 +56,51 @@ impl<D: Syncable> Slot<D> {
 
 impl<D: Syncable + ?Sized> Slot<D> {
     pub(super) fn with<R>(&self, access: impl FnOnce(&mut Synced<D>) -> R) -> R {
+        let _entered = Entered::new(ptr::from_ref(self).addr());
         access(&mut lock(&self.synced))
-    }
-
-    /// Wakes the waiters if anything has changed.
-    pub(super) fn publish(&self) {
-        let current = self.with(|it| it.revision());
-        self.revision
-            .send_if_modified(|seen| std::mem::replace(seen, current) != current);
     }
 
     /// Waits until `check` returns a value.
     pub(super) async fn wait_for<R>(&self, check: impl Fn(&Synced<D>) -> Option<R>) -> R {
-        let mut revision = self.revision.subscribe();
+        let mut changes = self.changes.subscribe();
         loop {
             if let Some(result) = self.with(|it| check(it)) {
                 return result;
             }
-            let _never_closed = revision.changed().await;
+            let _never_closed = changes.changed().await;
         }
     }
 }
 
-impl Drop for AnySlot {
+/// Returns whether this thread runs a closure of some document.
+pub(super) fn is_any_locked() -> bool {
+    LOCKED.try_with(|it| !it.borrow().is_empty()) == Ok(true)
+}
+
+impl Entered {
+    fn new(address: usize) -> Self {
+        // A handle in a thread-local variable can outlive the list.
+        let _thread_ends = LOCKED.try_with(|locked| {
+            let is_locked = locked.borrow().contains(&address);
+            assert!(
+                !is_locked,
+                "a closure has called its own `SharedDocument`, which is locked while the closure \
+                 runs; use the closure's argument instead"
+            );
+            locked.borrow_mut().push(address);
+        });
+        Self
+    }
+}
+
+impl Drop for Entered {
     fn drop(&mut self) {
-        self.0.removed.cancel();
+        let _thread_ends = LOCKED.try_with(|locked| locked.borrow_mut().pop());
     }
 }
 
 impl Handle for AnySlot {
     fn with<R>(&self, access: impl FnOnce(&mut Synced<dyn Syncable>) -> R) -> R {
-        self.0.with(|synced| access(synced))
+        self.slot.with(|synced| access(synced))
     }
 }

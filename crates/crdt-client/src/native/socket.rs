@@ -1,18 +1,62 @@
 //! One WebSocket connection to a node.
 
-use crdt::document::cluster::internal::{Bytes, MAX_FRAME_BYTES, PROTOCOL};
+use crdt::document::cluster::internal::{Bytes, MAX_FRAME_BYTES, PROTOCOL, PROTOCOL_2};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::http::Uri;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 
+#[cfg(feature = "tls")]
+use {crate::rustls::ClientConfig, std::io, std::sync::Arc, tokio_tungstenite::Connector};
+
 use super::Error;
 
 /// The size of the read buffer. The library clears all of it before each read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
-pub(super) fn parse_url(url: &str) -> Result<Uri, Error> {
+/// The nodes of a cluster, and the way to connect to them.
+pub(super) struct Nodes {
+    urls: Vec<Uri>,
+    #[cfg(feature = "tls")]
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Nodes {
+    pub(super) fn new(urls: &[String]) -> Result<Self, Error> {
+        if urls.is_empty() {
+            return Err(Error::NoUrl);
+        }
+        Ok(Self {
+            urls: urls
+                .iter()
+                .map(|url| parse_url(url))
+                .collect::<Result<_, _>>()?,
+            #[cfg(feature = "tls")]
+            tls: None,
+        })
+    }
+
+    #[cfg(feature = "tls")]
+    pub(super) fn with_tls(self, tls: Option<Arc<ClientConfig>>) -> Self {
+        Self { tls, ..self }
+    }
+
+    #[cfg(feature = "tls")]
+    fn connector(&self, url: &Uri) -> io::Result<Option<Connector>> {
+        if url.scheme_str() != Some("wss") {
+            return Ok(None);
+        }
+        let config = self.tls.clone().or_else(system_tls).ok_or_else(|| {
+            io::Error::other(
+                "the system has no root certificates; pass TLS settings to `ClientBuilder::tls`",
+            )
+        })?;
+        Ok(Some(Connector::Rustls(config)))
+    }
+}
+
+fn parse_url(url: &str) -> Result<Uri, Error> {
     let is_supported = |uri: &Uri| match uri.scheme_str() {
         Some("wss") => cfg!(feature = "tls"),
         scheme => scheme == Some("ws"),
@@ -23,11 +67,13 @@ pub(super) fn parse_url(url: &str) -> Result<Uri, Error> {
 
 /// Connects, and exchanges frames until the connection ends. Returns the reason for the end.
 pub(super) async fn run(
-    url: Uri,
+    nodes: &Nodes,
+    index: u32,
     outgoing: mpsc::UnboundedReceiver<Bytes>,
     receive: impl Fn(&[u8]),
 ) -> String {
-    match exchange(url.clone(), outgoing, receive).await {
+    let url = &nodes.urls[index as usize % nodes.urls.len()];
+    match exchange(nodes, url, outgoing, receive).await {
         Ok(()) => format!("{url} closed the connection"),
         Err(tungstenite::Error::Http(response)) => {
             let body = String::from_utf8_lossy(response.body().as_deref().unwrap_or_default());
@@ -38,16 +84,23 @@ pub(super) async fn run(
 }
 
 async fn exchange(
-    url: Uri,
+    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "for TLS"))] nodes: &Nodes,
+    url: &Uri,
     mut outgoing: mpsc::UnboundedReceiver<Bytes>,
     receive: impl Fn(&[u8]),
 ) -> tungstenite::Result<()> {
-    let request = ClientRequestBuilder::new(url.clone()).with_sub_protocol(PROTOCOL);
+    let request = ClientRequestBuilder::new(url.clone())
+        .with_sub_protocol(PROTOCOL_2)
+        .with_sub_protocol(PROTOCOL);
     let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
     let config = Some(config.max_message_size(Some(MAX_FRAME_BYTES)));
     #[cfg(feature = "tls")]
-    let connecting =
-        tokio_tungstenite::connect_async_tls_with_config(request, config, true, tls(&url));
+    let connecting = tokio_tungstenite::connect_async_tls_with_config(
+        request,
+        config,
+        true,
+        nodes.connector(url)?,
+    );
     #[cfg(not(feature = "tls"))]
     let connecting = tokio_tungstenite::connect_async_with_config(request, config, true);
     let (mut sink, mut frames) = connecting.await?.0.split();
@@ -73,19 +126,22 @@ async fn exchange(
 
 /// Names the cryptography, because the library's default panics in a program with two providers.
 #[cfg(feature = "tls")]
-fn tls(url: &Uri) -> Option<tokio_tungstenite::Connector> {
-    use std::sync::{Arc, LazyLock};
-    use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
+fn system_tls() -> Option<Arc<ClientConfig>> {
+    use crate::rustls::{RootCertStore, crypto::ring};
+    use std::sync::LazyLock;
 
-    static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
+    static CONFIG: LazyLock<Option<Arc<ClientConfig>>> = LazyLock::new(|| {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if roots.is_empty() {
+            return None;
+        }
         let config = ClientConfig::builder_with_provider(ring::default_provider().into())
             .with_safe_default_protocol_versions()
             .expect("the default provider has the default versions")
             .with_root_certificates(roots)
             .with_no_client_auth();
-        config.into()
+        Some(config.into())
     });
-    (url.scheme_str() == Some("wss")).then(|| tokio_tungstenite::Connector::Rustls(CONFIG.clone()))
+    CONFIG.clone()
 }

@@ -13,8 +13,8 @@ pub struct Token(Box<dyn FnMut() -> BoxFuture<'static, Result<String, String>> +
 impl Token {
     /// Creates a token source from a function that returns a valid token.
     ///
-    /// The client calls `fetch` before it opens documents, and when a token has expired. These
-    /// calls can be frequent, so `fetch` should cache its token. If `fetch` fails or takes 10
+    /// The client calls `fetch` before it opens documents, when a token has expired, and after
+    /// a denial. These calls can be frequent, so `fetch` should cache its token. If `fetch` fails or takes 10
     /// seconds, the client backs off and tries again.
     pub fn from_fn<F, E>(mut fetch: impl FnMut() -> F + Send + 'static) -> Self
     where

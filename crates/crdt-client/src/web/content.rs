@@ -17,7 +17,8 @@ use wasm_bindgen::prelude::wasm_bindgen;
 
 use super::device::Link;
 use super::texts::{Edited, inside};
-use super::{Failure, patch};
+use super::{Failure, marks, patch};
+use crate::advice::advice;
 
 type ReadText<T> = for<'a> fn(&'a T, &str) -> Option<Cow<'a, Text>>;
 type SpliceText<T> = fn(&mut Edit<'_, T>, &str, Range<usize>, &str) -> Edited;
@@ -39,7 +40,7 @@ pub struct Content(Box<dyn Untyped>, Link);
 
 trait Untyped {
     fn call(&mut self, method: &str, arguments: &mut Arguments) -> Result<Value, Failure>;
-    fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Edited;
+    fn merge(&mut self, chunks: &[u8], is_all: bool, marks: u8) -> Edited;
     fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure>;
 }
 
@@ -55,30 +56,31 @@ struct Typed<T: 'static> {
 impl<T: DocumentType + View + Undo> Exports<T> {
     /// Opens a document from its locally saved chunks, or creates an empty one if there are none.
     ///
-    /// `is_stored` is `true` if the cluster has confirmed all edits in `chunks`.
+    /// `marks` has the bits of the marks that were saved with `chunks`.
     pub fn open(
         self,
         name: &str,
         random: u64,
         chunks: &[u8],
-        is_stored: bool,
+        marks: u8,
     ) -> Result<Content, Failure> {
         let mut document = match chunks {
             [] => {
                 Document::<T>::new_with_random(object_id(name), random).with_format(Format::Compact)
             }
-            _ => Document::open_with_random(chunks, random)?,
+            _ => Document::open_with_random(chunks, random)
+                .map_err(|cause| format!("{cause}; {}", advice(&cause)))?,
         };
         if document.id() != object_id(name) {
             return Err("the local copy belongs to another document".into());
         }
-        let is_stored = (!chunks.is_empty()).then_some(is_stored);
+        let marks = (!chunks.is_empty()).then(|| marks::decode(marks));
         let typed = Typed {
             exports: self,
             saved: (document.resume_saving(chunks)?, chunks.len()),
             history: History::new(&document)?,
             observer: Observer::new(&document, Unit::Utf16),
-            synced: Rc::new(RefCell::new(Synced::new(name, document, is_stored)?)),
+            synced: Rc::new(RefCell::new(Synced::new(name, document, marks)?)),
         };
         let link = Link(typed.synced.clone());
         Ok(Content(Box::new(typed), link))
@@ -144,10 +146,10 @@ impl Content {
 
     /// Merges chunks from local storage into the document.
     ///
-    /// Set `is_all` if `chunks` contains every stored chunk of the document. Set `has_edits` if a
-    /// new chunk contains edits that the cluster has not confirmed.
-    pub fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Result<(), Failure> {
-        self.0.merge(chunks, is_all, has_edits)
+    /// Set `is_all` if `chunks` contains every stored chunk of the document. `marks` has the bits of
+    /// the new chunks' marks.
+    pub fn merge(&mut self, chunks: &[u8], is_all: bool, marks: u8) -> Result<(), Failure> {
+        self.0.merge(chunks, is_all, marks)
     }
 
     /// Encodes the unsaved changes as a chunk, or returns `None` if there is nothing to save.
@@ -190,7 +192,7 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
         })
     }
 
-    fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Edited {
+    fn merge(&mut self, chunks: &[u8], is_all: bool, marks: u8) -> Edited {
         let mut merge = |document: &mut Document<T>| {
             match is_all {
                 true => self.saved = (document.resume_saving(chunks)?, chunks.len()),
@@ -199,12 +201,13 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
             Ok(())
         };
         let mut synced = self.synced.borrow_mut();
-        if !has_edits {
+        let marks = marks::decode(marks);
+        if !marks.is_unconfirmed {
             return synced.merge_received(merge);
         }
         merge(&mut synced.document)?;
         // The edits need a confirmation even if a node has already passed them on.
-        synced.count_edit();
+        synced.count_edit(marks.is_withheld);
         Ok(())
     }
 

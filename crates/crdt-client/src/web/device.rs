@@ -1,13 +1,15 @@
 //! The sync protocol for JavaScript, which carries out the device's actions.
 
 use crdt::document::cluster::SyncError;
-use crdt::document::cluster::internal::{self, Action, Handle, SavedCopy, Syncable, Synced};
+use crdt::document::cluster::internal::{
+    self, Action, Handle, Job, Outcome, SavedCopy, Syncable, Synced,
+};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::rc::Rc;
 use wasm_bindgen::prelude::{JsValue, wasm_bindgen};
 
-use super::{Failure, INTERFACE};
+use super::{Failure, INTERFACE, marks};
 
 /// The client's state machine for the sync protocol. It wraps [`internal::Device`] for JavaScript.
 #[wasm_bindgen(js_name = CrdtDevice)]
@@ -21,15 +23,16 @@ pub struct Link(pub(super) Rc<RefCell<Synced<dyn Syncable>>>);
 #[wasm_bindgen(js_class = CrdtDevice)]
 impl Device {
     #[wasm_bindgen(constructor)]
-    pub fn new(interface: u32, random: u64) -> Result<Self, Failure> {
+    pub fn new(interface: u32, random: u64, has_storage: bool) -> Result<Self, Failure> {
         match interface {
-            INTERFACE => Ok(Self(internal::Device::new(random))),
+            INTERFACE => Ok(Self(internal::Device::new(random, has_storage))),
             _ => Err("the module needs the same version of crdt-client as the npm package".into()),
         }
     }
 
-    pub fn protocol(&self) -> String {
-        internal::PROTOCOL.into()
+    /// Returns the WebSocket subprotocols as a JSON array.
+    pub fn protocols(&self) -> String {
+        json!([internal::PROTOCOL_2, internal::PROTOCOL]).to_string()
     }
 
     pub fn check_name(&self, name: &str) -> Result<(), Failure> {
@@ -40,12 +43,76 @@ impl Device {
         self.0.insert(name, link.clone());
     }
 
-    /// Starts to upload the chunks of a closed document.
-    pub fn upload(&mut self, name: &str, chunks: Vec<u8>) -> Result<Link, Failure> {
-        let synced = Synced::new(name, SavedCopy::new(chunks)?, Some(false))?;
-        let link = Link(Rc::new(RefCell::new(synced)));
-        self.insert(name, &link);
-        Ok(link)
+    pub fn has(&self, name: &str) -> bool {
+        self.0.get(name).is_some()
+    }
+
+    pub fn acquire(&mut self, name: &str) -> bool {
+        self.0.acquire(name).is_some()
+    }
+
+    pub fn release(&mut self, name: &str) {
+        self.0.release(name);
+    }
+
+    pub fn touch(&mut self, name: &str) {
+        self.0.touch(name.into());
+    }
+
+    /// Returns the names as a JSON array.
+    pub fn take_changed(&mut self) -> String {
+        let names = self.0.take_changed();
+        Value::from_iter(names.iter().map(|name| &**name)).to_string()
+    }
+
+    pub fn close(&mut self, now_ms: f64) {
+        self.0.close(now_ms as u64);
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    pub fn lose_storage(&mut self) {
+        self.0.lose_storage();
+    }
+
+    pub fn handle_storage_change(&mut self, name: &str, now_ms: f64) {
+        self.0.handle_storage_change(name, now_ms as u64);
+    }
+
+    pub fn handle_done(&mut self, is_ok: bool, now_ms: f64) {
+        let outcome = if is_ok {
+            Outcome::Done
+        } else {
+            Outcome::Failed
+        };
+        self.0.handle_outcome(outcome, now_ms as u64);
+    }
+
+    pub fn handle_listed(&mut self, unconfirmed: Vec<String>, replicas: Vec<u8>, now_ms: f64) {
+        let outcome = Outcome::Listed {
+            unconfirmed: unconfirmed.into_iter().map(Into::into).collect(),
+            replicas,
+        };
+        self.0.handle_outcome(outcome, now_ms as u64);
+    }
+
+    /// Ends a job that has read a closed document. Returns the link of its upload, unless the
+    /// chunks are unreadable.
+    pub fn handle_read(
+        &mut self,
+        name: &str,
+        chunks: Vec<u8>,
+        marks: u8,
+        now_ms: f64,
+    ) -> Option<Link> {
+        let copy = SavedCopy::new(chunks).ok();
+        let synced = copy.and_then(|it| Synced::new(name, it, Some(marks::decode(marks))).ok());
+        let link = synced.map(|it| Link(Rc::new(RefCell::new(it))));
+        let outcome = link.clone().map_or(Outcome::Done, Outcome::Read);
+        self.0.handle_outcome(outcome, now_ms as u64);
+        link
     }
 
     pub fn remove(&mut self, name: &str) {
@@ -74,6 +141,7 @@ impl Device {
             Some(Action::Disconnect) => "disconnect".into(),
             Some(Action::FetchToken) => "fetchToken".into(),
             Some(Action::Send(frame)) => frame.to_vec().into(),
+            Some(Action::Run(job)) => describe(job).to_string().into(),
             None => JsValue::UNDEFINED,
         }
     }
@@ -101,8 +169,17 @@ impl Link {
         self.0.borrow().is_finished()
     }
 
-    pub fn has_failed(&self) -> bool {
-        self.0.borrow().has_failed()
+    pub fn marks(&self) -> u8 {
+        marks::encode(self.0.borrow().marks())
+    }
+
+    pub fn refresh(&self) -> f64 {
+        self.0.borrow_mut().refresh() as f64
+    }
+
+    /// Returns the outcome of the `refresh` that has returned `ticket`, like `synced`.
+    pub fn refreshed(&self, ticket: f64) -> Option<bool> {
+        Some(self.0.borrow().refreshed(ticket as u64)?.is_ok())
     }
 
     /// Returns whether a write quorum has stored the local edits up to `count`, which is a result
@@ -145,12 +222,8 @@ impl Link {
         Ok(self.0.borrow_mut().set_presence(json.map(Into::into))?)
     }
 
-    pub fn set_loading(&self) {
-        self.0.borrow_mut().set_loading();
-    }
-
-    pub fn retry(&self) {
-        self.0.borrow_mut().retry();
+    pub fn upload_withheld(&self) {
+        self.0.borrow_mut().upload_withheld();
     }
 }
 
@@ -160,11 +233,23 @@ impl Handle for Link {
     }
 }
 
+fn describe(job: Job) -> Value {
+    match job {
+        Job::Save { name, is_whole } => json!({"job": "save", "name": *name, "isWhole": is_whole}),
+        Job::List => json!({"job": "list"}),
+        Job::Read(name) => json!({"job": "read", "name": *name}),
+        Job::Record {
+            replicas,
+            is_restored,
+        } => json!({"job": "record", "replicas": replicas, "isRestored": is_restored}),
+    }
+}
+
 const fn code(error: &SyncError) -> &'static str {
     match error {
         SyncError::Unavailable { .. } => "unavailable",
         SyncError::Denied => "denied",
-        SyncError::ReadOnly => "readOnly",
+        SyncError::ReadOnly | SyncError::Withheld => "readOnly",
         SyncError::Deleted => "deleted",
         SyncError::WrongType => "wrongType",
         SyncError::TooLarge { .. } => "tooLarge",

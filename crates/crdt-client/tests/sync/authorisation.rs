@@ -86,13 +86,17 @@ async fn revoked_device_neither_sends_nor_receives_until_it_reconnects_with_acce
 }
 
 #[tokio::test]
-async fn upgrade_to_write_stores_a_refused_edit_and_a_downgrade_refuses_the_next() -> TestResult {
+async fn upgrade_to_write_uploads_a_refused_edit_only_on_request_and_a_downgrade_refuses_the_next()
+-> TestResult {
     let cluster = cluster(1).await;
     let server = Guarded::start(cluster.node(1), Access::Read);
     let note = device(&server.url, TOKEN).await?;
     assert_eq!(store(&note, "!").await, Err(SyncError::ReadOnly));
     server.grant.send((TOKEN, Access::Write))?;
-    until(|| note.status().is_stored).await;
+    until(|| note.status().error == Some(SyncError::Withheld)).await;
+    assert_eq!(read(cluster.node(1), NAME).await?, page(""));
+    note.upload_withheld();
+    note.stored().bounded().await?;
     assert!(!note.status().is_read_only && note.status().error.is_none());
     server.grant.send((TOKEN, Access::Read))?;
     until(|| note.status().is_read_only).await;

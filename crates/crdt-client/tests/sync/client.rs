@@ -1,47 +1,11 @@
 //! The client: offline work, its directory, and fail-over.
 
 use crdt::Document;
-use crdt::document::cluster::internal::Synced;
+use crdt::document::cluster::internal::{Backup, Synced};
 use crdt_client::{Client, Error, SyncError};
-use sha2::{Digest as _, Sha256};
 use std::fs;
-use std::path::PathBuf;
-use tempfile::TempDir;
 
 use crate::support::*;
-
-/// A directory, and a network that starts offline.
-struct Laptop {
-    directory: TempDir,
-    network: Proxy,
-}
-
-impl Laptop {
-    fn new() -> Self {
-        Self {
-            directory: tempfile::tempdir().unwrap(),
-            network: Proxy::offline(),
-        }
-    }
-
-    async fn start(&self) -> Result<Client, Error> {
-        Client::open(self.directory.path(), [&self.network.url], "write").await
-    }
-
-    /// Runs a client that appends to a note and closes. Returns the body.
-    async fn edit(&self, name: &str, text: &str) -> Result<String, Error> {
-        let client = self.start().await?;
-        let note = client.document(name).await?;
-        push(&note, text);
-        client.close().bounded().await?;
-        Ok(body(&note))
-    }
-
-    fn file(&self, name: &str, extension: &str) -> PathBuf {
-        let file = format!("{:x}.{extension}", Sha256::digest(name));
-        self.directory.path().join(file)
-    }
-}
 
 #[tokio::test]
 async fn offline_edit_survives_a_restart_and_merges_with_the_cluster() -> TestResult {
@@ -431,7 +395,7 @@ fn replacing_a_document_counts_beyond_its_unnoticed_edits() -> TestResult {
     for _ in 0..2 {
         synced.document.change(|it| it.body().push_str("!"));
         let (before, other) = (synced.edit_count(), Document::new()?);
-        synced.update(|document| *document = other);
+        synced.update(&mut Backup::default(), |document| *document = other);
         assert!(synced.edit_count() > before);
     }
     Ok(())

@@ -8,12 +8,17 @@
 mod authorisation;
 mod client;
 mod golden;
+mod keeping;
+mod many;
 mod mutation;
 mod operations;
 mod presence;
+mod renewal;
+mod restores;
 mod scenarios;
 mod server_code;
 mod support;
 mod timing;
+mod tls;
 mod trust;
 mod types;

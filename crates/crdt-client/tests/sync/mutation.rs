@@ -133,6 +133,7 @@ proptest! {
         for bytes in changes.chain([ping_damage.apply(&frame(0, &PING))]) {
             device.handle_frame(&bytes, 1);
             note.borrow_mut().document.change(|it| it.body().push_str("!"));
+            device.touch(NAME.into());
             let actions: Vec<Action> = std::iter::from_fn(|| device.poll(1)).take(100).collect();
             prop_assert!(actions.len() < 100);
         }

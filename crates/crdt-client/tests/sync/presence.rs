@@ -91,6 +91,7 @@ fn presence_that_changes_quickly_is_delayed_and_only_its_last_value_is_sent() ->
     let sent = |entry| Some(Action::Send(frame(1, &ToNode::Presence(entry)).into()));
     for (value, action) in [("a", sent(entry(1, Some("a")))), ("b", None), ("c", None)] {
         device.note.borrow_mut().set_presence(Some(value.into()))?;
+        device.device.touch(NAME.into());
         assert_eq!(device.device.poll(0), action);
     }
     assert_eq!(device.next_action(), sent(entry(2, Some("c"))));

@@ -1,6 +1,7 @@
 //! Document types, clusters, devices and waiting.
 
 mod edits;
+mod laptop;
 mod machines;
 mod network;
 
@@ -18,7 +19,10 @@ use std::time::Duration;
 use tokio::time;
 
 pub(crate) use edits::{RICH_EDITS, fill_template};
-pub(crate) use machines::{HEARTBEAT_MS, PING, TestCache, TestDevice, blank, delta, frame, opened};
+pub(crate) use laptop::Laptop;
+pub(crate) use machines::{
+    HEARTBEAT_MS, PING, Shared, TestCache, TestDevice, blank, delta, frame, opened,
+};
 pub(crate) use network::{Endpoint, Proxy, RawSocket, open_request};
 
 pub(crate) type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;

@@ -22,18 +22,94 @@ fn device_stays_connected_while_idle_and_leaves_after_three_missed_heartbeats() 
 }
 
 #[test]
-fn device_gives_up_on_a_connection_or_a_token_after_ten_seconds() {
-    for is_connected in [false, true] {
-        let mut device = TestDevice::online(1);
-        device.fail();
+fn device_gives_up_on_a_token_after_ten_seconds() {
+    let mut device = TestDevice::online(1);
+    device.fail();
+    let start_ms = device.now_ms;
+    device.deliver(CONNECTION, &PING);
+    assert_eq!(device.next_action(), Some(Action::FetchToken));
+    device.await_disconnect();
+    assert_eq!(device.now_ms - start_ms, 10_000);
+}
+
+#[test]
+fn device_tries_another_node_within_three_seconds_of_an_unanswered_request() {
+    let mut connecting = TestDevice::online(1);
+    connecting.fail();
+    let mut editing = TestDevice::online(1);
+    editing.now_ms += 5_000;
+    editing.push("!");
+    for mut device in [connecting, TestDevice::opening(1), editing] {
         let start_ms = device.now_ms;
-        if is_connected {
-            device.deliver(CONNECTION, &PING);
-            assert_eq!(device.next_action(), Some(Action::FetchToken));
-        }
-        while device.next_action().unwrap() != Action::Disconnect {}
-        assert_eq!(device.now_ms - start_ms, 10_000);
+        device.await_disconnect();
+        assert!(!device.note.borrow().status().is_online);
+        assert_matches!(device.next_action(), Some(Action::Connect(_)));
+        assert!((2_500..=3_000).contains(&(device.now_ms - start_ms)));
     }
+}
+
+#[test]
+fn device_that_keeps_typing_still_leaves_a_silent_node() {
+    let mut device = TestDevice::online(1);
+    while device.now_ms < 2_700 {
+        device.push("!");
+        device.now_ms += 100;
+    }
+    device.await_disconnect();
+    assert!(device.now_ms <= 3_000);
+}
+
+#[test]
+fn device_that_has_always_had_a_change_in_flight_still_leaves_a_silent_node() {
+    let mut device = TestDevice::online(1);
+    for number in 0..100 {
+        device.push(&page(""));
+        device.receive(&ToDevice::Stored(number));
+    }
+    device.await_disconnect();
+    assert!(device.now_ms <= 3_000);
+}
+
+#[test]
+fn device_waits_longer_after_each_silence_until_a_node_replies_quickly() {
+    let mut device = TestDevice::opening(1);
+    let wait = |device: &mut TestDevice| {
+        let start_ms = device.now_ms;
+        device.await_disconnect();
+        let seconds = (device.now_ms - start_ms) / 1_000;
+        assert_matches!(device.next_action(), Some(Action::Connect(_)));
+        device.ping();
+        seconds
+    };
+    assert_eq!([(); 5].map(|()| wait(&mut device)), [2, 5, 10, 20, 30]);
+    device.receive(&opened());
+    device.push("!");
+    assert_eq!(wait(&mut device), 2);
+}
+
+#[test]
+fn device_stays_with_a_busy_node_and_gives_a_long_upload_its_time() {
+    let mut device = TestDevice::online(1);
+    device.push("!");
+    for _ in 0..20 {
+        device.now_ms += 2_000;
+        assert_eq!(device.ping(), [ToNode::Pong]);
+    }
+    let start_ms = device.now_ms;
+    device.push(&letters(320_000));
+    device.await_disconnect();
+    assert!(device.now_ms - start_ms > 10_000);
+}
+
+#[test]
+fn device_that_was_suspended_reads_the_waiting_reply_before_it_leaves() {
+    let mut device = TestDevice::online(1);
+    device.push("!");
+    device.now_ms += 20_000;
+    assert_eq!(device.sent(), []);
+    device.receive(&ToDevice::Stored(1));
+    device.now_ms += 1_000;
+    assert_eq!(device.sent(), []);
 }
 
 #[tokio::test]
@@ -85,13 +161,31 @@ fn back_off_grows_across_connections_and_resets_only_after_a_sync() {
 }
 
 #[test]
-fn device_that_may_not_open_its_document_neither_asks_again_nor_reconnects() {
-    for error in [SyncError::Denied, SyncError::Deleted, SyncError::WrongType] {
+fn device_whose_document_cannot_be_served_neither_asks_again_nor_reconnects() {
+    for error in [SyncError::Deleted, SyncError::WrongType] {
         let mut device = TestDevice::opening(1);
         assert_eq!(device.receive(&ToDevice::Closed(error)), []);
         assert_sends_no_edit(&mut device);
         assert_eq!(device.fail(), None);
     }
+}
+
+#[test]
+fn denied_device_asks_again_at_once_and_then_ever_more_rarely() {
+    let (mut device, denied) = (TestDevice::opening(1), ToDevice::Closed(SyncError::Denied));
+    assert_matches!(&device.receive(&denied)[..], [ToNode::Open(_)]);
+    assert_eq!(device.note.borrow().synced(), None);
+    assert_eq!(device.receive(&denied), []);
+    assert_eq!(device.note.borrow().synced(), Some(Err(SyncError::Denied)));
+    let mut attempts = 0;
+    for _ in 0..360 {
+        device.now_ms += HEARTBEAT_MS;
+        if device.ping().len() > 1 {
+            attempts += 1;
+            device.receive(&denied);
+        }
+    }
+    assert!((14..=60).contains(&attempts), "{attempts}");
 }
 
 #[test]
@@ -140,6 +234,7 @@ fn unavailable_document_interrupts_an_online_one_ever_more_rarely() {
             Action::Connect(_) => device.deliver(CONNECTION, &PING),
             Action::FetchToken => device.device.handle_token("token"),
             Action::Send(frame) => decoder.push(&frame),
+            Action::Run(job) => panic!("a device without storage runs {job:?}"),
         }
         while let Some((channel, message)) = decoder.take(usize::MAX).unwrap() {
             match message {

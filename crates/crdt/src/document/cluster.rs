@@ -7,15 +7,21 @@
 //! `docs/internals/design/documents.md` describes the protocol.
 
 mod cache;
+mod company;
+mod connection;
 mod contents;
 mod device;
 mod error;
 mod link;
 mod outbox;
 mod presence;
+mod saving;
+mod shelf;
 mod status;
+mod storage;
 mod store;
 mod syncable;
+mod synced;
 mod wire;
 
 pub use error::SyncError;
@@ -27,11 +33,13 @@ pub use syncable::DocumentType;
 pub mod internal {
     pub use super::cache::{Cache, Member, Output};
     pub use super::contents::is_same_type;
-    pub use super::device::{Action, Device, Handle};
-    pub use super::link::Synced;
+    pub use super::device::{Action, Device};
     pub use super::presence::{Announcement, Entry};
+    pub use super::shelf::{Handle, Name};
+    pub use super::storage::{Job, Outcome};
     pub use super::store::{Operation, Reply, Request};
     pub use super::syncable::{SavedCopy, Syncable};
+    pub use super::synced::{Backup, Marks, Synced};
     pub use super::wire::{
         CONNECTION, Decoder, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, PROTOCOL, PROTOCOL_2,
         ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,

@@ -24,9 +24,13 @@ impl<T: Crdt + Serialize> Follower<T> {
         }
     }
 
+    pub(crate) fn follows(&self, document: &Document<T>) -> bool {
+        document.replica.id() == self.handle
+    }
+
     /// Returns the changes that this copy lacks, or `None` if `document` is another handle.
     pub(crate) fn missing(&self, document: &Document<T>) -> Option<Causal<T>> {
-        (document.replica.id() == self.handle).then(|| {
+        self.follows(document).then(|| {
             let logged = document.log.since(self.version, self.handle);
             logged.unwrap_or_else(|| document.replica.state().difference(&self.state))
         })

@@ -68,6 +68,24 @@ pub struct Document<T> {
     pub(super) links: Links,
     format: Format,
     pub(super) ancestry: Ancestry,
+    #[cfg(feature = "cluster")]
+    pub(super) templates: Templates,
+}
+
+/// The templates that were filled in through one handle.
+#[cfg(feature = "cluster")]
+#[derive(Debug, Default)]
+pub(super) struct Templates {
+    pub(super) digest: crate::Digest,
+    pub(super) renamed: Vec<Renamed>,
+}
+
+/// The ID of a template, and another ID that version 0.1.2 gave to it.
+#[cfg(feature = "cluster")]
+#[derive(Debug, PartialEq)]
+pub(super) struct Renamed {
+    pub(super) current: ReplicaId,
+    pub(super) earlier: ReplicaId,
 }
 
 #[cfg(feature = "getrandom")]
@@ -265,6 +283,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             links: Links::default(),
             format: Format::default(),
             ancestry: Ancestry::default(),
+            #[cfg(feature = "cluster")]
+            templates: Templates::default(),
         }
     }
 

@@ -1,7 +1,10 @@
 //! Initial content that several devices can write without duplicating it.
 
+use alloc::format;
+use alloc::string::String;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use twox_hash::XxHash3_64;
 
 use super::format::File;
@@ -20,9 +23,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Equal content gets equal dots (write IDs) on every device. If several devices fill a
     /// document from the same template, the merged document therefore contains the content only
     /// once, and a part that was deleted stays deleted. Different templates merge like concurrent
-    /// edits, so never change the template of existing documents. The JSON numbers `1.0` and `1`
-    /// make two templates different. JavaScript can write only `1`, so use that form in a template
-    /// that JavaScript code also fills.
+    /// edits, so never change the template of existing documents. A whole number such as `1.0` is
+    /// written as `1`, so Rust and JavaScript can share a template.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};
@@ -39,19 +41,95 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// [`DocumentError::View`] if `plain` does not fit `T`, and the errors of [`save`](Self::save).
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
-        let mut json = crate::traits::view::to_json(plain)?;
+        let mut written = crate::traits::view::to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
-        json.sort_all_objects();
-        let (document, format) = (ANY_DOCUMENT, self.format());
-        let written_by = |id| {
-            let mut writer = CausalReplica::<T>::new(document, ReplicaId(id));
-            let (result, state) = writer.change_returning(format, |edit| T::fill(edit, &json));
-            result.map(|()| state)
-        };
-        // The ID covers the events themselves, so that one dot never gets two meanings.
-        let state = &written_by(1)?;
-        let events = Format::Compact.encode::<File<Causal<T>>>(&File { document, state })?;
-        self.join(None, &written_by(XxHash3_64::oneshot(&events))?)
-            .map(drop)
+        written.sort_all_objects();
+        let json = with_floats(&written, whole_as_integer);
+        let current = self.template_id(&json)?;
+        // Version 0.1.2 kept `1.0` in Rust, and misread some numbers from JavaScript.
+        for form in [written, with_floats(&json, misread)] {
+            if form == json {
+                continue;
+            }
+            let earlier = self.template_id(&form)?;
+            if self.replica.state().context().last_counter(earlier) > 0 {
+                return self.add_template(&form, earlier);
+            }
+            #[cfg(feature = "cluster")]
+            {
+                let renamed = super::handle::Renamed { current, earlier };
+                self.templates.renamed.retain(|it| *it != renamed);
+                self.templates.renamed.push(renamed);
+            }
+        }
+        self.add_template(&json, current)
     }
+
+    fn add_template(&mut self, json: &Value, writer: ReplicaId) -> Result<(), DocumentError> {
+        let template = self.template(json, writer)?;
+        self.join(None, &template)?;
+        #[cfg(feature = "cluster")]
+        crate::Lattice::join(&mut self.templates.digest, &template.digest());
+        Ok(())
+    }
+
+    fn template(&self, json: &Value, writer: ReplicaId) -> Result<Causal<T>, DocumentError> {
+        let mut writer = CausalReplica::<T>::new(ANY_DOCUMENT, writer);
+        let (result, state) = writer.change_returning(self.format(), |edit| T::fill(edit, json));
+        result?;
+        Ok(state)
+    }
+
+    /// The ID covers the events themselves, so that one dot never gets two meanings.
+    fn template_id(&self, json: &Value) -> Result<ReplicaId, DocumentError> {
+        let file = File {
+            document: ANY_DOCUMENT,
+            state: &self.template(json, ReplicaId(1))?,
+        };
+        let events = Format::Compact.encode::<File<Causal<T>>>(&file)?;
+        Ok(ReplicaId(XxHash3_64::oneshot(&events)))
+    }
+}
+
+fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
+    match json {
+        Value::Array(items) => items.iter().map(|it| with_floats(it, convert)).collect(),
+        Value::Object(fields) => {
+            let field = |(key, it): (&String, _)| (key.clone(), with_floats(it, convert));
+            Value::Object(fields.iter().map(field).collect())
+        }
+        _ => json
+            .as_f64()
+            .filter(|_| json.is_f64())
+            .map_or_else(|| json.clone(), convert),
+    }
+}
+
+/// Writes a number as JavaScript does.
+fn whole_as_integer(number: f64) -> Value {
+    let whole = number as i64;
+    if whole as f64 == number && whole.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS {
+        return whole.into();
+    }
+    number.into()
+}
+
+/// Reads a number's digits as `serde_json` does without its feature `float_roundtrip`: it rounds
+/// them to a float, and then scales that by a power of ten.
+fn misread(number: f64) -> Value {
+    let read = || {
+        let text = format!("{number:e}");
+        let (digits, exponent) = text.split_once('e')?;
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let exponent = exponent.parse::<i32>().ok()? - fraction.len() as i32;
+        let digits = format!("{whole}{fraction}").parse::<i64>().ok()? as f64;
+        let scale: f64 = format!("1e{}", exponent.abs()).parse().ok()?;
+        let scaled = if exponent < 0 {
+            digits / scale
+        } else {
+            digits * scale
+        };
+        scaled.is_normal().then_some(scaled)
+    };
+    read().unwrap_or(number).into()
 }

@@ -182,12 +182,15 @@ const FAULT_PATHS: [&str; 6] = [
 ];
 
 /// The paths of devices and caches.
-pub(super) const DOCUMENT_PATHS: [&str; 11] = [
+pub(super) const DOCUMENT_PATHS: [&str; 14] = [
     "stored edits of devices",
     "stored edits of servers",
     "read-only edits refused",
     "fail-overs of devices",
     "devices restarted",
+    "stalled sync servers",
+    "restores noticed by devices",
+    "withheld edits of new writers",
     "devices gone once stored",
     "uploads of saved copies",
     "failed caches",

@@ -40,7 +40,7 @@ pub(crate) struct TestDevice {
     channel: u64,
 }
 
-pub(crate) struct Shared(Rc<RefCell<Synced<dyn Syncable>>>);
+pub(crate) struct Shared(pub(crate) Rc<RefCell<Synced<dyn Syncable>>>);
 
 impl TestCache {
     pub(crate) fn new(chunks: Vec<Bytes>) -> Self {
@@ -102,7 +102,7 @@ impl TestDevice {
     pub(crate) fn opening(random: u64) -> Self {
         let note = Synced::new(NAME, blank(random), None).unwrap();
         let mut this = Self {
-            device: Device::new(random),
+            device: Device::new(random, false),
             note: Rc::new(RefCell::new(note)),
             now_ms: 0,
             channel: 0,
@@ -123,8 +123,7 @@ impl TestDevice {
     /// Starts to sync a further note.
     pub(crate) fn add(&mut self, name: &str) {
         let note = Synced::new(name, blank::<RichNote>(99), None).unwrap();
-        self.device
-            .insert(name, Shared(Rc::new(RefCell::new(note))));
+        self.device.insert(name, Shared::new(note));
     }
 
     pub(crate) fn deliver(&mut self, channel: u64, message: &ToDevice) {
@@ -147,6 +146,7 @@ impl TestDevice {
     /// Appends to the body, and returns the device's messages.
     pub(crate) fn push(&mut self, text: &str) -> Vec<ToNode> {
         (self.note.borrow_mut().document).change(|it| it.body().push_str(text));
+        self.device.touch(NAME.into());
         self.sent()
     }
 
@@ -159,6 +159,10 @@ impl TestDevice {
             self.now_ms = self.now_ms.max(self.device.deadline()?);
         }
         panic!("the device wakes up without acting");
+    }
+
+    pub(crate) fn await_disconnect(&mut self) {
+        while self.next_action().unwrap() != Action::Disconnect {}
     }
 
     /// Ends the connection. Returns the pause before the next attempt, and that attempt's node.
@@ -176,7 +180,8 @@ impl TestDevice {
         }
     }
 
-    fn sent(&mut self) -> Vec<ToNode> {
+    /// Returns the device's messages.
+    pub(crate) fn sent(&mut self) -> Vec<ToNode> {
         let (mut decoder, mut sent) = (Decoder::default(), Vec::new());
         while let Some(action) = self.device.poll(self.now_ms) {
             match action {
@@ -190,6 +195,12 @@ impl TestDevice {
             sent.push(message);
         }
         sent
+    }
+}
+
+impl Shared {
+    pub(crate) fn new(synced: Synced<impl Syncable + 'static>) -> Self {
+        Self(Rc::new(RefCell::new(synced)))
     }
 }
 

@@ -1,29 +1,25 @@
-//! A device's connection to a cluster: heartbeats, back-off, fail-over and tokens.
+//! A device's policy: when to connect, open, save, upload, retry and change node.
 
-use alloc::collections::{BTreeMap, VecDeque};
-use alloc::string::String;
+use alloc::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use core::fmt::Display;
 use core::mem;
 
 use super::SyncError;
-use super::link::{Stage, Synced};
+use super::connection::{Connection, FIRST_PATIENCE_MS, Timeout};
+use super::link::Stage;
 use super::outbox::Outbox;
-use super::syncable::Syncable;
-use super::wire::{CONNECTION, Decoder, MAX_FRAME_BYTES, MISSED_HEARTBEATS, ToDevice, ToNode};
+use super::saving::Saver;
+use super::shelf::{Care, Handle, Name, Queue, Shelf};
+use super::storage::{Job, Outcome, Storage};
+use super::wire::{CONNECTION, MAX_FRAME_BYTES, MISSED_HEARTBEATS, ToDevice, ToNode};
 use crate::document::MAX_DOCUMENT_BYTES;
-
-/// The time limit for connecting, and for fetching a token.
-const TIMEOUT_MS: u64 = 10_000;
 
 /// The most documents that are opened at once. More could overflow the node's output queue.
 const MAX_OPENING: usize = 4;
 
-/// A shared reference to a document, such as an `Rc<RefCell<_>>`.
-pub trait Handle {
-    /// Calls `access` with the document.
-    fn with<R>(&self, access: impl FnOnce(&mut Synced<dyn Syncable>) -> R) -> R;
-}
+/// The longest time for which a closing device without storage waits for confirmations.
+const CLOSING_MS: u64 = 3_000;
 
 /// A task for the driver of a [`Device`].
 #[derive(Debug, PartialEq, Eq)]
@@ -37,58 +33,69 @@ pub enum Action {
     FetchToken,
     /// Send this frame.
     Send(Bytes),
+    /// Run this job on the storage, and call [`Device::handle_outcome`].
+    Run(Job),
 }
 
-/// The client's state machine, which syncs documents with any node of a cluster. All times in its
-/// methods are milliseconds of a monotonic clock.
+/// The client's state machine, which keeps documents in a storage and syncs them with any node of a
+/// cluster. All times in its methods are milliseconds of a monotonic clock.
 ///
-/// Call [`poll`](Self::poll) until it returns `None` after each call that changes the device, after
-/// each edit of a document, and at the [`deadline`](Self::deadline).
+/// Call [`poll`](Self::poll) until it returns `None` after each call that changes the device, and at
+/// the [`deadline`](Self::deadline). Then call [`take_changed`](Self::take_changed).
 #[derive(Debug)]
 pub struct Device<H> {
-    documents: BTreeMap<String, H>,
+    shelf: Shelf<H>,
+    touched: BTreeSet<Name>,
+    storage: Storage,
     connection: Option<Connection>,
     /// The index of the node of the next attempt, and the earliest time for it.
     node: u32,
     connect_ms: u64,
     failures: u32,
-    outbox: Outbox,
+    patience_ms: u64,
+    /// Set by `close`: the time until which the device waits for confirmations.
+    closing_ms: Option<u64>,
     actions: VecDeque<Action>,
     deadline_ms: Option<u64>,
-}
-
-#[derive(Debug, Default)]
-struct Connection {
-    decoder: Decoder,
-    heard_ms: u64,
-    answered_ms: u64,
-    /// The longest silence. `None` until the node's first heartbeat.
-    timeout_ms: Option<u64>,
-    token_deadline_ms: Option<u64>,
 }
 
 impl<H: Handle> Device<H> {
     /// Creates a device without documents. The random number `random` selects the node that the
     /// device tries first, and seeds the jitter of its retry delays.
-    pub fn new(random: u64) -> Self {
+    pub fn new(random: u64, has_storage: bool) -> Self {
         Self {
-            documents: BTreeMap::new(),
+            shelf: Shelf::new(Outbox {
+                random,
+                ..Outbox::default()
+            }),
+            touched: BTreeSet::new(),
+            storage: Storage::new(has_storage),
             connection: None,
             node: random as u32,
             connect_ms: 0,
             failures: 0,
-            outbox: Outbox {
-                random,
-                ..Outbox::default()
-            },
+            patience_ms: FIRST_PATIENCE_MS,
+            closing_ms: None,
             actions: VecDeque::new(),
             deadline_ms: None,
         }
     }
 
-    /// Returns the documents by name.
-    pub const fn documents(&self) -> &BTreeMap<String, H> {
-        &self.documents
+    /// Returns a document in memory, which may be the saved copy that an upload sends.
+    pub fn get(&self, name: &str) -> Option<&H> {
+        Some(&self.shelf.documents.get(name)?.handle)
+    }
+
+    /// Returns all documents in memory.
+    pub fn documents(&self) -> impl Iterator<Item = (&Name, &H)> {
+        let all = self.shelf.documents.iter();
+        all.map(|(name, kept)| (name, &kept.handle))
+    }
+
+    /// Returns whether the application has a handle of this document.
+    pub fn is_in_use(&self, name: &str) -> bool {
+        let kept = self.shelf.documents.get(name);
+        kept.is_some_and(|it| it.care.users > 0)
     }
 
     /// Returns the time at which to call [`poll`](Self::poll) even if no input has arrived.
@@ -96,66 +103,140 @@ impl<H: Handle> Device<H> {
         self.deadline_ms
     }
 
-    /// Starts to sync a document, in place of any other with its name.
-    pub fn insert(&mut self, name: &str, document: H) {
-        self.remove(name);
-        self.documents.insert(name.into(), document);
+    /// Returns whether the work after [`close`](Self::close) is over.
+    pub fn is_closed(&self) -> bool {
+        let Some(closing_ms) = self.closing_ms else {
+            return false;
+        };
+        let is_reachable = self.connection.is_some() || self.failures == 0;
+        let may_be_confirmed =
+            |(_, document): (_, &H)| document.with(|it| it.stored(it.edit_count()).is_none());
+        let waits = self.shelf.outbox.now_ms < closing_ms
+            && is_reachable
+            && self.documents().any(may_be_confirmed);
+        !waits && self.storage.job.is_none() && self.shelf.len(Queue::Unsaved) == 0
     }
 
-    /// Stops syncing a document. Its unconfirmed edits may never arrive.
-    pub fn remove(&mut self, name: &str) {
-        let Some(removed) = self.documents.remove(name) else {
-            return;
+    /// Starts to sync a document for its first user, in place of any other with its name.
+    pub fn insert(&mut self, name: &str, document: H) {
+        let care = Care {
+            users: 1,
+            is_upload: false,
+            saver: Saver::new(self.storage.is_active),
         };
-        removed.with(|it| {
-            it.link.close(&mut self.outbox);
-            it.link.disconnect(None);
+        self.storage.cancel_upload(name);
+        self.shelf.insert(name, document, care);
+    }
+
+    /// Adds a user to a document, and lets the document try again if the cluster has refused it.
+    /// Returns `None` if the driver must load and [`insert`](Self::insert) the document.
+    pub fn acquire(&mut self, name: &str) -> Option<&H> {
+        let kept = self.shelf.documents.get_mut(name);
+        let kept = kept.filter(|it| !it.care.is_upload)?;
+        kept.care.users += 1;
+        kept.handle.with(|it| it.retry());
+        self.touched.insert(name.into());
+        Some(&kept.handle)
+    }
+
+    /// Removes a user. The device drops a document without users once its edits are safe.
+    pub fn release(&mut self, name: &str) {
+        self.shelf.visit(name, |it, care, outbox| {
+            care.users = care.users.saturating_sub(1);
+            if care.users == 0 {
+                it.link.company.set_own(None);
+            }
+            // An online document is about to be stored, and needs no costly last save.
+            if care.users == 0 && !it.link.is_open() {
+                care.saver.finish(it, outbox.now_ms);
+            }
         });
+    }
+
+    /// Drops a document at once. Its unsaved edits are lost.
+    pub fn remove(&mut self, name: &str) {
+        self.storage.cancel_upload(name);
+        self.shelf.remove(name);
+    }
+
+    /// Notes that the application has changed a document or the state of its sync.
+    pub fn touch(&mut self, name: Name) {
+        self.touched.insert(name);
+    }
+
+    /// Takes the names of the documents whose revision has changed, or that the device has dropped.
+    pub fn take_changed(&mut self) -> BTreeSet<Name> {
+        mem::take(&mut self.shelf.changed)
     }
 
     /// Drops the connection and reconnects without a back-off delay. The device also tries again to
     /// open the documents that were closed with a permanent error.
     pub fn reconnect(&mut self) {
         self.disconnect(None);
-        self.each(|it, _| it.retry());
+        self.shelf.visit_all(|it, _| it.retry());
+        self.storage.needs_list = true;
+        self.storage.is_in_doubt = true;
         self.connect_ms = 0;
+    }
+
+    /// Saves each document for the last time. A device without storage instead gives a reachable
+    /// node a moment to confirm the edits. Poll until [`is_closed`](Self::is_closed).
+    pub fn close(&mut self, now_ms: u64) {
+        if self.closing_ms.is_some() {
+            return;
+        }
+        self.shelf.outbox.now_ms = now_ms;
+        let has_storage = mem::take(&mut self.storage.is_active);
+        self.closing_ms = Some(if has_storage { 0 } else { now_ms + CLOSING_MS });
+        self.shelf.visit_all(|it, care| {
+            care.saver.finish(it, now_ms);
+            care.saver.is_active = false;
+        });
+    }
+
+    /// Notes that the storage is gone for good.
+    pub fn lose_storage(&mut self) {
+        self.storage.is_active = false;
+        self.shelf
+            .visit_all(|_, care| care.saver = Saver::new(false));
+    }
+
+    /// Notes that another client of the storage, such as a browser tab, has changed a document.
+    pub fn handle_storage_change(&mut self, name: &str, now_ms: u64) {
+        let is_open = self.shelf.visit(name, |_, care, _| {
+            care.saver.request(now_ms);
+            !care.is_upload
+        });
+        if is_open != Some(true) {
+            self.remove(name);
+            self.storage.upload_later(name, now_ms);
+        }
+    }
+
+    /// Handles the end of the job that [`Action::Run`] has started.
+    pub fn handle_outcome(&mut self, outcome: Outcome<H>, now_ms: u64) {
+        self.shelf.outbox.now_ms = now_ms;
+        self.storage.end_job(outcome, &mut self.shelf);
     }
 
     /// Handles a frame from the node.
     pub fn handle_frame(&mut self, frame: &[u8], now_ms: u64) {
-        self.outbox.now_ms = now_ms;
+        self.shelf.outbox.now_ms = now_ms;
         if let Some(connection) = &mut self.connection {
-            connection.heard_ms = now_ms;
+            connection.hear(now_ms);
             connection.decoder.push(frame);
             // During a long transfer, the node's heartbeat waits behind the data.
             let is_overdue = |timeout_ms| now_ms >= connection.answered_ms + timeout_ms / 2;
             if connection.timeout_ms.is_some_and(is_overdue) {
                 connection.answered_ms = now_ms;
-                self.outbox.send(CONNECTION, &ToNode::Pong);
+                self.shelf.outbox.send(CONNECTION, &ToNode::Pong);
             }
         }
         while let Some(connection) = &mut self.connection {
             match connection.decoder.take(MAX_DOCUMENT_BYTES) {
                 Ok(None) => return,
-                Ok(Some((CONNECTION, ToDevice::Closed(error)))) | Err(error) => {
-                    self.disconnect(Some(&error));
-                }
-                Ok(Some((
-                    _,
-                    ToDevice::Ping {
-                        interval_ms,
-                        max_document_bytes,
-                    },
-                ))) => {
-                    let timeout_ms = interval_ms.saturating_mul(MISSED_HEARTBEATS.into());
-                    connection.answered_ms = now_ms;
-                    if connection.timeout_ms.replace(timeout_ms).is_none() {
-                        self.each(|it, _| it.retry());
-                    }
-                    self.outbox.max_document_bytes = max_document_bytes as usize;
-                    self.outbox.send(CONNECTION, &ToNode::Pong);
-                }
-                Ok(Some((channel, message))) => self.deliver(channel, message),
+                Ok(Some((channel, message))) => self.receive(channel, message),
+                Err(error) => self.disconnect(Some(&error)),
             }
         }
     }
@@ -163,54 +244,121 @@ impl<H: Handle> Device<H> {
     /// Handles the token that [`Action::FetchToken`] asked for.
     pub fn handle_token(&mut self, token: &str) {
         let connection = self.connection.as_mut();
-        if connection.is_some_and(|it| it.token_deadline_ms.take().is_some()) {
-            self.each(|it, _| {
-                if it.link.stage == Stage::Closed {
-                    it.link.stage = Stage::Queued(token.into());
-                }
-            });
+        let Some(connection) = connection.filter(|it| it.fetch_ms.is_some()) else {
+            return;
+        };
+        connection.fetch_ms = None;
+        connection.token = token.into();
+        while let Some((_, name)) = self.shelf.first(Queue::Closed) {
+            self.shelf
+                .visit(&name, |it, _, _| it.link.stage = Stage::Queued);
         }
     }
 
     /// Handles the end of the connection, or a failure to connect or to get an access token.
     pub fn handle_failure(&mut self, reason: impl Display, now_ms: u64) {
-        self.outbox.now_ms = now_ms;
+        self.shelf.outbox.now_ms = now_ms;
         self.disconnect(Some(&SyncError::unavailable(reason)));
     }
 
     /// Returns the next task for the driver.
     pub fn poll(&mut self, now_ms: u64) -> Option<Action> {
         if self.actions.is_empty() {
-            self.outbox.now_ms = now_ms;
-            self.deadline_ms = match self.connection {
+            self.shelf.outbox.now_ms = now_ms;
+            self.review();
+            let network_ms = match self.connection {
                 Some(_) => self.advance(),
                 None => self.connect(),
             };
-            let mut stream = Bytes::from(mem::take(&mut self.outbox.stream));
-            while !stream.is_empty() {
-                let frame = stream.split_to(stream.len().min(MAX_FRAME_BYTES));
-                self.actions.push_back(Action::Send(frame));
-            }
+            let job = self.storage.start_job(&mut self.shelf);
+            self.actions.extend(job.map(Action::Run));
+            let deadlines = [
+                network_ms,
+                self.shelf.first(Queue::Timer).map(|(at_ms, _)| at_ms),
+                self.storage.deadline(&self.shelf),
+                self.closing_ms.filter(|at_ms| *at_ms > now_ms),
+            ];
+            self.deadline_ms = deadlines.into_iter().flatten().min();
         }
         self.actions.pop_front()
     }
 
-    fn deliver(&mut self, channel: u64, message: ToDevice) {
-        let mut all = self.documents.values();
-        if let Some(document) = all.find(|it| it.with(|it| it.link.channel == channel))
-            && document.with(|it| it.receive(message, &mut self.outbox))
+    fn receive(&mut self, channel: u64, message: ToDevice) {
+        let Some(connection) = &mut self.connection else {
+            return;
+        };
+        let outbox = &mut self.shelf.outbox;
+        match message {
+            ToDevice::Closed(error) if channel == CONNECTION => {
+                // A node that ends an unused connection gives no cause for a new one.
+                let was_in_doubt = self.storage.is_in_doubt;
+                self.disconnect(Some(&error));
+                self.storage.is_in_doubt = was_in_doubt;
+            }
+            ToDevice::Replicas(replicas) => self.storage.note_replicas(replicas),
+            ToDevice::Ping {
+                interval_ms,
+                max_document_bytes,
+            } => {
+                connection.answered_ms = outbox.now_ms;
+                outbox.max_document_bytes = max_document_bytes as usize;
+                outbox.send(CONNECTION, &ToNode::Pong);
+                let timeout_ms = interval_ms.saturating_mul(MISSED_HEARTBEATS.into());
+                if connection.timeout_ms.replace(timeout_ms).is_none() {
+                    self.shelf.visit_all(|it, _| it.retry());
+                }
+            }
+            message => {
+                if let ToDevice::Closed(SyncError::TooManyDocuments { limit }) = message {
+                    connection.capacity = limit.try_into().ok();
+                }
+                let Some(name) = self.shelf.with_channel(channel) else {
+                    return;
+                };
+                let shelf = &mut self.shelf;
+                if shelf.visit(&name, |it, _, outbox| it.receive(message, outbox)) == Some(true) {
+                    self.failures = 0;
+                }
+            }
+        }
+    }
+
+    /// Attends to the documents that were touched or have reached their deadline.
+    fn review(&mut self) {
+        for name in mem::take(&mut self.touched) {
+            self.shelf.visit(&name, |_, _, _| ());
+        }
+        let now_ms = self.shelf.outbox.now_ms;
+        let is_any_online = self.shelf.len(Queue::Channel) > self.shelf.len(Queue::Opening);
+        let mut moves = false;
+        while let Some((at_ms, name)) = self.shelf.first(Queue::Timer)
+            && at_ms <= now_ms
         {
-            self.failures = 0;
+            self.shelf.visit(&name, |it, _, _| {
+                let link = &mut it.link;
+                if !link.is_open() && link.deadline().is_some_and(|at_ms| at_ms <= now_ms) {
+                    moves |= link.wants_other_node(is_any_online);
+                    link.stage = Stage::Closed;
+                }
+            });
+        }
+        if moves {
+            // The document has had its pause.
+            self.disconnect(None);
+            self.connect_ms = now_ms;
         }
     }
 
     /// Connects if that is needed and due. Returns the next deadline.
     fn connect(&mut self) -> Option<u64> {
-        if self.count(&Stage::Closed) == 0 {
+        let now_ms = self.shelf.outbox.now_ms;
+        let is_too_late = self.closing_ms.is_some_and(|at_ms| at_ms <= now_ms);
+        let is_needed = self.shelf.len(Queue::Closed) > 0 || self.storage.needs_report();
+        if !is_needed || is_too_late {
             return None;
         }
-        if self.outbox.now_ms >= self.connect_ms {
-            self.connection.insert(Connection::default()).heard_ms = self.outbox.now_ms;
+        if now_ms >= self.connect_ms {
+            self.connection.insert(Connection::default()).hear(now_ms);
             self.actions.push_back(Action::Connect(self.node));
             self.node = self.node.wrapping_add(1);
         }
@@ -219,70 +367,76 @@ impl<H: Handle> Device<H> {
 
     /// Does what is due on a connection. Returns the next deadline.
     fn advance(&mut self) -> Option<u64> {
-        let (now_ms, mut opening) = (self.outbox.now_ms, self.count(&Stage::Opening));
-        let (mut review_ms, mut moves) = (u64::MAX, false);
-        let is_any_online = self
-            .documents
-            .values()
-            .any(|it| it.with(|it| it.link.is_online()));
-        self.each(|it, outbox| match &mut it.link.stage {
-            Stage::Queued(token) if opening < MAX_OPENING => {
-                let token = mem::take(token);
-                it.open(token, outbox);
-                opening += usize::from(it.link.has_channel());
-            }
-            Stage::Failed { retry_ms } if now_ms < *retry_ms => {
-                review_ms = review_ms.min(*retry_ms);
-            }
-            Stage::Failed { .. } => {
-                moves |= it.link.wants_other_node(is_any_online);
-                it.link.stage = Stage::Closed;
-            }
-            _ => review_ms = review_ms.min(it.advance(outbox).unwrap_or(u64::MAX)),
-        });
-        let needs_token = self.count(&Stage::Closed) > 0;
         let connection = self.connection.as_mut()?;
-        if needs_token && connection.timeout_ms.is_some() && connection.token_deadline_ms.is_none()
-        {
-            connection.token_deadline_ms = Some(now_ms + TIMEOUT_MS);
+        let shelf = &mut self.shelf;
+        let now_ms = shelf.outbox.now_ms;
+        open_documents(shelf, connection);
+        let is_greeted = connection.timeout_ms.is_some();
+        if shelf.len(Queue::Closed) > 0 && is_greeted && connection.fetch_ms.is_none() {
+            connection.fetch_ms = Some(now_ms);
             self.actions.push_back(Action::FetchToken);
         }
-        let timeout_ms = connection.timeout_ms.unwrap_or(TIMEOUT_MS);
-        let silent_ms = connection.heard_ms.saturating_add(timeout_ms);
-        let token_ms = connection.token_deadline_ms.unwrap_or(u64::MAX);
-        if now_ms >= silent_ms {
-            self.handle_failure(
-                format_args!("the node was silent for {timeout_ms} ms"),
-                now_ms,
-            );
-        } else if now_ms >= token_ms {
-            self.handle_failure(format_args!("no token came within {TIMEOUT_MS} ms"), now_ms);
-        } else if moves {
-            // The document has had its pause.
-            self.disconnect(None);
-            self.connect_ms = now_ms;
+        let mut stream = Bytes::from(mem::take(&mut shelf.outbox.stream));
+        if connection.note_requests(shelf.len(Queue::Awaited) > 0, stream.len(), now_ms) {
+            self.patience_ms = FIRST_PATIENCE_MS;
         }
-        Some(review_ms.min(silent_ms).min(token_ms))
+        while !stream.is_empty() {
+            let frame = stream.split_to(stream.len().min(MAX_FRAME_BYTES));
+            self.actions.push_back(Action::Send(frame));
+        }
+        match connection.check(self.patience_ms, now_ms) {
+            Ok(next_ms) => return Some(next_ms),
+            Err(Timeout::Expired(error)) => self.disconnect(Some(&error)),
+            Err(Timeout::Stalled(error)) => {
+                self.disconnect(Some(&error));
+                self.patience_ms = self.patience_ms.saturating_mul(2);
+                // The silence was the pause.
+                self.connect_ms = now_ms;
+            }
+        }
+        None
     }
 
     fn disconnect(&mut self, error: Option<&SyncError>) {
         if self.connection.take().is_some() {
-            self.outbox.stream.clear();
-            self.actions = [Action::Disconnect].into();
-            self.connect_ms = self.outbox.back_off(&mut self.failures);
-            self.each(|it, _| it.link.disconnect(error));
+            self.storage.is_in_doubt = true;
+            self.actions.retain(|it| matches!(it, Action::Run(_)));
+            self.actions.push_front(Action::Disconnect);
+            self.connect_ms = self.shelf.outbox.back_off(&mut self.failures);
+            self.shelf.visit_all(|it, _| it.link.disconnect(error));
+            self.shelf.outbox.stream.clear();
         }
     }
+}
 
-    fn count(&self, stage: &Stage) -> usize {
-        let all = self.documents.values();
-        all.filter(|it| it.with(|it| it.link.stage == *stage))
-            .count()
-    }
-
-    fn each(&mut self, mut visit: impl FnMut(&mut Synced<dyn Syncable>, &mut Outbox)) {
-        for document in self.documents.values() {
-            document.with(|it| visit(it, &mut self.outbox));
+/// Opens the queued documents. On a full connection, a document with work takes the place of the
+/// one that has been idle for longest, and the others wait for a free place.
+fn open_documents<H: Handle>(shelf: &mut Shelf<H>, connection: &Connection) {
+    let capacity = connection.capacity.unwrap_or(usize::MAX);
+    let park = |shelf: &mut Shelf<H>, name: &str| {
+        let error = Some(SyncError::too_many_documents(capacity));
+        shelf.visit(name, |it, _, outbox| {
+            it.link.close(Stage::Parked, error, outbox);
+        });
+    };
+    while shelf.len(Queue::Opening) < MAX_OPENING
+        && let Some((rank, name)) = shelf.first(Queue::Queued)
+    {
+        let is_renewing = shelf.visit(&name, |it, _, _| it.link.has_channel) == Some(true);
+        if !is_renewing && shelf.len(Queue::Channel) >= capacity {
+            match shelf.first(Queue::Idle) {
+                Some((_, idle)) if rank == 0 => park(shelf, &idle),
+                _ => park(shelf, &name),
+            }
+            continue;
         }
+        shelf.visit(&name, |it, _, outbox| it.open(&connection.token, outbox));
+    }
+    let is_none_ahead = shelf.len(Queue::Closed) + shelf.len(Queue::Queued) == 0;
+    if let Some((rank, name)) = shelf.first(Queue::Parked)
+        && is_none_ahead
+        && (shelf.len(Queue::Channel) < capacity || (rank == 0 && shelf.len(Queue::Idle) > 0))
+    {
+        shelf.visit(&name, |it, _, _| it.link.stage = Stage::Closed);
     }
 }

@@ -21,8 +21,8 @@ pub enum SyncError {
         /// The cause of the latest failure.
         reason: String,
     },
-    /// The device's access token does not permit opening the document. The device tries to open the
-    /// document again on its next connection.
+    /// The device's access token does not permit opening the document. The device asks again with a
+    /// fresh token, after pauses that grow to four minutes, and on its next connection.
     #[error("the token gives no access to the document; reconnect with another token")]
     Denied,
     /// The device has local changes, but its access token permits only reading. The device keeps
@@ -49,7 +49,8 @@ pub enum SyncError {
         /// The limit in bytes.
         limit: u64,
     },
-    /// The connection has too many open documents. The device keeps trying.
+    /// The connection has too many open documents. The document opens when another one closes, or
+    /// when it has an edit to upload.
     #[error("a connection can have at most {limit} open documents; close one")]
     #[non_exhaustive]
     TooManyDocuments {
@@ -76,6 +77,14 @@ pub enum SyncError {
         /// The error of decoding the data.
         reason: String,
     },
+    /// The device has write access now, but has changes that were made or refused while it could
+    /// only read. They and all later changes stay on the device until the application calls
+    /// `upload_withheld`. The device keeps receiving the changes of others.
+    #[error(
+        "changes from a time without write access stay on this device; upload the withheld \
+         changes, or forget the local copy"
+    )]
+    Withheld,
 }
 
 // The other crates of this project cannot construct the variants.

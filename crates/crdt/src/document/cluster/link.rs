@@ -6,69 +6,72 @@
 //! change.** The first change on a channel answers the node's digest, and each later one has all
 //! local edits since. After a refusal, only a new channel carries changes again.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use bytes::Bytes;
 use core::mem;
 
+use super::SyncError;
+use super::company::Company;
 use super::outbox::Outbox;
-use super::presence::{Entry, MAX_PRESENCE_BYTES};
 use super::syncable::{Syncable, Version};
-use super::wire::{Open, ToDevice, ToNode, check_name, object_id};
-use super::{DocumentType, Status, SyncError};
-use crate::causal::{Digest, ReplicaId};
-use crate::document::{Document, DocumentError};
+use super::synced::{Marks, Synced};
+use super::wire::{Open, ToDevice, ToNode};
+use crate::causal::Digest;
+use crate::document::DocumentError;
 
 /// The most changes that wait for the node. Further edits are joined into one change.
 const MAX_UNCONFIRMED: usize = 16;
 
-/// The least time between two messages with presence, so that they cannot crowd out the edits.
-const PRESENCE_INTERVAL_MS: u64 = 30;
-
-/// A document together with the state of its sync with the cluster. After editing the document,
-/// call `poll` on the `Device` that syncs it, so that the edits are sent.
-#[derive(Debug)]
-pub struct Synced<D: ?Sized> {
-    pub(super) link: Link,
-    /// The document, which must have the compact format.
-    pub document: D,
-}
+/// The longest pause before a device that was denied access asks again.
+const DENIED_PAUSE_MS: u64 = 256_000;
 
 #[derive(Debug)]
 pub(super) struct Link {
-    name: String,
+    pub(super) name: String,
     pub(super) stage: Stage,
+    /// The latest channel, the latest one that has opened, and the first that satisfies a refresh.
     pub(super) channel: u64,
+    pub(super) opened_channel: u64,
+    pub(super) wanted_channel: u64,
+    /// Whether the node may count `channel` towards its limit.
+    pub(super) has_channel: bool,
+    /// Whether a new channel is about to replace an open one. The application sees no interruption.
+    is_renewing: bool,
     /// The document's version when `edits` was last brought up to date.
-    noticed: Version,
+    pub(super) noticed: Version,
+    noticed_templates: u64,
     /// Counts local edits. A change has this count as its number.
-    edits: u64,
-    stored: u64,
+    pub(super) edits: u64,
+    /// The numbers of the latest confirmed change, and of the latest refused one.
+    pub(super) stored: u64,
+    pub(super) refused: u64,
     /// The numbers of the changes that the node has neither confirmed nor refused.
-    unconfirmed: VecDeque<u64>,
+    pub(super) unconfirmed: VecDeque<u64>,
     /// Counts the messages and the changes of the stage that may concern the application.
-    events: u64,
-    is_loaded: bool,
-    is_read_only: bool,
-    error: Option<SyncError>,
+    pub(super) events: u64,
+    pub(super) is_loaded: bool,
+    pub(super) is_read_only: bool,
+    /// Whether an unconfirmed edit was made or refused while the device could only read.
+    pub(super) is_withheld: bool,
+    pub(super) error: Option<SyncError>,
     /// The error of a delta from the node. Later deltas would leave a gap, so they are dropped.
-    unreadable: Option<SyncError>,
+    pub(super) unreadable: Option<SyncError>,
     /// Whether the copy takes changes, which a saved file does not.
     is_watching: bool,
-    failures: u32,
-    presence: Entry,
-    is_presence_due: bool,
-    /// The earliest time for the next presence.
-    presence_ms: u64,
-    others: BTreeMap<u64, Bytes>,
+    pub(super) failures: u32,
+    pub(super) denials: u32,
+    pub(super) company: Company,
 }
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Stage {
     /// Waits for a connection and a fresh token.
     Closed,
-    /// Waits for its turn to open with this token.
-    Queued(String),
+    /// Waits for its turn to open.
+    Queued,
+    /// Waits until the connection has room for a further document.
+    Parked,
     Opening,
     Open {
         /// The version and the count of edits that the sent changes cover.
@@ -84,368 +87,289 @@ pub(super) enum Stage {
     Failed {
         retry_ms: u64,
     },
-    /// Stays closed on this connection, and needs no other one.
-    Ended,
-}
-
-impl<D: Syncable> Synced<D> {
-    /// Prepares `document` for syncing under `name`.
-    ///
-    /// Pass `None` as `is_stored` if this device has no earlier copy of the document. Otherwise
-    /// pass whether the cluster has confirmed all local edits in that copy.
-    pub fn new(name: &str, document: D, is_stored: Option<bool>) -> Result<Self, SyncError> {
-        check_name(name)?;
-        let noticed = document.version();
-        let link = Link {
-            name: name.into(),
-            stage: Stage::Closed,
-            channel: 0,
-            noticed,
-            edits: u64::from(is_stored == Some(false)),
-            stored: 0,
-            unconfirmed: VecDeque::new(),
-            events: 0,
-            is_loaded: is_stored.is_some(),
-            is_read_only: false,
-            error: None,
-            unreadable: None,
-            is_watching: false,
-            failures: 0,
-            presence: Entry {
-                handle: noticed.0.0,
-                ..Entry::default()
-            },
-            is_presence_due: false,
-            presence_ms: 0,
-            others: BTreeMap::new(),
-        };
-        Ok(Self { link, document })
-    }
-}
-
-impl<T: DocumentType> Synced<Document<T>> {
-    /// Calls `update`, which may edit the document or assign a different [`Document`] to it. An
-    /// assigned document gets the synced document's ID and the compact format.
-    pub fn update<R>(&mut self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
-        let guard = Rebind {
-            handle: self.document.replica.id(),
-            edits: self.edit_count(),
-            synced: self,
-        };
-        update(&mut guard.synced.document)
-    }
-}
-
-/// Gives a replaced document its name's ID and the compact format, even after a panic.
-struct Rebind<'a, T: DocumentType> {
-    handle: ReplicaId,
-    edits: u64,
-    synced: &'a mut Synced<Document<T>>,
-}
-
-impl<T: DocumentType> Drop for Rebind<'_, T> {
-    fn drop(&mut self) {
-        let Synced { link, document } = self.synced;
-        document.rebind(object_id(&link.name));
-        if document.replica.id() != self.handle {
-            // The count must keep the edits of the previous handle that were not noticed.
-            link.edits = self.edits;
-        }
-    }
+    /// Needs no connection before this time, if there is one.
+    Ended {
+        retry_ms: Option<u64>,
+    },
 }
 
 impl<D: Syncable + ?Sized> Synced<D> {
-    /// Returns the current status.
-    pub fn status(&self) -> Status {
-        let link = &self.link;
-        Status {
-            is_loaded: link.is_loaded,
-            is_online: link.is_online(),
-            is_stored: link.stored >= self.edit_count(),
-            is_read_only: link.is_read_only,
-            error: link.error.clone().or_else(|| link.unreadable.clone()),
-        }
-    }
-
-    /// Returns a counter that grows with each local edit. Pass it to [`stored`](Self::stored) to
-    /// learn whether the edits so far are stored.
-    pub fn edit_count(&self) -> u64 {
-        let ((handle, version), noticed) = (self.document.version(), self.link.noticed);
-        match handle == noticed.0 {
-            true => self.link.edits + (version - noticed.1),
-            false => self.link.edits + version + 1,
-        }
-    }
-
-    /// Returns a number that grows whenever the document's contents, its [`Status`] or the
-    /// [presence of other copies](Self::others) may have changed.
-    pub fn revision(&self) -> u64 {
-        self.edit_count() + self.link.events
-    }
-
-    /// Returns whether sync can stop once the application has closed the document: either the
-    /// cluster has stored all local edits, or the document has been deleted.
-    pub fn is_finished(&self) -> bool {
-        self.link.stored >= self.edit_count() || self.link.error == Some(SyncError::Deleted)
-    }
-
-    /// Returns whether the sync of this particular document has failed, for example because a node
-    /// could not open it or refused its changes. A lost connection alone does not count.
-    pub fn has_failed(&self) -> bool {
-        self.link.failures > 0 || self.link.stage == Stage::Ended
-    }
-
-    /// Returns `Ok` if the cluster has stored the edits up to the [edit count](Self::edit_count)
-    /// `count`, an error if they were refused, and `None` while the outcome is pending.
-    pub fn stored(&self, count: u64) -> Option<Result<(), SyncError>> {
-        match self.link.stage {
-            _ if self.link.stored >= count => Some(Ok(())),
-            Stage::Refused { checked, .. } if checked.1 < count => None,
-            Stage::Refused { .. } if self.link.unconfirmed.back() >= Some(&count) => None,
-            Stage::Refused { .. } => self.link.error.clone().map(Err),
-            _ => self.link.rejection().map(Err),
-        }
-    }
-
-    /// Returns `Ok` if the document has caught up with a node, an error if it cannot, and `None`
-    /// while the outcome is pending.
-    pub fn synced(&self) -> Option<Result<(), SyncError>> {
-        let link = &self.link;
-        match link.is_online() {
-            true => Some(link.unreadable.clone().map_or(Ok(()), Err)),
-            false => link.rejection().map(Err),
-        }
-    }
-
-    /// Returns the presence (transient data, such as a cursor position) of the document's other
-    /// open copies, keyed by each copy's random ID. The map is empty while this device is offline.
-    pub const fn others(&self) -> &BTreeMap<u64, Bytes> {
-        &self.link.others
-    }
-
-    /// Sets or removes the presence of this handle.
-    pub fn set_presence(&mut self, value: Option<Bytes>) -> Result<(), SyncError> {
-        let size = value.as_ref().map_or(0, Bytes::len);
-        SyncError::check_limit("presence", size, MAX_PRESENCE_BYTES)?;
-        self.link.is_presence_due |= self.link.presence.value != value;
-        self.link.presence.value = value;
-        Ok(())
-    }
-
-    /// Sets [`Status::is_loaded`] to `false`. Call this after restoring a saved copy that holds
-    /// only local edits and has never received the document from the cluster.
-    pub const fn set_loading(&mut self) {
-        self.link.is_loaded = false;
-    }
-
-    /// Calls `merge` to add changes that another open copy of the document on this device, such as
-    /// one in another browser tab, has received from the cluster.
-    ///
-    /// If this copy has write access, it treats the changes as local edits and sends them to its
-    /// node, because its later edits depend on them. A read-only copy does not count them as local
-    /// edits.
-    pub fn merge_received<R>(&mut self, merge: impl FnOnce(&mut D) -> R) -> R {
-        let edits = self.edit_count();
-        let result = merge(&mut self.document);
-        if self.link.is_read_only {
-            (self.link.edits, self.link.noticed) = (edits, self.document.version());
-            self.link.events += 1;
-        }
-        result
-    }
-
-    /// Increments the [edit count](Self::edit_count) without changing the document.
-    /// [`Status::is_stored`] is then `false` until the cluster confirms the current contents.
-    pub const fn count_edit(&mut self) {
-        self.link.edits += 1;
-    }
-
-    /// Lets the device try again to open a document that was closed with a permanent error.
-    pub fn retry(&mut self) {
-        if self.link.stage == Stage::Ended {
-            self.link.stage = Stage::Closed;
-        }
-    }
-
-    pub(super) fn open(&mut self, token: String, outbox: &mut Outbox) {
-        self.notice_edits(outbox);
-        outbox.last_channel += 1;
-        (self.link.channel, self.link.stage) = (outbox.last_channel, Stage::Opening);
+    pub(super) fn open(&mut self, token: &str, outbox: &mut Outbox) {
+        self.link.notice(self.document.version());
         let open = Open {
-            token,
+            token: token.into(),
             name: self.link.name.clone(),
             shape: self.document.shape(),
             digest: self.document.summary(),
         };
         self.link.is_watching = open.digest.is_some();
-        if let Err(error) = open
-            .check()
-            .and_then(|()| self.send(&ToNode::Open(open.into()), outbox))
-        {
-            self.link.stop(Stage::Ended, error);
+        let channel = outbox.last_channel + 1;
+        let send = |open: Open| self.send(channel, &ToNode::Open(open.into()), outbox);
+        if let Err(error) = open.check().map(|()| open).and_then(send) {
+            return self.link.end(error, outbox);
         }
+        outbox.last_channel = channel;
+        self.link.channel = channel;
+        self.link.has_channel = true;
+        self.link.stage = Stage::Opening;
     }
 
     /// Handles a message on the current channel. Returns whether it completes a sync.
     pub(super) fn receive(&mut self, message: ToDevice, outbox: &mut Outbox) -> bool {
-        self.notice_edits(outbox);
         let link = &mut self.link;
+        link.notice(self.document.version());
         link.events += 1;
         match message {
-            _ if !link.has_channel() => {}
+            _ if !link.is_listening() => {}
             ToDevice::Opened {
                 can_write,
                 digest,
                 delta,
-            } => {
-                (link.is_read_only, link.unreadable) = (!can_write, None);
-                link.is_presence_due = link.presence.value.is_some();
-                link.unconfirmed.clear();
-                link.error.take_if(|it| it.is_transient());
-                self.join(&delta, outbox);
-                return self.link.has_channel() && self.send_missing(&digest, outbox);
-            }
+            } => return self.start(can_write, &digest, &delta, outbox),
             ToDevice::Change(delta) => self.join(&delta, outbox),
             ToDevice::Stored(number) => {
                 link.note_stored(number);
                 return true;
             }
             ToDevice::Refused(number, error) => link.refuse(number, error, outbox),
-            ToDevice::Presence(Entry { handle, value, .. }) => {
-                match value.filter(|_| handle != link.presence.handle) {
-                    Some(value) => link.others.insert(handle, value),
-                    None => link.others.remove(&handle),
-                };
-            }
-            ToDevice::Expired => link.close(outbox),
+            ToDevice::Presence(entry) => link.company.receive(entry),
+            ToDevice::Expired => link.renew(),
+            ToDevice::Closed(SyncError::Denied) => link.deny(outbox),
             ToDevice::Closed(error) if error.is_transient() => {
                 let retry_ms = outbox.back_off(&mut link.failures);
-                link.stop(Stage::Failed { retry_ms }, error);
+                link.stop(Stage::Failed { retry_ms }, Some(error));
             }
-            ToDevice::Closed(error) => link.stop(Stage::Ended, error),
+            ToDevice::Closed(error) => link.stop(Stage::Ended { retry_ms: None }, Some(error)),
             ToDevice::Ping { .. } | ToDevice::Replicas(_) => {}
         }
         false
     }
 
-    /// Sends what is due. Returns the time of the next call, if one is needed without an input.
-    pub(super) fn advance(&mut self, outbox: &mut Outbox) -> Option<u64> {
-        self.notice_edits(outbox);
-        self.send_edits(outbox);
-        let due = [self.link.send_presence(outbox), self.review_refusal(outbox)];
-        due.into_iter().flatten().min()
+    /// Sends what is due.
+    pub(super) fn advance(&mut self, outbox: &mut Outbox) {
+        let link = &mut self.link;
+        link.notice(self.document.version());
+        let templates = self.document.templates().context().event_count();
+        // The withheld edits may be no more than a template that the application has now named.
+        let may_be_template = mem::replace(&mut link.noticed_templates, templates) != templates;
+        // A refresh waits for the changes in flight, and later edits wait for the refresh.
+        let needs_refresh = link.channel < link.wanted_channel;
+        let may_refresh = needs_refresh && link.unconfirmed.is_empty();
+        if link.is_open() && (may_refresh || (link.is_withheld && may_be_template)) {
+            link.renew();
+        }
+        if !needs_refresh {
+            self.send_edits(outbox);
+        }
+        self.review_refusal(outbox);
+        let link = &mut self.link;
+        if link.is_open() && link.company.advance(link.channel, outbox) {
+            link.events += 1;
+        }
     }
 
-    fn notice_edits(&mut self, outbox: &mut Outbox) {
-        let version = self.document.version();
-        if version.0 != self.link.noticed.0 {
-            // The application has replaced the handle, so the digests say nothing about it.
-            self.link.close(outbox);
+    /// Handles the opening of a channel. Returns `true` if the node needs no change.
+    fn start(
+        &mut self,
+        can_write: bool,
+        theirs: &Digest,
+        delta: &[u8],
+        outbox: &mut Outbox,
+    ) -> bool {
+        let link = &mut self.link;
+        // A hook may let an expired token read. That alone must not withhold a writer's edits.
+        if !can_write && !link.is_read_only && link.stored < link.edits && link.denials == 0 {
+            link.denials = 1;
+            link.renew();
+            return false;
         }
-        (self.link.edits, self.link.noticed) = (self.edit_count(), version);
+        link.is_read_only = !can_write;
+        link.unreadable = None;
+        link.denials = 0;
+        link.unconfirmed.clear();
+        link.company.start(outbox.now_ms);
+        let is_over = |error: &SyncError| error.is_transient() || *error == SyncError::Denied;
+        if link.error.as_ref().is_some_and(is_over) {
+            link.error = None;
+        }
+        if self.document.drop_repeated_template(theirs) {
+            link.renew();
+            return false;
+        }
+        self.join(delta, outbox);
+        let link = &mut self.link;
+        if matches!(link.stage, Stage::Ended { .. }) {
+            return false;
+        }
+        link.opened_channel = link.channel;
+        link.is_renewing = false;
+        self.send_missing(theirs, outbox)
     }
 
     fn join(&mut self, delta: &[u8], outbox: &mut Outbox) {
-        if self.link.unreadable.is_some() {
+        let link = &mut self.link;
+        if link.unreadable.is_some() {
             return;
         }
         match self.document.join_delta(delta) {
-            Ok(()) => (self.link.noticed, self.link.is_loaded) = (self.document.version(), true),
-            // The node would confirm this handle's next edits, and discard them.
-            Err(error @ DocumentError::ReplicaIdReused { .. }) => {
-                self.link.end(error.into(), outbox);
+            Ok(()) => {
+                link.noticed = self.document.version();
+                link.is_loaded |= link.is_watching;
             }
-            Err(error) => self.link.unreadable = Some(error.into()),
+            // The node would confirm this handle's next edits, and discard them.
+            Err(error @ DocumentError::ReplicaIdReused { .. }) => link.end(error.into(), outbox),
+            Err(error) => link.unreadable = Some(error.into()),
         }
     }
 
     /// Sends the first change of a channel. Returns `true` if none is needed.
     fn send_missing(&mut self, theirs: &Digest, outbox: &mut Outbox) -> bool {
-        let (link, missing) = (&mut self.link, self.document.missing_from(theirs));
-        // A writer passes on the edits of others that the node lacks. A reader only keeps them.
+        let link = &mut self.link;
+        let missing = self.document.missing_from(theirs);
         let is_included = missing.as_ref().is_ok_and(|(_, is_empty)| *is_empty);
-        link.edits += u64::from(!is_included && !link.is_read_only);
+        // A writer passes on the edits of others that the node lacks. A reader only keeps them.
+        if !is_included && !link.is_read_only {
+            link.edits += 1;
+        }
         link.stage = Stage::Open {
             sent: (link.noticed, link.edits),
         };
-        // The node may have an unconfirmed edit from one replica only, so even nothing is sent.
-        let is_stored = link.stored >= link.edits;
-        match is_stored {
-            true => link.note_stored(link.edits),
-            false if link.is_read_only && is_included => self.send_change(Ok(Bytes::new()), outbox),
-            false => self.send_change(missing.map(|(delta, _)| delta), outbox),
+        if link.stored >= link.edits {
+            link.note_stored(link.edits);
+            return true;
         }
-        is_stored
+        if link.is_withheld || link.is_read_only {
+            link.is_withheld = self.document.has_edits_beyond(theirs);
+        }
+        // The node may have an unconfirmed edit from one replica only, so even nothing is sent.
+        match (link.is_withheld, link.is_read_only) {
+            (true, true) => link.refuse(link.edits, SyncError::ReadOnly, outbox),
+            (true, false) => link.refuse(link.edits, SyncError::Withheld, outbox),
+            (false, true) => self.send_change(Ok(Bytes::new()), outbox),
+            (false, false) => self.send_change(missing.map(|(delta, _)| delta), outbox),
+        }
+        false
     }
 
     fn send_edits(&mut self, outbox: &mut Outbox) {
-        let Stage::Open { sent } = &mut self.link.stage else {
+        let link = &mut self.link;
+        let Stage::Open { sent } = &mut link.stage else {
             return;
         };
-        if self.link.unconfirmed.len() >= MAX_UNCONFIRMED {
+        if link.unconfirmed.len() >= MAX_UNCONFIRMED {
             return;
         }
-        let (version, edits) = mem::replace(sent, (self.link.noticed, self.link.edits));
-        if edits < self.link.edits {
-            match self.document.edits_since(version) {
-                Some(delta) => self.send_change(delta, outbox),
-                None => self.link.close(outbox),
-            }
+        let (version, edits) = mem::replace(sent, (link.noticed, link.edits));
+        if edits == link.edits {
+            return;
+        }
+        // Only the digest of a new channel shows whether a reader has more than the node.
+        if link.is_read_only || link.is_withheld {
+            return link.renew();
+        }
+        match self.document.edits_since(version) {
+            Some(delta) => self.send_change(delta, outbox),
+            None => link.renew(),
         }
     }
 
     fn send_change(&mut self, delta: Result<Bytes, DocumentError>, outbox: &mut Outbox) {
         let number = self.link.edits;
-        let send = |delta| self.send(&ToNode::Change(number, delta), outbox);
-        let sent = match delta {
-            Ok(delta) if self.link.is_read_only && !delta.is_empty() => Err(SyncError::ReadOnly),
-            delta => delta.map_err(SyncError::from).and_then(send),
-        };
-        match sent {
+        let send = |delta| self.send(self.link.channel, &ToNode::Change(number, delta), outbox);
+        match delta.map_err(SyncError::from).and_then(send) {
             Ok(()) => self.link.unconfirmed.push_back(number),
             Err(error) => self.link.refuse(number, error, outbox),
         }
     }
 
-    fn send(&self, message: &ToNode, outbox: &mut Outbox) -> Result<(), SyncError> {
-        let limit = outbox.max_document_bytes;
-        match outbox.send(self.link.channel, message) {
-            true => Ok(()),
-            false => Err(SyncError::too_large(self.document.encoded_size(), limit)),
+    fn send(&self, channel: u64, message: &ToNode, outbox: &mut Outbox) -> Result<(), SyncError> {
+        if outbox.send(channel, message) {
+            return Ok(());
         }
+        let size = self.document.encoded_size();
+        Err(SyncError::too_large(size, outbox.max_document_bytes))
     }
 
-    /// Opens a new channel if the node may now take the changes. Returns when to look again.
-    fn review_refusal(&mut self, outbox: &mut Outbox) -> Option<u64> {
+    /// Opens a new channel if the node may now take the changes.
+    fn review_refusal(&mut self, outbox: &mut Outbox) {
         let link = &mut self.link;
         let Stage::Refused { checked, retry_ms } = &mut link.stage else {
-            return None;
+            return;
         };
         let current = (link.noticed, link.edits);
-        if *checked == current {
-            return None;
-        }
-        if outbox.now_ms < *retry_ms {
-            return Some(*retry_ms);
+        if *checked == current || outbox.now_ms < *retry_ms {
+            return;
         }
         let may_succeed = match link.error {
             Some(SyncError::TooLarge { size, .. }) => (self.document.encoded_size() as u64) < size,
-            Some(SyncError::ReadOnly) => false,
+            Some(SyncError::ReadOnly | SyncError::Withheld) => false,
             _ => checked.1 < link.edits,
         };
+        *checked = current;
         // Measuring the document takes linear time, so it does not follow every keystroke.
-        (*checked, *retry_ms) = (current, outbox.back_off(&mut 0));
+        *retry_ms = outbox.back_off(&mut 0);
         link.events += 1;
         if may_succeed {
-            link.close(outbox);
+            link.renew();
+        } else {
+            link.refused = link.edits;
         }
-        None
     }
 }
 
 impl Link {
-    pub(super) fn has_channel(&self) -> bool {
-        self.is_online() || self.stage == Stage::Opening
+    pub(super) fn new(name: &str, noticed: Version, marks: Marks) -> Self {
+        Self {
+            name: name.into(),
+            stage: Stage::Closed,
+            channel: 0,
+            opened_channel: 0,
+            wanted_channel: 0,
+            has_channel: false,
+            is_renewing: false,
+            noticed,
+            noticed_templates: 0,
+            edits: marks.is_unconfirmed.into(),
+            stored: 0,
+            refused: 0,
+            unconfirmed: VecDeque::new(),
+            events: 0,
+            is_loaded: !marks.is_loading,
+            is_read_only: marks.is_read_only,
+            is_withheld: marks.is_withheld && marks.is_unconfirmed,
+            error: None,
+            unreadable: None,
+            is_watching: false,
+            failures: 0,
+            denials: 0,
+            company: Company::new(noticed.0.0),
+        }
+    }
+
+    pub(super) const fn is_open(&self) -> bool {
+        matches!(self.stage, Stage::Open { .. } | Stage::Refused { .. })
+    }
+
+    pub(super) const fn is_online(&self) -> bool {
+        self.is_open() || self.is_renewing
+    }
+
+    fn is_listening(&self) -> bool {
+        self.is_open() || self.stage == Stage::Opening
+    }
+
+    /// Returns the time at which the link has something to do without an input.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        let retry_ms = match self.stage {
+            Stage::Failed { retry_ms } => Some(retry_ms),
+            Stage::Ended { retry_ms } => retry_ms,
+            Stage::Refused { checked, retry_ms } if checked != (self.noticed, self.edits) => {
+                Some(retry_ms)
+            }
+            _ => None,
+        };
+        let presence_ms = self.company.deadline().filter(|_| self.is_open());
+        retry_ms.into_iter().chain(presence_ms).min()
     }
 
     /// Returns whether a document that has failed should make the device try another node. That
@@ -455,42 +379,71 @@ impl Link {
         is_unavailable && (!is_any_online || self.failures.is_power_of_two())
     }
 
-    /// Closes the channel, if there is one. The document then asks for a new one.
-    pub(super) fn close(&mut self, outbox: &mut Outbox) {
-        if self.has_channel() {
-            outbox.send(self.channel, &ToNode::Close);
-            self.others.clear();
-            self.events += 1;
+    /// Counts the local edits that have led to `version`.
+    pub(super) fn notice(&mut self, version: Version) {
+        let noticed = mem::replace(&mut self.noticed, version);
+        if version.0 == noticed.0 {
+            self.edits += version.1 - noticed.1;
+        } else {
+            // The application has replaced the handle, so the digests say nothing about it.
+            self.edits += version.1 + 1;
+            self.renew();
+        }
+        self.is_withheld |= self.is_read_only && version != noticed;
+    }
+
+    /// Asks for a new channel, if there is one. The node then closes the old one by itself.
+    pub(super) fn renew(&mut self) {
+        if self.is_listening() {
+            self.is_renewing = self.is_online();
             self.stage = Stage::Closed;
         }
+    }
+
+    /// Closes the channel, if there is one, and waits in `stage`.
+    pub(super) fn close(&mut self, stage: Stage, error: Option<SyncError>, outbox: &mut Outbox) {
+        if self.has_channel {
+            outbox.send(self.channel, &ToNode::Close);
+        }
+        self.stop(stage, error);
     }
 
     /// Notes the end of the connection.
     pub(super) fn disconnect(&mut self, error: Option<&SyncError>) {
-        if self.stage != Stage::Ended {
-            self.error = error.cloned().or(self.error.take());
-            self.stage = Stage::Closed;
-            self.events += 1;
-            self.others.clear();
+        if !matches!(self.stage, Stage::Ended { .. }) {
+            self.stop(Stage::Closed, error.cloned());
         }
     }
 
-    pub(super) const fn is_online(&self) -> bool {
-        matches!(self.stage, Stage::Open { .. } | Stage::Refused { .. })
-    }
-
-    fn stop(&mut self, stage: Stage, error: SyncError) {
-        (self.stage, self.error) = (stage, Some(error));
+    /// Notes that the node has no channel of this document.
+    fn stop(&mut self, stage: Stage, error: Option<SyncError>) {
+        self.stage = stage;
+        self.error = error.or(self.error.take());
+        self.has_channel = false;
+        self.is_renewing = false;
         self.events += 1;
-        self.others.clear();
+        self.company.others.clear();
     }
 
     fn end(&mut self, error: SyncError, outbox: &mut Outbox) {
-        self.close(outbox);
-        self.stop(Stage::Ended, error);
+        self.close(Stage::Ended { retry_ms: None }, Some(error), outbox);
+    }
+
+    /// The token may have expired on its way, so the first denial only asks for a fresh one.
+    fn deny(&mut self, outbox: &mut Outbox) {
+        if self.denials == 0 {
+            self.denials = 1;
+            self.has_channel = false;
+            self.stage = Stage::Closed;
+            return;
+        }
+        let retry_ms = Some(outbox.back_off_up_to(DENIED_PAUSE_MS, &mut self.denials));
+        self.stop(Stage::Ended { retry_ms }, Some(SyncError::Denied));
     }
 
     fn refuse(&mut self, number: u64, error: SyncError, outbox: &mut Outbox) {
+        self.refused = self.edits;
+        self.is_withheld |= error == SyncError::ReadOnly;
         if !self.is_watching {
             return self.end(error, outbox);
         }
@@ -503,33 +456,13 @@ impl Link {
         };
     }
 
-    /// Returns the error of a document that the cluster does not open.
-    fn rejection(&self) -> Option<SyncError> {
-        // The first refusals may only have overtaken the closing of another document.
-        let is_full = matches!(self.error, Some(SyncError::TooManyDocuments { .. }));
-        let is_rejected = self.stage == Stage::Ended || (is_full && self.failures > 1);
-        self.error.clone().filter(|_| is_rejected)
-    }
-
-    /// Sends a changed presence, or returns when that is allowed.
-    fn send_presence(&mut self, outbox: &mut Outbox) -> Option<u64> {
-        if !self.is_online() || !self.is_presence_due {
-            return None;
-        }
-        if outbox.now_ms < self.presence_ms {
-            return Some(self.presence_ms);
-        }
-        (self.is_presence_due, self.presence_ms) = (false, outbox.now_ms + PRESENCE_INTERVAL_MS);
-        self.presence.version += 1;
-        outbox.send(self.channel, &ToNode::Presence(self.presence.clone()));
-        None
-    }
-
     fn note_stored(&mut self, number: u64) {
         self.stored = self.stored.max(number);
         self.unconfirmed.retain(|sent| *sent > number);
+        self.is_withheld &= self.stored < self.edits;
         if matches!(self.stage, Stage::Open { .. }) {
-            (self.error, self.failures) = (None, 0);
+            self.error = None;
+            self.failures = 0;
         }
     }
 }

@@ -31,8 +31,12 @@ impl Outbox {
 
     /// Counts a failure, and returns a random time for the next attempt.
     pub(super) fn back_off(&mut self, failures: &mut u32) -> u64 {
+        self.back_off_up_to(LAST_PAUSE_MS, failures)
+    }
+
+    pub(super) fn back_off_up_to(&mut self, limit_ms: u64, failures: &mut u32) -> u64 {
         let longest = FIRST_PAUSE_MS.saturating_mul(2_u64.saturating_pow(*failures));
-        let longest = longest.min(LAST_PAUSE_MS);
+        let longest = longest.min(limit_ms);
         *failures = failures.saturating_add(1);
         self.random = twox_hash::XxHash3_64::oneshot(&self.random.to_le_bytes());
         self.now_ms + longest - self.random % (longest * 3 / 4)

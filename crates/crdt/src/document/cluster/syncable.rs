@@ -4,11 +4,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use twox_hash::XxHash3_64;
 
 use super::wire::{decode_delta, encode_checked, encode_delta};
 use crate::causal::{Causal, Crdt, Digest, ReplicaId};
 use crate::codec::{EnvelopeError, Shape};
-use crate::document::{Document, DocumentError, frame};
+use crate::document::handle::Renamed;
+use crate::document::{Chunk, Document, DocumentError, SavePoint, frame};
+use crate::lattice::{Difference as _, Lattice as _};
 
 /// The origin of the deltas from a node in a document's log.
 const NODE: ReplicaId = ReplicaId(0);
@@ -43,6 +46,19 @@ pub trait Syncable {
     /// Returns the changes that a node with `digest` lacks.
     fn missing_from(&self, digest: &Digest) -> Result<Delta, DocumentError>;
 
+    /// Returns the digest of the templates that the application has filled in through this handle.
+    fn templates(&self) -> &Digest;
+
+    /// Returns whether the copy has changes that are neither in `digest` nor in a template.
+    fn has_edits_beyond(&self, digest: &Digest) -> bool;
+
+    /// Empties a copy that has nothing but a template, if a node with `digest` has that template
+    /// under the ID of an earlier release. Returns whether it did.
+    fn drop_repeated_template(&mut self, digest: &Digest) -> bool;
+
+    /// Returns the chunk that a storage lacks, like [`Document::changes_since`].
+    fn unsaved(&self, saved: SavePoint, stored_len: u64) -> Result<Option<Chunk>, DocumentError>;
+
     /// Returns the changes after `version`, except those that were received from a node. Returns
     /// `None` if the copy no longer keeps them.
     fn edits_since(&self, version: Version) -> Option<Result<Bytes, DocumentError>>;
@@ -74,6 +90,36 @@ impl<T: DocumentType> Syncable for Document<T> {
         Ok((encode_checked(&delta)?, delta.context().is_empty()))
     }
 
+    fn templates(&self) -> &Digest {
+        &self.templates.digest
+    }
+
+    fn has_edits_beyond(&self, digest: &Digest) -> bool {
+        let known = digest.clone().joined(&self.templates.digest);
+        let beyond = self.replica.state().digest().difference(&known);
+        !beyond.context().is_empty()
+    }
+
+    fn drop_repeated_template(&mut self, digest: &Digest) -> bool {
+        let knows = |id| digest.context().last_counter(id) > 0;
+        let is_repeated = |it: &Renamed| knows(it.earlier) && !knows(it.current);
+        let Some(renamed) = self.templates.renamed.iter().find(|it| is_repeated(it)) else {
+            return false;
+        };
+        let ours = self.replica.state().digest();
+        let mut writers = ours.context().ranges().map(|range| range.replica);
+        if ours != self.templates.digest || writers.any(|it| it != renamed.current) {
+            return false;
+        }
+        let random = XxHash3_64::oneshot(&self.replica.id().0.to_le_bytes());
+        *self = Self::new_with_random(self.id(), random).with_format(self.format());
+        true
+    }
+
+    fn unsaved(&self, saved: SavePoint, stored_len: u64) -> Result<Option<Chunk>, DocumentError> {
+        self.changes_since(saved, stored_len)
+    }
+
     fn edits_since(&self, (_, version): Version) -> Option<Result<Bytes, DocumentError>> {
         Some(encode_checked(&self.log.since(version, NODE)?))
     }
@@ -89,6 +135,7 @@ impl<T: DocumentType> Syncable for Document<T> {
 pub struct SavedCopy {
     shape: u32,
     bytes: Bytes,
+    no_templates: Digest,
 }
 
 impl SavedCopy {
@@ -96,8 +143,11 @@ impl SavedCopy {
     /// corrupt.
     pub fn new(bytes: Vec<u8>) -> Result<Self, DocumentError> {
         let first = frame::read(&bytes).map_err(|_| EnvelopeError::Corrupt)?;
-        let (shape, bytes) = (first.shape, bytes.into());
-        Ok(Self { shape, bytes })
+        Ok(Self {
+            shape: first.shape,
+            bytes: bytes.into(),
+            no_templates: Digest::default(),
+        })
     }
 }
 
@@ -120,6 +170,22 @@ impl Syncable for SavedCopy {
 
     fn missing_from(&self, _: &Digest) -> Result<Delta, DocumentError> {
         Ok((self.bytes.clone(), false))
+    }
+
+    fn templates(&self) -> &Digest {
+        &self.no_templates
+    }
+
+    fn has_edits_beyond(&self, _: &Digest) -> bool {
+        true
+    }
+
+    fn drop_repeated_template(&mut self, _: &Digest) -> bool {
+        false
+    }
+
+    fn unsaved(&self, _: SavePoint, _: u64) -> Result<Option<Chunk>, DocumentError> {
+        Ok(None)
     }
 
     fn edits_since(&self, _: Version) -> Option<Result<Bytes, DocumentError>> {

@@ -3,17 +3,19 @@
 //! Devices and caches act only in client operations and in `Step::Run`. They stand still while the
 //! player waits for the cluster, so no device can repair a loss before the final check has seen it.
 //!
-//! One to five devices run the real state machines and wire format. They go offline, restart from
-//! older files, upload saved copies, and vanish once an edit is stored. A cache dies with its
-//! process, and loses notifications. No reader may see the edit of a read-only device. After the
-//! faults, all writers must be stored and equal, presence must list exactly the open handles, and
-//! at most 96 chunks may remain.
+//! One to five devices run the real state machines and wire format. They go offline, close the
+//! document, fail to save, crash, restart from older disks, and vanish once an edit is stored. A
+//! cache stalls, dies with its process, and loses notifications. The cluster can go back to a backup.
+//! No reader may see the edit of a read-only device, even once that may write. After the faults, the
+//! cluster must get the edits of closed copies too. Then all writers must be stored and equal,
+//! presence must list exactly the open handles, and at most 96 chunks may remain.
 //!
-//! A device has one document, stays below the size limit, and keeps its access. A cluster that
+//! A device has one document, and stays below the size limit. A cluster that
 //! starts with `K = 1` and at least three nodes has no restart timeout, because a wiped node that
 //! is cut off would otherwise serve alone.
 
 mod application;
+mod disk;
 mod host;
 mod ledger;
 mod socket;
@@ -99,7 +101,21 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
             }
             Operation::Delete if A::IS_DISPOSABLE && self.seed % 13 < 3 && rng.random_bool(0.1) => {
                 ledger.may_be_deleted = true;
-                self.write(cluster, node, NAME.into(), None);
+                let key = ledger.key();
+                self.write(cluster, node, key, None);
+            }
+            Operation::Delete if A::IS_DISPOSABLE && self.seed % 5 < 2 && rng.random_bool(0.1) => {
+                self.restore();
+            }
+            Operation::Delete if rng.random_bool(0.1) => {
+                let duration_ms = rng.random_range(0..TICK_MS);
+                if let Some(host) = self.hosts.get_mut(&node) {
+                    host.stalled_until_ms = cluster.now_ms() + duration_ms;
+                    ledger
+                        .application
+                        .note(&format!("node {}", node.0), "stalls");
+                    ledger.count("stalled sync servers");
+                }
             }
             Operation::Delete => self.users[index].disturb(cluster, ledger),
         }
@@ -137,6 +153,11 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
     fn check(&mut self, cluster: &mut Cluster, _: &[Bytes]) -> Vec<String> {
         self.ledger.is_final = true;
         self.read_without_devices(cluster);
+        self.check_uploads(cluster);
+        for user in &mut self.users {
+            user.open(cluster.rng().random());
+            user.promote(&mut self.ledger);
+        }
         // Silent connections time out, and the presence of their devices expires.
         self.run_quietly(cluster, 5 * TICK_MS);
         self.wait_until(cluster, "the devices agree", |it| {
@@ -149,7 +170,7 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
         self.wait_until(cluster, "all caches are freed", Self::is_idle);
         self.read_without_devices(cluster);
         assert!(cluster.settle(60 * TICK_MS), "the replicas stay different");
-        for (node, (chunks, marker)) in cluster.held(&NAME.into()) {
+        for (node, (chunks, marker)) in cluster.held(&self.ledger.key()) {
             if chunks.len() > if marker.is_empty() { MAX_CHUNKS } else { 0 } {
                 let found = format!("{node} keeps {} chunks beside {marker:?}", chunks.len());
                 self.ledger.violations.push(found);
@@ -193,6 +214,30 @@ impl<A: Application> Documents<A> {
         self.direct.push(cluster.ask(node, request), deletes);
     }
 
+    /// Takes the cluster back to a backup, once in a run. The devices then reconnect.
+    fn restore(&mut self) {
+        if self.ledger.is_restored || self.ledger.may_be_deleted {
+            return;
+        }
+        self.ledger.is_restored = true;
+        self.ledger.stored.clear();
+        self.hosts.clear();
+        self.users.iter_mut().for_each(User::reconnect);
+    }
+
+    /// Checks that the cluster gets each writer's edits, even if its document stays closed.
+    fn check_uploads(&mut self, cluster: &mut Cluster) {
+        self.wait_until(cluster, "the devices have uploaded their edits", |it| {
+            let mut users = it.users.iter();
+            users.all(|user| user.uploaded(&it.ledger).is_some())
+        });
+        for user in &self.users {
+            let edits = user.uploaded(&self.ledger);
+            self.ledger.stored.extend(edits.into_iter().flatten());
+        }
+        self.read_without_devices(cluster);
+    }
+
     /// Drops the hosts of the processes that have ended, and starts those of new processes.
     fn follow_processes(&mut self, cluster: &Cluster) {
         let hosts = &mut self.hosts;
@@ -211,7 +256,7 @@ impl<A: Application> Documents<A> {
             user.take_turn(cluster, &mut self.hosts, &mut self.ledger);
         }
         for (node, host) in &mut self.hosts {
-            if !cluster.is_paused(*node) {
+            if !cluster.is_paused(*node) && cluster.now_ms() >= host.stalled_until_ms {
                 host.take_turn(cluster, &mut self.mail, &mut self.ledger);
             }
         }

@@ -1,5 +1,6 @@
 //! The cache and the connections of one process, driven as `replica-runtime` drives them.
 
+use bytes::Bytes;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
     Announcement, CONNECTION, Cache, Decoder, MISSED_HEARTBEATS, Member, Output, Request, ToDevice,
@@ -20,6 +21,9 @@ use crate::sim::Ticket;
 
 const MAX_BYTES: usize = 1 << 20;
 
+/// The interval of heartbeats while a request is in flight.
+const BUSY_MS: u64 = 1_000 / DEVICE_SPEED;
+
 const PING: ToDevice = ToDevice::Ping {
     interval_ms: TICK_MS * DEVICE_SPEED,
     max_document_bytes: MAX_BYTES as u32,
@@ -32,8 +36,7 @@ pub(super) struct Host {
     node: NodeId,
     pub(super) process: u64,
     cache: Cache,
-    /// The request in flight, and the chunks that it compacts.
-    request: Option<(Ticket, Request, Vec<Dot>)>,
+    request: Option<Flight>,
     connections: Vec<Connection>,
     /// The calls of server code: whether each one edits, and the edits that it waits for.
     visits: BTreeMap<Member, (bool, Edits)>,
@@ -42,10 +45,25 @@ pub(super) struct Host {
     /// The dots of the key on this node in the previous turn.
     held: Vec<Dot>,
     tick_ms: u64,
+    /// The time until which the process handles nothing, although its sockets stay open.
+    pub(super) stalled_until_ms: u64,
+}
+
+/// The request in flight.
+struct Flight {
+    ticket: Ticket,
+    kind: Request,
+    /// The chunks that it compacts.
+    replaced: Vec<Dot>,
+    /// Whether the cache knew no chunk.
+    is_first: bool,
+    /// The time of the next sign of life for the waiting devices.
+    ping_ms: u64,
 }
 
 struct Connection {
     socket: Rc<Socket>,
+    is_greeted: bool,
     decoder: Decoder,
     heard_ms: u64,
     /// The latest channel, and its member.
@@ -66,6 +84,7 @@ impl Host {
             writer: None,
             held: Vec::new(),
             tick_ms: 0,
+            stalled_until_ms: 0,
         }
     }
 
@@ -74,9 +93,9 @@ impl Host {
     }
 
     pub(super) fn accept(&mut self, socket: Rc<Socket>, now_ms: u64) {
-        socket.send_to_device(CONNECTION, &PING);
         self.connections.push(Connection {
             socket,
+            is_greeted: false,
             decoder: Decoder::default(),
             heard_ms: now_ms,
             channel: 0,
@@ -107,15 +126,29 @@ impl Host {
                 None => self.cache.handle_key_changed(),
             }
         }
-        if !was_idle && self.has_key_changed(cluster) && cluster.rng().random_bool(0.9) {
+        if !was_idle
+            && self.has_key_changed(cluster, &ledger.key())
+            && cluster.rng().random_bool(0.9)
+        {
             self.cache.handle_key_changed();
         }
         if now_ms >= self.tick_ms {
             self.tick_ms = now_ms + TICK_MS;
             self.cache.tick();
-            for connection in &self.connections {
-                connection.socket.send_to_device(CONNECTION, &PING);
-            }
+            self.ping();
+        }
+        // Some processes stand for version 0.1.2, which is silent while it waits for a quorum.
+        if let Some(flight) = self.request.as_mut().filter(|it| now_ms >= it.ping_ms)
+            && !(self.process + u64::from(self.node.0)).is_multiple_of(3)
+        {
+            flight.ping_ms = now_ms + BUSY_MS;
+            self.ping();
+        }
+        for connection in self.connections.iter_mut().filter(|it| !it.is_greeted) {
+            connection.is_greeted = true;
+            let replicas = ToDevice::Replicas(vec![(0, ledger.is_restored.into())]);
+            connection.socket.send_to_device(CONNECTION, &PING);
+            connection.socket.send_to_device(CONNECTION, &replicas);
         }
         for mut connection in mem::take(&mut self.connections) {
             match self.read(&mut connection, cluster) {
@@ -129,8 +162,15 @@ impl Host {
                 Output::Send(member, message) => self.send(member, message, cluster, ledger),
                 Output::Request(kind, operation) => {
                     let replaced = operation.compaction.clone().unwrap_or_default().0;
-                    let request = Chunks::request(NAME.into(), kind, operation);
-                    self.request = Some((cluster.ask(self.node, request), kind, replaced));
+                    let is_first = operation.known.is_empty();
+                    let request = Chunks::request(ledger.key(), kind, operation);
+                    self.request = Some(Flight {
+                        ticket: cluster.ask(self.node, request),
+                        kind,
+                        replaced,
+                        is_first,
+                        ping_ms: now_ms + BUSY_MS,
+                    });
                 }
                 Output::Announce(announcement) => self.post(Some(&announcement), cluster, mail),
                 Output::Conflict(dot) => ledger.violations.push(format!("{dot} has two values")),
@@ -141,16 +181,22 @@ impl Host {
         }
     }
 
+    fn ping(&self) {
+        for connection in &self.connections {
+            connection.socket.send_to_device(CONNECTION, &PING);
+        }
+    }
+
     fn name(&self) -> String {
         format!("server code on node {}", self.node.0)
     }
 
-    fn has_key_changed(&mut self, cluster: &Cluster) -> bool {
+    fn has_key_changed(&mut self, cluster: &Cluster, key: &Bytes) -> bool {
         let mut partitions = cluster
             .node(self.node)
             .into_iter()
             .flat_map(|it| it.partitions());
-        let cell = partitions.find_map(|(_, it)| it.replica().map().get(&bytes::Bytes::from(NAME)));
+        let cell = partitions.find_map(|(_, it)| it.replica().map().get(key));
         let dots = cell.into_iter().flat_map(|cell| cell.dots()).collect();
         mem::replace(&mut self.held, dots) != self.held
     }
@@ -163,6 +209,7 @@ impl Host {
             heard_ms,
             channel,
             member,
+            ..
         } = connection;
         let Some(frame) = socket.receive(&socket.to_node, cluster.rng()) else {
             return false;
@@ -175,6 +222,7 @@ impl Host {
         while let Some((id, message)) = decoder.take(limit).expect("the stream is sound") {
             match message {
                 ToNode::Open(open) => {
+                    self.cache.leave(*member);
                     self.last_member += 1;
                     (*channel, *member) = (id, self.last_member);
                     self.cache.open(*member, open.digest, open.token == "true");
@@ -198,12 +246,13 @@ impl Host {
         let Some(answer) = self
             .request
             .as_ref()
-            .and_then(|it| cluster.take_reply(it.0))
+            .and_then(|it| cluster.take_reply(it.ticket))
         else {
             return;
         };
-        let (_, kind, replaced) = self.request.take().expect("the request was found above");
-        let reply = match answer {
+        let flight = self.request.take().expect("the request was found above");
+        let kind = flight.kind;
+        let mut reply = match answer {
             Ok(outcome) => Chunks::reply(&outcome).expect("the outcome has a reply"),
             Err(error) => {
                 ledger.count("failed caches");
@@ -214,7 +263,12 @@ impl Host {
             }
         };
         ledger.succeeded += 1;
-        ledger.note_compacted(replaced);
+        ledger.note_compacted(flight.replaced);
+        if flight.is_first && ledger.is_restored {
+            reply.chunks.extend_from_slice(&ledger.backup);
+        } else if flight.is_first && kind == Request::Read && cluster.rng().random_bool(0.3) {
+            ledger.backup.clone_from(&reply.chunks);
+        }
         if kind == Request::Write {
             self.post(None, cluster, mail);
         }

@@ -3,13 +3,14 @@
 //! An insertion adds two characters that occur nowhere else. The even one stays. A removal takes the
 //! odd one, so a text shows the removal by having only the even one.
 
+use bytes::Bytes;
 use crdt::{Dot, Edit, Text};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IteratorRandom as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Application;
+use super::{Application, NAME};
 use crate::sim::probes::DOCUMENT_PATHS;
 
 /// The edits that a text shows: the even character of an insertion, or the odd one of a removal.
@@ -32,6 +33,9 @@ pub(super) struct Ledger<A> {
     compacted: BTreeSet<Dot>,
     pub(super) paste_bytes: usize,
     pub(super) may_be_deleted: bool,
+    /// The chunks of the document at some earlier time, and whether the cluster has gone back to them.
+    pub(super) backup: Vec<Bytes>,
+    pub(super) is_restored: bool,
     /// The outcomes of the requests of caches.
     pub(super) succeeded: usize,
     pub(super) failures: Vec<String>,
@@ -59,11 +63,18 @@ impl<A: Application> Ledger<A> {
             compacted: BTreeSet::new(),
             paste_bytes: 0,
             may_be_deleted: false,
+            backup: Vec::new(),
+            is_restored: false,
             succeeded: 0,
             failures: Vec::new(),
             paths: [0; DOCUMENT_PATHS.len()],
             violations: Vec::new(),
         }
+    }
+
+    /// Returns the document's key. After a restore, another key holds the changes since the backup.
+    pub(super) fn key(&self) -> Bytes {
+        if self.is_restored { "b" } else { NAME }.into()
     }
 
     pub(super) fn is_deleted(&self) -> bool {

@@ -2,9 +2,9 @@
 
 use crdt::Document;
 use crdt::document::cluster::internal::{
-    Action, Device, Handle, SavedCopy, Syncable, Synced, object_id,
+    Action, Device, Handle, Job, Outcome, SavedCopy, Syncable, Synced, object_id,
 };
-use crdt::document::cluster::{DocumentType, Status, SyncError};
+use crdt::document::cluster::{Status, SyncError};
 use crdt::document::{Format, SavePoint};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
@@ -12,6 +12,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::disk::Disk;
 use super::host::Host;
 use super::ledger::{Edits, Ledger, edits_in};
 use super::socket::Socket;
@@ -21,29 +22,42 @@ use crate::api::NodeId;
 /// The number of the device that may only read.
 const READER: u64 = 3;
 
+type Open<A> = Rc<RefCell<Synced<Document<<A as Application>::Document>>>>;
+
 pub(super) struct User<A: Application> {
     /// Counts the devices from 1. A device that replaces another keeps its number.
     number: u64,
     device: Device<Shared>,
-    open: Rc<RefCell<Synced<Document<A::Document>>>>,
+    /// The document that the application has opened last, and whether it still uses it.
+    open: Open<A>,
+    is_in_use: bool,
+    /// That document, or the saved copy that the device has read since.
+    current: Shared,
+    disk: Disk,
+    saved: SavePoint,
+    job: Option<Job>,
+    /// An older state of the disk.
+    backup: Option<Disk>,
     socket: Option<Rc<Socket>>,
     can_write: bool,
+    /// Whether the reader's token has come to allow writing.
+    is_promoted: bool,
     /// The edits of the copy and its revision, when it was last checked.
     seen: (Edits, u64),
     /// The edits that were stored before the device connected, until it has opened the document.
     required: Option<Edits>,
     /// The edits of the copy after each local edit that is not stored yet, by its number.
     unconfirmed: BTreeMap<u64, Edits>,
-    /// An older file, and whether its edits were stored.
-    backup: Option<(Vec<u8>, bool)>,
+    /// The edits of the copy after its latest local edit, and after any since the last crash.
+    owed: Edits,
+    ever_owed: Edits,
     cursor: u64,
     offline_until_ms: u64,
     /// Whether a new device replaces this one as soon as an edit is stored.
     vanishes: bool,
-    /// Whether the device uploads a saved copy in place of the open document.
-    is_uploading: bool,
 }
 
+#[derive(Clone)]
 struct Shared(Rc<RefCell<Synced<dyn Syncable>>>);
 
 impl Handle for Shared {
@@ -54,36 +68,59 @@ impl Handle for Shared {
 
 impl<A: Application> User<A> {
     pub(super) fn new(number: u64, random: u64) -> Self {
-        let document = Document::<A::Document>::new_with_random(object_id(NAME), random);
-        let document = document.with_format(Format::Compact);
-        Self::start(number, document, None, random)
+        let mut user = Self::boot(number, Disk::default(), random);
+        user.open(random);
+        user
     }
 
-    fn start(
-        number: u64,
-        copy: Document<A::Document>,
-        is_stored: Option<bool>,
-        random: u64,
-    ) -> Self {
-        let seen = edits_in(A::marks(&copy));
-        let mut device = Device::new(random);
-        let unconfirmed = (is_stored == Some(false)).then(|| (1, seen.clone()));
-        let open = share(copy, is_stored);
-        device.insert(NAME, Shared(open.clone()));
+    /// Starts the device's program, which has not opened the document yet.
+    fn boot(number: u64, disk: Disk, random: u64) -> Self {
+        let (open, saved) = load::<A>(&Disk::default(), random);
         Self {
             number,
-            device,
+            device: Device::new(random, true),
+            current: Shared(open.clone()),
             open,
+            is_in_use: false,
+            owed: Edits::new(),
+            ever_owed: disk.owed.clone(),
+            disk,
+            saved,
+            job: None,
+            backup: None,
             socket: None,
             can_write: number != READER,
-            seen: (seen, 0),
+            is_promoted: false,
+            seen: (Edits::new(), 0),
             required: None,
-            unconfirmed: BTreeMap::from_iter(unconfirmed),
-            backup: None,
+            unconfirmed: BTreeMap::new(),
             cursor: random,
             offline_until_ms: 0,
             vanishes: random.is_multiple_of(2),
-            is_uploading: false,
+        }
+    }
+
+    /// Lets the application use the document.
+    pub(super) fn open(&mut self, random: u64) {
+        let was_in_use = std::mem::replace(&mut self.is_in_use, true);
+        if was_in_use || self.device.acquire(NAME).is_some() {
+            return;
+        }
+        let (open, saved) = load::<A>(&self.disk, random);
+        self.open = open;
+        self.saved = saved;
+        self.owed.clone_from(&self.disk.owed);
+        self.seen = (edits_in(A::marks(&self.open.borrow().document)), 0);
+        self.follow(Shared(self.open.clone()));
+        self.device.insert(NAME, self.current.clone());
+    }
+
+    /// Tracks the confirmation of a copy that was just read from the disk.
+    fn follow(&mut self, copy: Shared) {
+        self.current = copy;
+        self.unconfirmed.clear();
+        if self.disk.marks.is_unconfirmed {
+            self.unconfirmed.insert(1, self.disk.owed.clone());
         }
     }
 
@@ -93,7 +130,27 @@ impl<A: Application> User<A> {
     }
 
     pub(super) fn status(&self) -> Status {
-        self.device.documents()[NAME].with(|it| it.status())
+        self.current.with(|it| it.status())
+    }
+
+    /// Returns the edits that the cluster must have, once the device has nothing more to upload.
+    pub(super) fn uploaded(&self, ledger: &Ledger<A>) -> Option<Edits> {
+        let is_lost = ledger.is_restored && !self.disk.knows_old_cluster;
+        if !self.can_write || ledger.is_deleted() || is_lost {
+            return Some(Edits::new());
+        }
+        let is_checked = !ledger.is_restored || self.disk.knows_new_cluster;
+        let is_stored = match self.device.get(NAME) {
+            Some(copy) => copy.with(|it| it.status().is_stored),
+            None => !self.disk.marks.is_unconfirmed,
+        };
+        // A restore loses the confirmed edits that a broken disk has not saved.
+        let owed = if ledger.is_restored {
+            &self.disk.owed
+        } else {
+            &self.ever_owed
+        };
+        (is_checked && is_stored).then(|| owed.clone())
     }
 
     /// Returns whether the device is stored, and has the contents and the presence of all others.
@@ -114,18 +171,42 @@ impl<A: Application> User<A> {
     }
 
     pub(super) fn edit(&mut self, rng: &mut ChaCha8Rng, ledger: &mut Ledger<A>) {
-        if self.is_uploading || (!self.can_write && rng.random_bool(0.8)) {
+        if !self.is_in_use && rng.random_bool(0.1) {
+            self.open(rng.random());
+        }
+        if !self.is_in_use || (!self.can_write && rng.random_bool(0.8)) {
             return;
         }
         let open = &mut *self.open.borrow_mut();
         let edits = open
             .document
             .change(|document| ledger.edit(&self.name(), document, self.can_write, rng));
-        self.unconfirmed.insert(open.edit_count(), edits.clone());
-        (self.seen, self.cursor) = ((edits, open.revision()), rng.random());
-        if rng.random_bool(0.05) {
-            self.backup = Some(save(open));
+        if !self.can_write && rng.random() {
+            open.upload_withheld();
         }
+        self.device.touch(NAME.into());
+        self.unconfirmed.insert(open.edit_count(), edits.clone());
+        self.owed.clone_from(&edits);
+        self.ever_owed.extend(&edits);
+        self.seen = (edits, open.revision());
+        self.cursor = rng.random();
+        if rng.random_bool(0.05) {
+            self.backup = Some(self.disk.clone());
+        }
+    }
+
+    /// Gives write access to a reader with withheld edits, which must still reach nobody.
+    pub(super) fn promote(&mut self, ledger: &mut Ledger<A>) {
+        if self.current.with(|it| it.marks().is_withheld) {
+            self.is_promoted = true;
+            self.device.reconnect();
+            ledger.count("withheld edits of new writers");
+        }
+    }
+
+    pub(super) fn reconnect(&mut self) {
+        self.required = None;
+        self.device.reconnect();
     }
 
     /// Injects a random fault.
@@ -148,23 +229,21 @@ impl<A: Application> User<A> {
             (4 | 5, _) => {
                 let backup = self.backup.take().filter(|_| rng.random());
                 let fault = match backup {
-                    Some(_) => "restarts from an older file",
-                    None => "restarts",
+                    Some(_) => "restarts from an older disk",
+                    None => "crashes and restarts",
                 };
-                let (file, is_stored) = backup.unwrap_or_else(|| save(&self.open.borrow()));
-                let copy = Document::open_with_random(&file, rng.random());
-                let copy = copy.expect("a saved document opens");
-                *self = Self::start(self.number, copy, Some(is_stored), rng.random());
+                let disk = backup.unwrap_or_else(|| self.disk.clone());
+                *self = Self::boot(self.number, disk, rng.random());
+                if rng.random() {
+                    self.open(rng.random());
+                }
                 ledger.count("devices restarted");
                 fault
             }
-            (6, _) if self.can_write => {
-                let copy = SavedCopy::new(save(&self.open.borrow()).0).expect("a sound file");
-                self.device.insert(NAME, Shared(share(copy, Some(false))));
-                self.unconfirmed = [(1, self.seen.0.clone())].into();
-                (self.is_uploading, self.vanishes) = (true, true);
-                ledger.count("uploads of saved copies");
-                "closes the document, and uploads its file"
+            (6, _) if self.is_in_use => {
+                self.is_in_use = false;
+                self.device.release(NAME);
+                "closes the document"
             }
             _ => {
                 self.vanishes = true;
@@ -181,12 +260,18 @@ impl<A: Application> User<A> {
         ledger: &mut Ledger<A>,
     ) {
         let now_ms = cluster.now_ms() * DEVICE_SPEED;
+        // A reconnect drops the socket before it passes any further frame.
+        self.act(cluster, hosts, ledger);
         if let Some(socket) = &self.socket {
             match socket.receive(&socket.to_device, cluster.rng()) {
                 Some(frame) if frame.is_empty() => {}
                 Some(frame) => self.device.handle_frame(&frame, now_ms),
                 None => self.device.handle_failure("closed", now_ms),
             }
+        }
+        if self.job.is_some() && cluster.rng().random() {
+            let outcome = self.run_job(cluster.rng(), ledger);
+            self.device.handle_outcome(outcome, now_ms);
         }
         self.check(ledger);
         if self.report_stored(ledger) && self.vanishes {
@@ -195,9 +280,26 @@ impl<A: Application> User<A> {
             ledger.application.note(&self.name(), replaced);
             ledger.count("devices gone once stored");
         }
-        let cursor = Some(self.cursor.to_string().into());
-        assert_eq!(self.open.borrow_mut().set_presence(cursor), Ok(()));
-        while let Some(action) = self.device.poll(now_ms) {
+        if self.is_in_use {
+            let cursor = Some(self.cursor.to_string().into());
+            assert_eq!(self.open.borrow_mut().set_presence(cursor), Ok(()));
+            self.device.touch(NAME.into());
+        }
+        self.act(cluster, hosts, ledger);
+    }
+
+    /// Checks the copy once more, although it has not changed.
+    pub(super) fn check_finally(&self, ledger: &mut Ledger<A>) {
+        ledger.check(&self.name(), &self.open.borrow().document, &self.seen.0);
+    }
+
+    fn act(
+        &mut self,
+        cluster: &Cluster,
+        hosts: &mut BTreeMap<NodeId, Host>,
+        ledger: &mut Ledger<A>,
+    ) {
+        while let Some(action) = self.device.poll(cluster.now_ms() * DEVICE_SPEED) {
             match action {
                 Action::Connect(index) => {
                     let socket = self.socket.insert(Rc::default());
@@ -215,18 +317,70 @@ impl<A: Application> User<A> {
                     }
                 }
                 Action::Disconnect => self.socket = None,
-                Action::FetchToken => self.device.handle_token(&self.can_write.to_string()),
+                Action::FetchToken => {
+                    let can_write = self.can_write || self.is_promoted;
+                    self.device.handle_token(&can_write.to_string());
+                }
                 Action::Send(frame) => {
                     let socket = self.socket.as_ref().expect("the device has connected");
                     socket.to_node.borrow_mut().extend(frame);
                 }
+                Action::Run(job) => assert_eq!(self.job.replace(job), None, "two jobs at once"),
             }
         }
     }
 
-    /// Checks the copy once more, although it has not changed.
-    pub(super) fn check_finally(&self, ledger: &mut Ledger<A>) {
-        ledger.check(&self.name(), &self.open.borrow().document, &self.seen.0);
+    fn run_job(&mut self, rng: &mut ChaCha8Rng, ledger: &mut Ledger<A>) -> Outcome<Shared> {
+        let job = self.job.take();
+        if !ledger.is_final && rng.random_bool(0.03) {
+            return Outcome::Failed;
+        }
+        match job.expect("the caller has found a job") {
+            Job::Save { is_whole, .. } => self.save(is_whole),
+            Job::List => {
+                let is_unconfirmed = self.disk.marks.is_unconfirmed;
+                return Outcome::Listed {
+                    unconfirmed: Vec::from_iter(is_unconfirmed.then(|| NAME.into())),
+                    replicas: self.disk.replicas.clone(),
+                };
+            }
+            Job::Read(_) => {
+                let copy = SavedCopy::new(self.disk.chunks.clone()).expect("a sound file");
+                let copy = Synced::new(NAME, copy, Some(self.disk.marks));
+                let copy = Shared(Rc::new(RefCell::new(copy.expect("the name is short"))));
+                if self.device.get(NAME).is_none() {
+                    self.follow(copy.clone());
+                    ledger.count("uploads of saved copies");
+                }
+                return Outcome::Read(copy);
+            }
+            Job::Record {
+                replicas,
+                is_restored,
+            } => {
+                if is_restored {
+                    assert!(ledger.is_restored, "a device imagines a restore");
+                    self.disk.knows_new_cluster = true;
+                    ledger.count("restores noticed by devices");
+                }
+                self.disk.knows_old_cluster |= !ledger.is_restored;
+                self.disk.record(replicas, is_restored);
+            }
+        }
+        Outcome::Done
+    }
+
+    fn save(&mut self, is_whole: bool) {
+        let Some(copy) = self.device.get(NAME) else {
+            return;
+        };
+        if is_whole {
+            self.saved = SavePoint::default();
+        }
+        copy.with(|it| self.disk.save(it, &mut self.saved));
+        if copy.with(|it| it.document.summary().is_some()) {
+            self.disk.owed.clone_from(&self.owed);
+        }
     }
 
     fn check(&mut self, ledger: &mut Ledger<A>) {
@@ -241,9 +395,9 @@ impl<A: Application> User<A> {
 
     /// Records the edits that the device newly shows as stored. Returns whether there are any.
     fn report_stored(&mut self, ledger: &mut Ledger<A>) -> bool {
-        let (synced, before) = (&self.device.documents()[NAME], self.unconfirmed.len());
+        let before = self.unconfirmed.len();
         while let Some(first) = self.unconfirmed.first_entry()
-            && synced.with(|it| it.stored(*first.key())) == Some(Ok(()))
+            && self.current.with(|it| it.stored(*first.key())) == Some(Ok(()))
         {
             ledger.note_stored("stored edits of devices", first.remove());
         }
@@ -251,14 +405,16 @@ impl<A: Application> User<A> {
     }
 }
 
-fn share<D: Syncable>(copy: D, is_stored: Option<bool>) -> Rc<RefCell<Synced<D>>> {
-    let synced = Synced::new(NAME, copy, is_stored).expect("the name is short");
-    Rc::new(RefCell::new(synced))
-}
-
-fn save<T: DocumentType>(open: &Synced<Document<T>>) -> (Vec<u8>, bool) {
-    let chunk = open.document.changes_since(SavePoint::default(), 0);
-    let chunk = chunk.expect("the document can be saved");
-    let chunk = chunk.expect("a first save has a chunk");
-    (chunk.bytes, open.status().is_stored)
+fn load<A: Application>(disk: &Disk, random: u64) -> (Open<A>, SavePoint) {
+    let mut document = Document::<A::Document>::new_with_random(object_id(NAME), random);
+    if !disk.chunks.is_empty() {
+        let opened = Document::open_with_random(&disk.chunks, random);
+        document = opened.expect("a saved document opens");
+    }
+    let mut document = document.with_format(Format::Compact);
+    let saved = document.resume_saving(&disk.chunks);
+    let marks = (!disk.chunks.is_empty()).then_some(disk.marks);
+    let synced = Synced::new(NAME, document, marks).expect("the name is short");
+    let saved = saved.expect("the document has these chunks");
+    (Rc::new(RefCell::new(synced)), saved)
 }

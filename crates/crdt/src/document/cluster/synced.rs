@@ -1,0 +1,262 @@
+//! A document and the state of its sync, as the application and its storage see them.
+
+use alloc::collections::BTreeMap;
+use bytes::Bytes;
+
+use super::link::{Link, Stage};
+use super::presence::MAX_PRESENCE_BYTES;
+use super::syncable::Syncable;
+use super::wire::{check_name, object_id};
+use super::{DocumentType, Status, SyncError};
+use crate::document::Document;
+use crate::document::follower::Follower;
+
+/// A document together with the state of its sync with the cluster. After any change, call `touch`
+/// on the `Device` that syncs it.
+#[derive(Debug)]
+pub struct Synced<D: ?Sized> {
+    pub(super) link: Link,
+    /// The document, which must have the compact format.
+    pub document: D,
+}
+
+/// The facts about a local copy that are saved with it. Storage must set a mark before it writes
+/// the chunk that calls for it, and clear `is_loading` only after that chunk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Marks {
+    /// The copy may have edits that the cluster has not confirmed.
+    pub is_unconfirmed: bool,
+    /// The copy has never had the cluster's contents.
+    pub is_loading: bool,
+    /// The device could only read the document when it last opened it.
+    pub is_read_only: bool,
+    /// The copy has edits that are uploaded only if the application asks.
+    pub is_withheld: bool,
+}
+
+/// A second copy of a document's state, which outlives an assignment to the document.
+#[derive(Debug, Default)]
+pub struct Backup<T>(Option<Follower<T>>);
+
+impl<D: Syncable> Synced<D> {
+    /// Prepares `document` for syncing under `name`. `marks` is `None` if this device has no earlier
+    /// copy of the document.
+    pub fn new(name: &str, document: D, marks: Option<Marks>) -> Result<Self, SyncError> {
+        check_name(name)?;
+        let marks = marks.unwrap_or(Marks {
+            is_loading: true,
+            ..Marks::default()
+        });
+        let link = Link::new(name, document.version(), marks);
+        Ok(Self { link, document })
+    }
+}
+
+impl<T: DocumentType> Synced<Document<T>> {
+    /// Calls `update`, which may edit the document or assign a different [`Document`] to it. An
+    /// assigned document gets the synced document's ID, the compact format and the earlier contents.
+    pub fn update<R>(
+        &mut self,
+        backup: &mut Backup<T>,
+        update: impl FnOnce(&mut Document<T>) -> R,
+    ) -> R {
+        let document = &self.document;
+        let before = backup.0.get_or_insert_with(|| Follower::new(document));
+        before.advance(document, before.missing(document));
+        let guard = Import {
+            before,
+            edits: self.edit_count(),
+            synced: self,
+        };
+        update(&mut guard.synced.document)
+    }
+}
+
+/// Turns the assignment of another document into a merge, even after a panic.
+struct Import<'a, T: DocumentType> {
+    before: &'a Follower<T>,
+    edits: u64,
+    synced: &'a mut Synced<Document<T>>,
+}
+
+impl<T: DocumentType> Drop for Import<'_, T> {
+    fn drop(&mut self) {
+        let Synced { link, document } = self.synced;
+        document.rebind(object_id(&link.name));
+        if !self.before.follows(document) {
+            // The count must keep the edits of the previous handle that were not noticed.
+            link.edits = self.edits;
+            // This fails only for a reused replica ID, which the link reports when it meets it.
+            let _reported_later = document.join(None, &self.before.state);
+        }
+    }
+}
+
+impl<D: Syncable + ?Sized> Synced<D> {
+    /// Returns the current status.
+    pub fn status(&self) -> Status {
+        let link = &self.link;
+        Status {
+            is_loaded: link.is_loaded,
+            is_online: link.is_online(),
+            is_stored: self.is_stored(),
+            is_read_only: link.is_read_only,
+            error: link.error.clone().or_else(|| link.unreadable.clone()),
+        }
+    }
+
+    /// Returns the marks to save with the current contents.
+    pub fn marks(&self) -> Marks {
+        let is_unconfirmed = !self.is_stored();
+        let is_unnoticed = self.edit_count() > self.link.edits;
+        let is_withheld = self.link.is_withheld || (self.link.is_read_only && is_unnoticed);
+        Marks {
+            is_unconfirmed,
+            is_loading: !self.link.is_loaded,
+            is_read_only: self.link.is_read_only,
+            is_withheld: is_withheld && is_unconfirmed,
+        }
+    }
+
+    /// Returns a counter that grows with each local edit. Pass it to [`stored`](Self::stored) to
+    /// learn whether the edits so far are stored.
+    pub fn edit_count(&self) -> u64 {
+        let (handle, version) = self.document.version();
+        let (noticed_handle, noticed) = self.link.noticed;
+        if handle == noticed_handle {
+            self.link.edits + (version - noticed)
+        } else {
+            self.link.edits + version + 1
+        }
+    }
+
+    /// Returns a number that grows whenever the document's contents, its [`Status`] or the
+    /// [presence of other copies](Self::others) may have changed.
+    pub fn revision(&self) -> u64 {
+        self.edit_count() + self.link.events
+    }
+
+    /// Returns whether sync can stop once the application has closed the document: either the
+    /// cluster has stored all local edits, or the document has been deleted.
+    pub fn is_finished(&self) -> bool {
+        self.is_stored() || self.link.error == Some(SyncError::Deleted)
+    }
+
+    /// Returns `Ok` if the cluster has stored the edits up to the [edit count](Self::edit_count)
+    /// `count`, an error if they were refused, and `None` while the outcome is pending.
+    pub fn stored(&self, count: u64) -> Option<Result<(), SyncError>> {
+        let link = &self.link;
+        match link.stage {
+            _ if link.stored >= count => Some(Ok(())),
+            Stage::Refused { checked, .. } if checked.1 < count => None,
+            Stage::Refused { .. } if link.unconfirmed.back() >= Some(&count) => None,
+            Stage::Refused { .. } => link.error.clone().map(Err),
+            _ => self.rejection(),
+        }
+    }
+
+    /// Returns `Ok` if the document has caught up with a node, an error if it cannot, and `None`
+    /// while the outcome is pending.
+    pub fn synced(&self) -> Option<Result<(), SyncError>> {
+        if self.link.is_online() {
+            return Some(self.link.unreadable.clone().map_or(Ok(()), Err));
+        }
+        self.rejection()
+    }
+
+    /// Asks for all changes that the cluster has stored so far. Returns a ticket for
+    /// [`refreshed`](Self::refreshed).
+    pub const fn refresh(&mut self) -> u64 {
+        self.link.wanted_channel = self.link.channel + 1;
+        self.link.wanted_channel
+    }
+
+    /// Returns the outcome of a [`refresh`](Self::refresh), or `None` while it is pending.
+    pub fn refreshed(&self, ticket: u64) -> Option<Result<(), SyncError>> {
+        if self.link.opened_channel >= ticket {
+            return Some(self.link.unreadable.clone().map_or(Ok(()), Err));
+        }
+        self.rejection()
+    }
+
+    /// Returns the presence (transient data, such as a cursor position) of the document's other
+    /// open copies, keyed by each copy's random ID. The map is empty while this device is offline.
+    pub const fn others(&self) -> &BTreeMap<u64, Bytes> {
+        &self.link.company.others
+    }
+
+    /// Sets or removes the presence of this handle.
+    pub fn set_presence(&mut self, value: Option<Bytes>) -> Result<(), SyncError> {
+        let size = value.as_ref().map_or(0, Bytes::len);
+        SyncError::check_limit("presence", size, MAX_PRESENCE_BYTES)?;
+        self.link.company.set_own(value);
+        Ok(())
+    }
+
+    /// Calls `merge` to add changes that another open copy of the document on this device, such as
+    /// one in another browser tab, has received from the cluster.
+    ///
+    /// If this copy has write access, it treats the changes as local edits and sends them to its
+    /// node, because its later edits depend on them. A read-only copy does not count them as local
+    /// edits.
+    pub fn merge_received<R>(&mut self, merge: impl FnOnce(&mut D) -> R) -> R {
+        self.link.is_withheld = self.marks().is_withheld;
+        let edits = self.edit_count();
+        let result = merge(&mut self.document);
+        if self.link.is_read_only {
+            self.link.edits = edits;
+            self.link.noticed = self.document.version();
+            self.link.events += 1;
+        }
+        result
+    }
+
+    /// Increments the [edit count](Self::edit_count) without changing the document.
+    /// [`Status::is_stored`] is then `false` until the cluster confirms the current contents.
+    ///
+    /// Set `is_withheld` if the contents now include withheld edits of another open copy.
+    pub const fn count_edit(&mut self, is_withheld: bool) {
+        self.link.edits += 1;
+        self.link.is_withheld |= is_withheld;
+    }
+
+    /// Lets the device upload the edits so far, although they were made without write access. While
+    /// the device can still only read, the node refuses them again.
+    pub fn upload_withheld(&mut self) {
+        self.link.notice(self.document.version());
+        if self.link.is_withheld {
+            self.link.is_withheld = false;
+            self.link.refused = 0;
+            self.link.renew();
+        }
+    }
+
+    /// Lets the device try again to open a document that the cluster has refused.
+    pub fn retry(&mut self) {
+        if matches!(self.link.stage, Stage::Ended { .. }) {
+            self.link.stage = Stage::Closed;
+            self.link.denials = 0;
+        }
+    }
+
+    pub(super) fn is_stored(&self) -> bool {
+        self.link.stored >= self.edit_count()
+    }
+
+    /// Returns whether the document needs a channel, even at the expense of an idle document.
+    pub(super) fn has_work(&self) -> bool {
+        let link = &self.link;
+        let has_edits = self.edit_count() > link.stored.max(link.refused);
+        has_edits || link.opened_channel < link.wanted_channel
+    }
+
+    /// Returns the error of a document that the cluster does not open.
+    fn rejection(&self) -> Option<Result<(), SyncError>> {
+        let is_rejected = match self.link.stage {
+            Stage::Ended { .. } => true,
+            Stage::Parked => !self.has_work(),
+            _ => false,
+        };
+        self.link.error.clone().filter(|_| is_rejected).map(Err)
+    }
+}
