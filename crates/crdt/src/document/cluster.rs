@@ -32,7 +32,7 @@ pub use syncable::DocumentType;
 #[doc(hidden)]
 pub mod internal {
     pub use super::cache::{Cache, Member, Output};
-    pub use super::contents::is_same_type;
+    pub use super::contents::{default_memory_limit, is_same_type};
     pub use super::device::{Action, Device};
     pub use super::presence::{Announcement, Entry};
     pub use super::shelf::{Handle, Name};
@@ -41,8 +41,8 @@ pub mod internal {
     pub use super::syncable::{SavedCopy, Syncable};
     pub use super::synced::{Backup, Marks, Synced};
     pub use super::wire::{
-        CONNECTION, Decoder, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, PROTOCOL, PROTOCOL_2,
-        ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,
+        CONNECTION, Decoder, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, OpenRequest,
+        PROTOCOL, PROTOCOL_2, ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,
     };
     pub use crate::causal::inspect::find_violation;
     pub use bytes::Bytes;

@@ -108,6 +108,19 @@ impl Cache {
         self.members.is_empty() && is_quiet && is_stored
     }
 
+    /// Returns the estimated heap memory of the document in bytes, including the copy that
+    /// application code edits. Time: O(1).
+    pub fn memory_bytes(&self) -> usize {
+        self.contents.memory_bytes()
+    }
+
+    /// Sets the memory that one decoded [`change`](Self::change) may take, and to which changes may
+    /// grow the document. Stored chunks and [`edit`](Self::edit) are not limited. The default is
+    /// [`default_memory_limit`](super::internal::default_memory_limit).
+    pub fn set_memory_limit(&mut self, bytes: usize) {
+        self.contents.set_memory_limit(bytes);
+    }
+
     /// Opens the document for `member`, a client whose access the caller has already checked.
     ///
     /// The cache first reads the document from a quorum, in a request that starts after this call.

@@ -24,6 +24,16 @@ const COMPACTED: u8 = 1;
 /// The bytes that a removal may add to a full document, because it can leave a tombstone.
 const TOMBSTONE_BYTES: usize = 64;
 
+/// Returns the default memory limit of a document whose encoded size is at most `max_bytes`.
+pub const fn default_memory_limit(max_bytes: usize) -> usize {
+    const FACTOR: usize = 64;
+    const LEAST: usize = 16 << 20;
+    if max_bytes < LEAST / FACTOR {
+        return LEAST;
+    }
+    max_bytes.saturating_mul(FACTOR)
+}
+
 /// The encoded effective delta of a join, if the join changed the state.
 pub(super) type News = Result<Option<Bytes>, SyncError>;
 
@@ -47,6 +57,11 @@ pub(super) trait AnyContents: Any + Debug + Send {
     /// Takes a dot that has different values in two chunks.
     fn take_conflict(&mut self) -> Option<Dot>;
 
+    /// See `Cache::memory_bytes`.
+    fn memory_bytes(&self) -> usize;
+
+    fn set_memory_limit(&mut self, bytes: usize);
+
     fn clear(&mut self);
 }
 
@@ -54,6 +69,7 @@ pub(super) trait AnyContents: Any + Debug + Send {
 pub(super) struct Contents<T> {
     id: ObjectId,
     max_bytes: usize,
+    memory_limit: usize,
     pub(super) state: Causal<T>,
     /// The encoded size of `state` when it was last measured, plus that of all later changes.
     estimated_bytes: usize,
@@ -70,6 +86,7 @@ impl<T: DocumentType + Send> Contents<T> {
         Self {
             id,
             max_bytes,
+            memory_limit: default_memory_limit(max_bytes),
             state: Causal::default(),
             estimated_bytes: 0,
             unstored: Causal::default(),
@@ -237,8 +254,19 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
         self.conflict.take()
     }
 
+    fn memory_bytes(&self) -> usize {
+        self.estimated_bytes * (1 + usize::from(self.draft.is_some()))
+    }
+
+    fn set_memory_limit(&mut self, bytes: usize) {
+        self.memory_limit = bytes;
+    }
+
     fn clear(&mut self) {
-        *self = Self::new(self.id, self.max_bytes);
+        *self = Self {
+            memory_limit: self.memory_limit,
+            ..Self::new(self.id, self.max_bytes)
+        };
     }
 }
 

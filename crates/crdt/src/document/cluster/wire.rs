@@ -69,6 +69,34 @@ pub struct Open {
     pub digest: Option<Digest>,
 }
 
+/// A [`ToNode`] as a node reads it, from the same bytes.
+#[derive(Debug, Deserialize)]
+pub enum Incoming {
+    /// See [`ToNode::Pong`].
+    Pong,
+    /// See [`ToNode::Open`].
+    Open(Box<OpenRequest>),
+    /// See [`ToNode::Change`].
+    Change(u64, Bytes),
+    /// See [`ToNode::Presence`].
+    Presence(Entry),
+    /// See [`ToNode::Close`].
+    Close,
+}
+
+/// An [`Open`] whose digest is still encoded, so that a node can check the token first.
+#[derive(Debug, Deserialize)]
+pub struct OpenRequest {
+    /// The device's access token.
+    pub token: String,
+    /// The name of the document.
+    pub name: String,
+    /// The schema fingerprint ([`Shape`]) of the document's state.
+    pub shape: u32,
+    #[serde(skip)]
+    digest: Vec<u8>,
+}
+
 /// A message from a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToDevice {
@@ -111,6 +139,25 @@ impl Open {
     pub fn check(&self) -> Result<(), SyncError> {
         check_name(&self.name)?;
         SyncError::check_limit("token", self.token.len(), MAX_TOKEN_BYTES)
+    }
+}
+
+impl OpenRequest {
+    /// Checks the sizes of the name and the token.
+    pub fn check(&self) -> Result<(), SyncError> {
+        check_name(&self.name)?;
+        SyncError::check_limit("token", self.token.len(), MAX_TOKEN_BYTES)
+    }
+
+    /// Returns the size of the encoded digest.
+    pub const fn digest_bytes(&self) -> usize {
+        self.digest.len()
+    }
+
+    /// Decodes [`Open::digest`], unless it takes more than `memory_limit` bytes of memory.
+    pub fn decode_digest(&self, memory_limit: usize) -> Result<Option<Digest>, SyncError> {
+        SyncError::check_limit("decoded digest", self.digest.len(), memory_limit)?;
+        postcard::from_bytes(&self.digest).map_err(malformed)
     }
 }
 
@@ -168,7 +215,26 @@ impl Decoder {
         &mut self,
         limit: usize,
     ) -> Result<Option<(u64, M)>, SyncError> {
-        let malformed = |_| SyncError::incompatible("a message is malformed");
+        self.take_with(limit, |message| postcard::from_bytes(message))
+    }
+
+    /// Takes the next complete message of a device, as [`take`](Self::take) does. The result takes
+    /// about as much memory as the message.
+    pub fn take_request(&mut self, limit: usize) -> Result<Option<(u64, Incoming)>, SyncError> {
+        self.take_with(limit, |message| {
+            let ((channel, mut request), rest) = postcard::take_from_bytes(message)?;
+            if let Incoming::Open(open) = &mut request {
+                open.digest = rest.to_vec();
+            }
+            Ok((channel, request))
+        })
+    }
+
+    fn take_with<M>(
+        &mut self,
+        limit: usize,
+        decode: impl FnOnce(&[u8]) -> postcard::Result<M>,
+    ) -> Result<Option<M>, SyncError> {
         let (size, rest) = match postcard::take_from_bytes::<usize>(&self.stream[self.read..]) {
             Err(postcard::Error::DeserializeUnexpectedEnd) => return Ok(None),
             start => start.map_err(malformed)?,
@@ -177,7 +243,7 @@ impl Decoder {
         let Some((message, rest)) = rest.split_at_checked(size) else {
             return Ok(None);
         };
-        let message = postcard::from_bytes(message).map_err(malformed)?;
+        let message = decode(message).map_err(malformed)?;
         match rest.len() {
             // An idle connection keeps no buffer.
             0 => *self = Self::default(),
@@ -185,6 +251,10 @@ impl Decoder {
         }
         Ok(Some(message))
     }
+}
+
+fn malformed<E>(_: E) -> SyncError {
+    SyncError::incompatible("a message is malformed")
 }
 
 /// Encodes a delta in the compact format.
