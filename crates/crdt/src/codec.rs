@@ -3,6 +3,8 @@
 //! [`encoding`](crate::encoding) exports the public names.
 
 #[cfg(feature = "postcard")]
+pub(crate) mod budget;
+#[cfg(feature = "postcard")]
 pub(crate) mod cbor;
 #[cfg(feature = "postcard")]
 pub(crate) mod compact;

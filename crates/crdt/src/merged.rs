@@ -47,6 +47,7 @@ mod view;
 use alloc::sync::Arc;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
+use core::marker::PhantomData;
 use core::ops::Deref;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -56,6 +57,7 @@ use crate::causal::search::has_any;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotStore};
 use crate::causal::{Knows, Paths, ReplicaId, forward_store};
 use crate::codec::envelope::MERGED;
+use crate::codec::wire::charged;
 use crate::codec::{Enveloped, Shape, shape_of};
 use crate::collections::lazy::Lazy;
 use crate::lattice::Lattice;
@@ -258,12 +260,29 @@ impl<T> Serialize for Merged<T> {
 
 impl<'de, T: Merge> Deserialize<'de> for Merged<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let checked = charged(deserializer, PhantomData, |it: &Checked<T>| it.read_bytes);
+        checked.map(|checked| checked.merged)
+    }
+}
+
+/// A decoded field, and the memory that a read will keep for its merged value.
+struct Checked<T> {
+    merged: Merged<T>,
+    read_bytes: usize,
+}
+
+impl<'de, T: Merge> Deserialize<'de> for Checked<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (unchecked, markers): (DotFun<Encoded>, _) = Deserialize::deserialize(deserializer)?;
         let mut values = DotFun::default();
+        let mut read_bytes = 0_usize;
         for (dot, value) in unchecked.iter() {
-            values.insert(dot, value.checked::<T>().map_err(D::Error::custom)?);
+            let (value, bytes) = value.checked::<T>().map_err(D::Error::custom)?;
+            values.insert(dot, value);
+            read_bytes = read_bytes.saturating_add(bytes);
         }
-        Ok(Self::from_store((values, markers)))
+        let merged = Merged::from_store((values, markers));
+        Ok(Self { merged, read_bytes })
     }
 }
 

@@ -284,7 +284,9 @@ impl<V: fmt::Display> fmt::Display for DotFun<V> {
 mod wire {
     use super::DotFun;
     use crate::causal::dot_list::{DeltaDots, decode_dots};
+    use crate::codec::wire::refunded;
     use alloc::vec::Vec;
+    use core::marker::PhantomData;
     use serde::de::Error as _;
     use serde::ser::SerializeSeq as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -309,7 +311,13 @@ mod wire {
     impl<'de, V: Deserialize<'de>> Deserialize<'de> for DotFun<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             // Decode into a `Vec`: a `SmallVec` would reserve any length that the input declares.
-            let listed = Vec::deserialize(deserializer)?;
+            // A single event is stored inline.
+            let listed = refunded(deserializer, PhantomData, |listed: &Vec<_>| {
+                match &listed[..] {
+                    [only] => size_of_val(only),
+                    _ => 0,
+                }
+            })?;
             let events = decode_dots(listed).map_err(D::Error::custom)?;
             let store = Self::from_decoded(events);
             store.validate().map_err(D::Error::custom)?;

@@ -9,10 +9,11 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::Deref;
-use serde::de::{self, DeserializeOwned, Visitor};
+use serde::de::{self, DeserializeOwned, DeserializeSeed, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
 use super::envelope::depth::Limit;
+use super::wire::charged;
 use crate::codec::{EnvelopeError, Shape, shape_of};
 use tree::{Keys, Readable, Tree};
 
@@ -65,7 +66,7 @@ impl<T: Serialize + DeserializeOwned> Cbor<T> {
     /// the value has more than [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) levels.
     pub fn new(value: &T) -> Result<Self, EnvelopeError> {
         let checked = tree::encode(value, Keys::All).and_then(|bytes| {
-            let this = Self::decode(&bytes)?;
+            let (this, _) = Self::decode(&bytes)?;
             // Only the sizes can be compared, because a decoded hash set has another order.
             let is_whole = tree::encode(&this.value, Keys::All)?.len() == bytes.len();
             is_whole.then_some(this).ok_or_else(|| CHANGED.into())
@@ -75,9 +76,12 @@ impl<T: Serialize + DeserializeOwned> Cbor<T> {
 }
 
 impl<T: DeserializeOwned> Cbor<T> {
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let (value, bytes) = (tree::read(&tree::parse(bytes)?)?, bytes.to_vec());
-        Ok(Self { value, bytes })
+    /// Returns the value, and its memory beyond one copy of `bytes`.
+    fn decode(bytes: &[u8]) -> Result<(Self, usize), String> {
+        let (value, counts) = tree::read_counting(&tree::parse(bytes)?)?;
+        let heap_bytes = counts.heap_bytes.get().saturating_add(bytes.len());
+        let bytes = bytes.to_vec();
+        Ok((Self { value, bytes }, heap_bytes))
     }
 }
 
@@ -137,11 +141,12 @@ impl<T> Serialize for Cbor<T> {
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if !deserializer.is_human_readable() {
-            return deserializer.deserialize_byte_buf(Bytes(Self::decode));
+            return deserialize_with(deserializer, Self::decode);
         }
         let tree = Tree::deserialize(Limit::for_tree().apply(deserializer))?;
         let bytes = tree::encode(&tree, Keys::All);
-        Bytes(Self::decode).visit_bytes(&bytes.map_err(de::Error::custom)?)
+        let decoded = Bytes(Self::decode).visit_bytes(&bytes.map_err(de::Error::custom)?);
+        decoded.map(|(this, _)| this)
     }
 }
 
@@ -153,17 +158,35 @@ pub(crate) fn invalid<T>(cause: impl fmt::Display) -> EnvelopeError {
     EnvelopeError::InvalidValue { reason }
 }
 
-/// Passes a byte string to a function.
-pub(crate) struct Bytes<F>(pub(crate) F);
+/// Makes a value of a byte string, and estimates its memory beyond one copy of the bytes.
+type Decode<T> = fn(&[u8]) -> Result<(T, usize), String>;
 
-impl<T, F: FnOnce(&[u8]) -> Result<T, String>> Visitor<'_> for Bytes<F> {
-    type Value = T;
+/// Passes a byte string to `decode`, and charges the memory of the value.
+pub(crate) fn deserialize_with<'de, D: Deserializer<'de>, T>(
+    from: D,
+    decode: Decode<T>,
+) -> Result<T, D::Error> {
+    charged(from, Bytes(decode), |decoded| decoded.1).map(|(value, _)| value)
+}
+
+struct Bytes<T>(Decode<T>);
+
+impl<'de, T> DeserializeSeed<'de> for Bytes<T> {
+    type Value = (T, usize);
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(T, usize), D::Error> {
+        from.deserialize_byte_buf(self)
+    }
+}
+
+impl<T> Visitor<'_> for Bytes<T> {
+    type Value = (T, usize);
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a byte string of CBOR")
     }
 
-    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<(T, usize), E> {
         (self.0)(bytes).map_err(|reason| E::custom(invalid::<T>(reason)))
     }
 }

@@ -83,6 +83,8 @@ pub(crate) enum Fault {
     Format(#[from] postcard::Error),
     #[error("the value has more than {limit} levels")]
     TooDeep { limit: usize },
+    #[error("the value takes at least {size} bytes of memory, but the limit is {limit}")]
+    OverBudget { size: usize, limit: usize },
     /// The message of a `Serialize` or `Deserialize` implementation.
     #[error("{0}")]
     Custom(String),
@@ -96,6 +98,7 @@ impl Fault {
         match self {
             Self::Format(cause) => invalid(cause.clone()),
             Self::TooDeep { limit } => EnvelopeError::TooDeep { limit: *limit },
+            &Self::OverBudget { size, limit } => EnvelopeError::TooLarge { size, limit },
             Self::Custom(text) => {
                 match text.strip_prefix("invalid value of type ").map(printable) {
                     Some(reason) => EnvelopeError::InvalidValue { reason },

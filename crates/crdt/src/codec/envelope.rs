@@ -11,6 +11,7 @@ pub use shape::{Shape, shape_of};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::budget::Budget;
 use super::compact::{self, Tables};
 
 /// The first bytes of every envelope.
@@ -281,7 +282,8 @@ fn payload<T: Enveloped>(version: u8, kind: u16, bytes: &[u8]) -> Result<&[u8], 
 
 /// Returns the value and the number of bytes that follow it.
 fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), EnvelopeError> {
-    compact::decode_postcard(payload).map_err(|fault| fault.to_envelope_error())
+    compact::decode_postcard(payload, &mut Budget::unlimited())
+        .map_err(|fault| fault.to_envelope_error())
 }
 
 pub(crate) fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {

@@ -1,8 +1,10 @@
 //! Serde helpers that several types share.
 
+pub(super) mod charge;
 mod marked;
 pub(crate) mod number;
 
+pub(crate) use charge::{charged, refunded};
 pub(crate) use marked::{MaybeCompact, Null, compact};
 pub(crate) use number::Number;
 

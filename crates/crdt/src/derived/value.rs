@@ -11,7 +11,7 @@ use serde::ser::Error as _;
 pub use serde::{self, Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::codec::cbor::tree::{self, Keys, SKIPPED, Tree};
-use crate::codec::cbor::{Bytes, CHANGED, invalid};
+use crate::codec::cbor::{CHANGED, deserialize_with, invalid};
 
 /// The trait bounds of the serde implementations that `#[derive(Value)]` generates. Both serde
 /// traits are needed, because encoding checks its result by decoding it, and vice versa.
@@ -22,7 +22,7 @@ impl<T: Serialize + DeserializeOwned + super::ValueField> Stored for T {}
 /// Writes `value` as a byte string, unless the bytes would decode to another value.
 pub fn serialize<S: Serializer, T: Stored>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
     let checked =
-        tree::encode(value, Keys::Names).and_then(|bytes| match decode::<T>(&bytes)? == *value {
+        tree::encode(value, Keys::Names).and_then(|bytes| match decode::<T>(&bytes)?.0 == *value {
             true => Ok(bytes),
             false => Err(CHANGED.into()),
         });
@@ -31,13 +31,15 @@ pub fn serialize<S: Serializer, T: Stored>(value: &T, serializer: S) -> Result<S
 
 /// Reads a byte string, unless `T` would drop a part of it.
 pub fn deserialize<'de, D: Deserializer<'de>, T: Stored>(deserializer: D) -> Result<T, D::Error> {
-    deserializer.deserialize_byte_buf(Bytes(decode))
+    deserialize_with(deserializer, decode)
 }
 
-fn decode<T: Stored>(bytes: &[u8]) -> Result<T, String> {
+/// Returns the value, and the memory of its lists and maps.
+fn decode<T: Stored>(bytes: &[u8]) -> Result<(T, usize), String> {
     let stored = tree::parse(bytes)?;
-    let value = tree::read(&stored)?;
-    check_kept(&stored, &tree::write(&value)?).map(|()| value)
+    let (value, counts) = tree::read_counting(&stored)?;
+    check_kept(&stored, &tree::write(&value)?)?;
+    Ok((value, counts.heap_bytes.get()))
 }
 
 /// Checks that `kept` has all data of `stored`. It may have further fields.

@@ -157,7 +157,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// yet.
     pub fn resume_saving(&mut self, stored: &[u8]) -> Result<SavePoint, DocumentError> {
         self.log.follow();
-        let (handle, chunks) = (self.replica.id(), Stored::read(stored)?);
+        let handle = self.replica.id();
+        let chunks = Stored::read(stored, &mut self.budget())?;
         let known = self.known_chunks();
         let is_known = chunks.as_ref().is_some_and(|it| it.is_within(&known));
         if !is_known && !stored.is_empty() {

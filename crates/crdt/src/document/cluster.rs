@@ -12,6 +12,7 @@ mod connection;
 mod contents;
 mod device;
 mod error;
+mod estimate;
 mod link;
 mod outbox;
 mod presence;

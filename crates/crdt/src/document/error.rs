@@ -108,6 +108,16 @@ pub enum DocumentError {
     #[cfg(feature = "json")]
     #[error(transparent)]
     View(#[from] crate::traits::view::ViewError),
+    /// Decoding the file or message would exceed the handle's
+    /// [memory limit](super::Document::with_memory_limit).
+    #[error("the data takes at least {size} bytes of memory, but the limit is {limit}")]
+    #[non_exhaustive]
+    OverMemoryLimit {
+        /// The estimate at which decoding stopped, in bytes. The whole data can take more.
+        size: usize,
+        /// The limit in bytes.
+        limit: usize,
+    },
 }
 
 /// Explains why the payload of an intact file or message does not decode.
@@ -117,6 +127,7 @@ pub(super) fn refused(fault: Fault) -> DocumentError {
             let reason = printable(&message);
             unknown_field(&message).unwrap_or(DocumentError::Incompatible { reason })
         }
+        (_, Fault::OverBudget { size, limit }) => DocumentError::OverMemoryLimit { size, limit },
         (error, _) => error.into(),
     }
 }

@@ -9,6 +9,7 @@ use super::DocumentError::Envelope;
 use super::error::{refused, refused_compatible, unreadable, unwritable};
 use super::{DocumentError, frame};
 use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
+use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::codec::envelope::depth::Limit;
 use crate::codec::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with, encode_with};
@@ -16,7 +17,8 @@ use crate::codec::{EnvelopeError, Enveloped, Format, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
 ///
-/// To enforce a lower limit on untrusted input, check its length before you pass it in.
+/// For untrusted input, check a lower limit before you pass it in, and set a
+/// [memory limit](super::Document::with_memory_limit).
 pub const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 
 /// A saved document. `S` is a [`Causal`] state or a reference to one.
@@ -114,12 +116,16 @@ impl Format {
 }
 
 /// Decodes a file or a message in either format.
-pub(super) fn decode<V: Enveloped + DeserializeOwned>(bytes: &[u8]) -> Result<V, DocumentError> {
+pub(super) fn decode<V: Enveloped + DeserializeOwned>(
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<V, DocumentError> {
     if Format::of(bytes) == Format::Compatible {
-        let read = |payload: &[u8]| compact::decode_postcard(payload).map_err(refused_compatible);
+        let read =
+            |payload: &[u8]| compact::decode_postcard(payload, budget).map_err(refused_compatible);
         return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
     }
-    match compact::decode(unframe::<V>(bytes)?, &mut Tables::new(0)).map_err(refused)? {
+    match compact::decode(unframe::<V>(bytes)?, &mut Tables::new(0), budget).map_err(refused)? {
         (value, []) => Ok(value),
         (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
     }
@@ -147,7 +153,7 @@ pub(super) fn unframe<V: Enveloped>(bytes: &[u8]) -> Result<&[u8], DocumentError
 fn readable<V: Enveloped + DeserializeOwned>(bytes: Vec<u8>) -> Result<Vec<u8>, DocumentError> {
     check_size(&bytes)?;
     if !V::ALWAYS_DECODES {
-        decode::<V>(&bytes).map_err(unreadable)?;
+        decode::<V>(&bytes, &mut Budget::unlimited()).map_err(unreadable)?;
     }
     Ok(bytes)
 }

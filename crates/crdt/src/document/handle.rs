@@ -12,6 +12,7 @@ use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
 use crate::causal::{Causal, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
 use crate::lattice::Difference as _;
 
@@ -55,7 +56,7 @@ use crate::lattice::Difference as _;
 /// [`Digest`](crate::Digest).
 ///
 /// **Trust.** Checksums detect accidental damage. A peer can change or remove any data, so
-/// authenticate the channel.
+/// authenticate the channel. Set a [memory limit](Self::with_memory_limit) for bytes from others.
 ///
 /// **When not to use it.** A document is loaded in one piece, and a first sync sends it in one
 /// message, of at most [`MAX_DOCUMENT_BYTES`](super::MAX_DOCUMENT_BYTES). Split larger data into
@@ -67,6 +68,7 @@ pub struct Document<T> {
     pub(crate) log: Log<T>,
     pub(super) links: Links,
     format: Format,
+    memory_limit: usize,
     pub(super) ancestry: Ancestry,
     #[cfg(feature = "cluster")]
     pub(super) templates: Templates,
@@ -127,6 +129,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     pub fn open(file: &[u8]) -> Result<Self, DocumentError> {
         Self::open_with_random(file, random()?)
     }
+
+    /// Opens a file as [`open`](Self::open) does, unless its contents take more than `bytes` of
+    /// memory. The handle keeps that [memory limit](Self::with_memory_limit).
+    ///
+    /// # Errors
+    /// [`DocumentError::OverMemoryLimit`], and the errors of `open`.
+    pub fn open_with_memory_limit(file: &[u8], bytes: usize) -> Result<Self, DocumentError> {
+        Self::open_within(file, random()?, bytes)
+    }
 }
 
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
@@ -150,7 +161,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::ReplicaIdReused`] if the file has changes that were made under `random`.
     pub fn open_with_random(file: &[u8], random: u64) -> Result<Self, DocumentError> {
-        let (File { document, state }, ancestry) = load::<T>(file, None)?;
+        Self::open_within(file, random, usize::MAX)
+    }
+
+    fn open_within(file: &[u8], random: u64, memory_limit: usize) -> Result<Self, DocumentError> {
+        let budget = &mut Budget::new(memory_limit);
+        let (File { document, state }, ancestry) = load::<T>(file, None, budget)?;
         state.validate()?;
         let replica = ReplicaId(random);
         let reused = DocumentError::ReplicaIdReused { replica };
@@ -159,13 +175,46 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         let restored = CausalReplica::restore(document, replica, state);
         let opened = Self::from_replica(restored.map_err(|_| reused)?);
-        Ok(Self { ancestry, ..opened }.with_format(Format::of(file)))
+        Ok(Self {
+            memory_limit,
+            ancestry,
+            ..opened
+        }
+        .with_format(Format::of(file)))
     }
 
     /// Sets the format of the files and messages that this handle writes. See [`Format`].
     #[must_use = "this returns the handle"]
     pub const fn with_format(mut self, format: Format) -> Self {
         self.format = format;
+        self
+    }
+
+    /// Limits the memory that one file or message may take when [`merge`](Self::merge) or
+    /// [`receive`](Self::receive) decodes it. By default there is no limit, and a crafted input can
+    /// take hundreds of times its size. `open_with_memory_limit` also limits the first file.
+    ///
+    /// Decoding estimates the heap memory of the values, and stops with
+    /// [`DocumentError::OverMemoryLimit`] when the estimate exceeds `bytes`. The chunks of a file
+    /// count together. While it runs, decoding can hold about four times the estimate. The estimate
+    /// omits memory that your own `Deserialize` implementations add.
+    ///
+    /// The limit does not apply to the sum of several inputs, or to local edits.
+    ///
+    /// ```
+    /// use crdt::document::DocumentError;
+    /// use crdt::{Document, Text};
+    ///
+    /// let mut large = Document::<Text>::new()?;
+    /// large.change(|text| text.push_str(&"tea ".repeat(1_000)));
+    /// let mut careful = Document::<Text>::with_id(large.id())?.with_memory_limit(1_000);
+    /// let merged = careful.merge(&large.save()?);
+    /// assert!(matches!(merged, Err(DocumentError::OverMemoryLimit { limit: 1_000, .. })));
+    /// # Ok::<(), DocumentError>(())
+    /// ```
+    #[must_use = "this returns the handle"]
+    pub const fn with_memory_limit(mut self, bytes: usize) -> Self {
+        self.memory_limit = bytes;
         self
     }
 
@@ -252,9 +301,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// - [`DocumentError::WrongDocument`] if `file` is a copy of another document.
     /// - [`DocumentError::ReplicaIdReused`] if the copies reveal that two handles had one ID.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
+    /// - [`DocumentError::OverMemoryLimit`] if `file` exceeds the handle's memory limit.
     pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
         let held = (self.id(), self.known_chunks());
-        let (File { document, state }, ancestry) = load::<T>(file, Some(held))?;
+        let (File { document, state }, ancestry) = load::<T>(file, Some(held), &mut self.budget())?;
         self.check_document(document)?;
         // A chunk of new events needs no pass over the document.
         let known = self.replica.state().context();
@@ -282,10 +332,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             log: Log::default(),
             links: Links::default(),
             format: Format::default(),
+            memory_limit: usize::MAX,
             ancestry: Ancestry::default(),
             #[cfg(feature = "cluster")]
             templates: Templates::default(),
         }
+    }
+
+    /// Returns the budget for one file or message.
+    pub(super) const fn budget(&self) -> Budget {
+        Budget::new(self.memory_limit)
     }
 
     pub(super) fn check_document(&self, found: ObjectId) -> Result<(), DocumentError> {

@@ -32,7 +32,7 @@ use core::mem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::DocumentError::{Envelope, UnknownField};
+use super::DocumentError::{Envelope, OverMemoryLimit, UnknownField};
 use super::format::{Message, decode};
 use super::{Crdt, Document, DocumentError, Format, Path};
 use crate::causal::Causal;
@@ -241,6 +241,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
     ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
+    /// - [`DocumentError::OverMemoryLimit`] if `message` exceeds the handle's memory limit. If the
+    ///   peer's digest alone exceeds it, sync stops in both directions.
     /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.
     /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
     ///   that this handle did not make.
@@ -258,9 +260,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
             return self.receive_packet(peer, message);
         }
-        let (decoded, is_marked) = (decode(message), compatible::is_marked(message));
-        if let Err(UnknownField { .. } | Envelope(Invalid { .. } | InvalidValue { .. })) = decoded
-            && let Ok(rest) = compatible::without_delta(message)
+        let decoded = decode(message, &mut self.budget());
+        let is_marked = compatible::is_marked(message);
+        if let Err(
+            UnknownField { .. }
+            | OverMemoryLimit { .. }
+            | Envelope(Invalid { .. } | InvalidValue { .. }),
+        ) = decoded
+            && let Ok(rest) = compatible::without_delta(message, &mut self.budget())
         {
             // The refusal of the delta is the error to report.
             let _ = self.receive_compatible(peer, rest, is_marked, true);
@@ -315,7 +322,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let chain = remote.and_then(|remote| remote.received_chain.as_ref());
         let (remote, received) = remote.map_or((None, None), |it| (it.id, it.received));
         let route = remote.map(|from| Route { document, from, to });
-        let decoded = Packet::decode::<T>(bytes, route, chain)?;
+        let decoded = Packet::decode::<T>(bytes, route, chain, self.budget())?;
         if let Some((packet, _)) = &decoded {
             self.check_document(packet.route.document)?;
             if packet.route.from == replica {
@@ -353,7 +360,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (compact, version) = (&mut link.compact, self.log.version());
         compact.note_received(&packet, outcome, &self.replica, version, probes);
         let is_latest = paths.is_ok() && Some(header.version) >= received;
-        if is_latest && let Some(chain) = packet.chain(bytes, body.1) {
+        if is_latest && let Some(chain) = packet.chain(bytes, body.tables) {
             compact.remote.received_chain = Some(chain);
         }
         self.drop_acknowledged();

@@ -2,6 +2,7 @@
 //! empty containers at its end.
 
 use core::fmt;
+use core::marker::PhantomData;
 use serde::de::{Error, SeqAccess, Unexpected, Visitor};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -13,7 +14,7 @@ use super::{Json, JsonError, MAX_JSON_DEPTH, max_depth};
 use crate::codec::compact::Deep;
 use crate::codec::envelope::JSON;
 use crate::codec::envelope::depth::Limit;
-use crate::codec::wire::has_tables;
+use crate::codec::wire::{has_tables, refunded};
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::register::Register;
 use crate::sequence::{List, Text};
@@ -97,6 +98,15 @@ impl<'de> Deserialize<'de> for Node {
     }
 }
 
+/// The register of a node. Unlike the other items of the node's list, it takes no heap.
+struct Inline(Register<Head>);
+
+impl<'de> Deserialize<'de> for Inline {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        refunded(deserializer, PhantomData, |_| size_of::<Self>()).map(Self)
+    }
+}
+
 struct Parts;
 
 impl<'de> Visitor<'de> for Parts {
@@ -107,8 +117,8 @@ impl<'de> Visitor<'de> for Parts {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Node, A::Error> {
-        let register: Option<Register<Head>> = parts.next_element()?;
-        let register = register.ok_or_else(|| A::Error::invalid_length(0, &self))?;
+        let register = parts.next_element()?;
+        let Inline(register) = register.ok_or_else(|| A::Error::invalid_length(0, &self))?;
         register.unordered().try_for_each(check_number)?;
         let mut count = 0;
         let object = next_part(&mut parts, 0, &mut count, |object: Object| object)?;

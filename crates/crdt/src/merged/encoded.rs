@@ -13,6 +13,7 @@ use crate::causal::Dot;
 use crate::codec::EnvelopeError;
 use crate::codec::cbor::tree::{self, Keys};
 use crate::codec::cbor::{self, CHANGED, invalid};
+use crate::codec::envelope::depth::Limit;
 
 /// The CBOR bytes of a value. They pass through every format unchanged, because a value with a hash
 /// set would encode differently each time.
@@ -57,13 +58,22 @@ impl Encoded {
         })
     }
 
-    /// Returns this value if it decodes as a `T`.
-    pub(super) fn checked<T: Merge>(&self) -> Result<Self, EnvelopeError> {
-        let has_unknown_field = self.has_more_than::<T>().map_err(invalid::<T>)?;
-        Ok(Self {
-            has_unknown_field,
+    /// Returns this value if it decodes as a `T`, and the memory of that `T`.
+    pub(super) fn checked<T: Merge>(&self) -> Result<(Self, usize), EnvelopeError> {
+        let (value, counts) = self.read::<T>().map_err(invalid::<T>)?;
+        let has_unknown_field = has_more_than(&value, counts.ignored.get());
+        let checked = Self {
+            has_unknown_field: has_unknown_field.map_err(invalid::<T>)?,
             ..self.clone()
-        })
+        };
+        let strings = self.bytes.0.len();
+        Ok((
+            checked,
+            counts
+                .heap_bytes
+                .get()
+                .saturating_add(size_of::<T>() + strings),
+        ))
     }
 
     pub(super) fn decode<T: Merge>(&self) -> T {
@@ -71,20 +81,19 @@ impl Encoded {
         read.expect("a value that has decoded once decodes again").0
     }
 
-    /// Returns `true` if `T` ignores more fields here than in its own encoding of the value, where
-    /// it may ignore a tag.
-    fn has_more_than<T: Merge>(&self) -> Result<bool, String> {
-        let (value, ignored) = self.read::<T>()?;
-        Ok(ignored > 0 && ignored > Self::from_plain(&value)?.read::<T>()?.1)
-    }
-
     fn key(&self) -> (&Bytes, &[Dot]) {
         (&self.bytes, &self.markers)
     }
 
-    fn read<T: DeserializeOwned>(&self) -> Result<(T, usize), String> {
-        tree::read_counting_ignored(&tree::parse(&self.bytes.0)?)
+    fn read<T: DeserializeOwned>(&self) -> Result<(T, Limit), String> {
+        tree::read_counting(&tree::parse(&self.bytes.0)?)
     }
+}
+
+/// Returns `true` if `T` has `ignored` more fields than in its own encoding of `value`, where it
+/// may ignore a tag.
+fn has_more_than<T: Merge>(value: &T, ignored: usize) -> Result<bool, String> {
+    Ok(ignored > 0 && ignored > Encoded::from_plain(value)?.read::<T>()?.1.ignored.get())
 }
 
 impl PartialEq for Encoded {
@@ -127,6 +136,6 @@ impl<'de> Deserialize<'de> for Bytes {
         if deserializer.is_human_readable() {
             return Ok(Self(Vec::deserialize(deserializer)?.into()));
         }
-        deserializer.deserialize_byte_buf(cbor::Bytes(|bytes: &[u8]| Ok(Self(bytes.into()))))
+        cbor::deserialize_with(deserializer, |bytes| Ok((Self(bytes.into()), 0)))
     }
 }

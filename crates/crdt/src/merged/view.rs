@@ -14,7 +14,7 @@ impl<T: Merge> View for Merged<T> {
     /// Stores `json` itself, so that a template with a hash set has the same bytes on every device.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         let value = Encoded::from_plain(json).map_err(ViewError::new)?;
-        let mut value = value.checked::<T>().map_err(ViewError::new)?;
+        let (mut value, _) = value.checked::<T>().map_err(ViewError::new)?;
         if value.has_unknown_field {
             return Err(ViewError::new("it has a field that the type lacks"));
         }

@@ -25,6 +25,7 @@ mod reading;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+use core::marker::PhantomData;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
@@ -35,7 +36,7 @@ use super::runs::Runs;
 use super::{List, Text};
 use crate::causal::{Dot, DotStore, ReplicaId};
 use crate::codec::InvalidBytes;
-use crate::codec::wire::has_tables;
+use crate::codec::wire::{charged, has_tables};
 use crate::collections::small_map::SmallMap;
 
 /// The largest accepted counter. The margin lets the code add a run's length without overflow.
@@ -73,6 +74,7 @@ const TRUNCATED: InvalidBytes = InvalidBytes::Sequence("the data ends inside a r
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Text")]
 struct TextWire {
+    #[serde(deserialize_with = "charged_runs")]
     runs: Packed,
     text: String,
 }
@@ -80,6 +82,7 @@ struct TextWire {
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "List")]
 struct ListWire<I> {
+    #[serde(deserialize_with = "charged_runs")]
     positions: Packed,
     items: I,
 }
@@ -166,6 +169,23 @@ impl<'de> Deserialize<'de> for Packed {
         };
         Ok(Self { firsts, bytes })
     }
+}
+
+/// Reads encoded runs, and charges the memory that they take once they are decoded.
+fn charged_runs<'de, D: Deserializer<'de>>(from: D) -> Result<Packed, D::Error> {
+    charged(from, PhantomData, |packed: &Packed| {
+        /// The most numbers of one run.
+        const SINGLE_RUN: usize = 12;
+        let columns = packed.bytes.0.strip_prefix(&reading::START);
+        let in_reading_order = columns.map_or(0, reading::heap_bytes);
+        let in_dot_order = Reader::new(packed, None).map_or(0, |reader| {
+            let numbers = reader.columns[HEADERS].iter().filter(|byte| **byte < 0x80);
+            // A single run has no column lengths, and is stored inline.
+            let inline = if reader.has_lengths { 0 } else { SINGLE_RUN };
+            numbers.count().saturating_sub(inline)
+        });
+        in_reading_order.max(in_dot_order.saturating_mul(size_of::<Run>()))
+    })
 }
 
 /// Encodes for the serialiser with the error type `E`.

@@ -12,6 +12,7 @@ mod identities;
 mod known_failures;
 mod lww_difference;
 mod many_writers;
+mod memory_limit;
 mod nested;
 mod plain;
 mod schedules;

@@ -32,16 +32,14 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
-    read_counting_ignored(tree).map(|(value, _)| value)
+    read_counting(tree).map(|(value, _)| value)
 }
 
-/// Returns the value of `tree`, and the number of its fields that `T` has ignored.
-pub(crate) fn read_counting_ignored<T: DeserializeOwned>(
-    tree: &Tree,
-) -> Result<(T, usize), String> {
+/// Returns the value of `tree`, with the counts of its ignored fields and of its memory.
+pub(crate) fn read_counting<T: DeserializeOwned>(tree: &Tree) -> Result<(T, Limit), String> {
     let limit = Limit::default();
     match T::deserialize(limit.apply(Readable(tree))) {
-        Ok(value) => Ok((value, limit.ignored.get())),
+        Ok(value) => Ok((value, limit)),
         Err(_) if limit.is_exceeded() => Err(too_deep()),
         Err(error) => Err(error.to_string()),
     }
@@ -69,6 +67,39 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Tree, String> {
         Err(ciborium::de::Error::RecursionLimitExceeded) => Err(too_deep()),
         _ => Err("the bytes are not one item of self-described CBOR".into()),
     }
+}
+
+/// Estimates the memory that the tree of `bytes` and a value of that tree take together, without
+/// allocating. Returns 0 unless the bytes start as self-described CBOR.
+pub(crate) fn peak_bytes(bytes: &[u8]) -> usize {
+    /// An item of the tree and one of the value, in vectors with spare capacity.
+    const ITEM: usize = 3 * size_of::<Tree>();
+    /// The least capacity of a list's vectors, and of a map's vector and B-tree node.
+    const LIST: usize = 8 * size_of::<Tree>();
+    const MAP: usize = 28 * size_of::<Tree>();
+    let mut rest = bytes.strip_prefix(MAGIC).unwrap_or_default();
+    let mut sum = rest.len().saturating_mul(2);
+    while let Some(header) = rest.split_off_first() {
+        let argument = match header & 31 {
+            width @ 24..28 => {
+                let digits = rest.split_off(..1 << (width - 24)).unwrap_or_default();
+                (digits.iter()).fold(0, |number, digit| number << 8 | u64::from(*digit))
+            }
+            // The items of an indefinite length follow with their own headers.
+            31 if header >> 5 < 4 => 0,
+            small => small.into(),
+        };
+        sum = sum.saturating_add(match header >> 5 {
+            2 | 3 => {
+                rest = &rest[argument.min(rest.len() as u64) as usize..];
+                ITEM
+            }
+            4 if argument > 0 => ITEM + LIST,
+            5 if argument > 0 => ITEM + MAP,
+            _ => ITEM,
+        });
+    }
+    sum
 }
 
 fn bytes_of(tree: &Tree) -> Vec<u8> {

@@ -7,6 +7,9 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
 use super::reader::Reader;
 use super::{DEEP, Error, Fault, MAX_DEPTH, Tables};
+use crate::codec::budget::{Budget, boxed_bytes, map_slots, string_bytes};
+use crate::codec::cbor::tree::peak_bytes;
+use crate::codec::wire::charge::{CHARGE, REFUND};
 
 type Name = &'static str;
 type Names = &'static [Name];
@@ -19,10 +22,11 @@ const MAX_RESERVED: usize = 32;
 pub(crate) fn decode<'a, T: DeserializeOwned>(
     bytes: &'a [u8],
     tables: &mut Tables,
+    budget: &mut Budget,
 ) -> Result<(T, &'a [u8]), Fault> {
     // `trim` empties a table that exceeds its capacity, so copying more strings would be wasted.
     let most = tables.capacity.saturating_add(1);
-    let mut reader = Reader::<true>::new(bytes, tables);
+    let mut reader = Reader::<true>::new(bytes, tables, budget);
     let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
     let rest = &bytes[bytes.len() - reader.rest.len()..];
     let strings = reader.new_strings.into_iter().take(most);
@@ -34,9 +38,12 @@ pub(crate) fn decode<'a, T: DeserializeOwned>(
 
 /// Decodes the payload of an [envelope](crate::encode), and returns it with the number of unread
 /// bytes. Unlike postcard's own decoder, this one keeps the text of an error.
-pub(crate) fn decode_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), Fault> {
+pub(crate) fn decode_postcard<T: DeserializeOwned>(
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<(T, usize), Fault> {
     let mut unused = Tables::default();
-    let mut reader = Reader::<false>::new(bytes, &mut unused);
+    let mut reader = Reader::<false>::new(bytes, &mut unused, budget);
     let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
     Ok((value, reader.rest.len()))
 }
@@ -49,6 +56,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
             reader: self,
             left,
             is_counted: false,
+            slots: 0,
         }
     }
 
@@ -67,8 +75,29 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
     #[inline]
     fn counted(&mut self) -> Read<Contents<'_, 'de, COMPACT>, COMPACT> {
         let mut contents = self.nested(0)?;
-        (contents.left, contents.is_counted) = (contents.reader.code()?, true);
+        contents.left = contents.reader.code()?;
+        contents.is_counted = true;
+        contents.slots = 1;
         Ok(contents)
+    }
+
+    /// Charges `slots` times the size of a `T`, before the `T` is decoded.
+    #[inline]
+    fn charge<T>(&mut self, slots: usize) -> Read<(), COMPACT> {
+        // Even empty items count, so that the budget ends a huge list of them.
+        let bytes = slots * size_of::<T>().max(1) + boxed_bytes::<T>();
+        if bytes > 0 {
+            self.budget.charge(bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Reads a string or a byte string from which a `T` is made.
+    #[inline]
+    fn string_for<T>(&mut self) -> Read<&'de [u8], COMPACT> {
+        let string = self.string()?;
+        self.budget.charge(string_bytes::<T>(string.len()))?;
+        Ok(string)
     }
 }
 
@@ -104,10 +133,19 @@ impl<'de, const COMPACT: bool> Deserializer<'de> for &mut Reader<'de, COMPACT> {
         deserialize_u32() = to.visit_u32(self.unsigned()?);
         deserialize_u64() = to.visit_u64(self.unsigned()?);
         deserialize_u128() = to.visit_u128(self.unsigned()?);
-        deserialize_str()
-            = to.visit_borrowed_str(str::from_utf8(self.string()?).or(Err(DeserializeBadUtf8))?);
+        deserialize_str() = {
+            let string = str::from_utf8(self.string_for::<V::Value>()?);
+            to.visit_borrowed_str(string.or(Err(DeserializeBadUtf8))?)
+        };
         deserialize_string() = self.deserialize_str(to);
-        deserialize_bytes() = to.visit_borrowed_bytes(self.string()?);
+        deserialize_bytes() = {
+            let bytes = self.string_for::<V::Value>()?;
+            // The visitor parses CBOR without the decoder.
+            if self.budget.is_limited() {
+                self.budget.check(peak_bytes(bytes))?;
+            }
+            to.visit_borrowed_bytes(bytes)
+        };
         deserialize_byte_buf() = self.deserialize_bytes(to);
         deserialize_option() = match self.flag(DeserializeBadOption)? {
             true => to.visit_some(&mut *self.nested(1)?.reader),
@@ -121,7 +159,14 @@ impl<'de, const COMPACT: bool> Deserializer<'de> for &mut Reader<'de, COMPACT> {
             to.visit_newtype_struct(&mut *self).inspect(|_| self.limit = outer)
         };
         deserialize_tuple(len: usize) = to.visit_seq(self.fields(len));
-        deserialize_tuple_struct(_: Name, len: usize) = to.visit_seq(self.fields(len));
+        deserialize_tuple_struct(name: Name, len: usize) = {
+            match name {
+                CHARGE => self.budget.charge(len)?,
+                REFUND => self.budget.spent = self.budget.spent.saturating_sub(len),
+                _ => return to.visit_seq(self.fields(len)),
+            }
+            to.visit_unit()
+        };
         deserialize_struct(_: Name, fields: Names) = to.visit_seq(self.fields(fields.len()));
         deserialize_seq() = to.visit_seq(self.counted()?);
         deserialize_map() = to.visit_map(self.counted()?);
@@ -151,6 +196,7 @@ impl<'de, const COMPACT: bool> de::VariantAccess<'de> for &mut Reader<'de, COMPA
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<S::Value, COMPACT> {
+        self.charge::<S::Value>(0)?;
         seed.deserialize(&mut *self.nested(1)?.reader)
     }
 
@@ -168,6 +214,8 @@ struct Contents<'a, 'de, const COMPACT: bool> {
     left: usize,
     /// Whether `left` comes from the input, and not from the type.
     is_counted: bool,
+    /// The multiple of its size that the next item costs. A field is a part of its parent's size.
+    slots: usize,
 }
 
 impl<const COMPACT: bool> Drop for Contents<'_, '_, COMPACT> {
@@ -188,6 +236,7 @@ impl<'de, const COMPACT: bool> de::SeqAccess<'de> for Contents<'_, 'de, COMPACT>
             return Ok(None);
         }
         self.left -= 1;
+        self.reader.charge::<S::Value>(self.slots)?;
         let before = (self.reader.rest.len(), self.reader.nibble);
         // In a debug build, `?` would keep several copies of the item on the stack at each level.
         let item = seed.deserialize(&mut *self.reader).map(Some);
@@ -199,7 +248,8 @@ impl<'de, const COMPACT: bool> de::SeqAccess<'de> for Contents<'_, 'de, COMPACT>
     }
 
     fn size_hint(&self) -> Option<usize> {
-        let is_plausible = !COMPACT && self.left <= self.reader.rest.len();
+        let is_plausible =
+            !COMPACT && self.left <= self.reader.rest.len() && !self.reader.budget.is_limited();
         (self.left <= MAX_RESERVED || is_plausible).then_some(self.left)
     }
 }
@@ -211,10 +261,18 @@ impl<'de, const COMPACT: bool> de::MapAccess<'de> for Contents<'_, 'de, COMPACT>
         &mut self,
         seed: S,
     ) -> Read<Option<S::Value>, COMPACT> {
+        // A derived struct is stored as a map, and its seed holds the names of its fields.
+        let is_struct = size_of::<S>() > 0;
+        self.slots = if is_struct {
+            0
+        } else {
+            map_slots(self.left == 1)
+        };
         de::SeqAccess::next_element_seed(self, seed)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value, COMPACT> {
+        self.reader.charge::<S::Value>(self.slots)?;
         seed.deserialize(&mut *self.reader)
     }
 

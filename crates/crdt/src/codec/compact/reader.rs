@@ -7,6 +7,7 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 
 use super::{ESCAPE, FIRST_INDEX, LARGE, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
+use crate::codec::budget::Budget;
 
 /// The state of decoding one payload, which is in postcard unless `COMPACT` is set.
 pub(super) struct Reader<'de, const COMPACT: bool> {
@@ -15,6 +16,7 @@ pub(super) struct Reader<'de, const COMPACT: bool> {
     pub(super) nibble: Option<u8>,
     pub(super) depth: usize,
     pub(super) limit: usize,
+    pub(super) budget: &'de mut Budget,
     numbers: &'de mut Vec<[u8; 8]>,
     followers: &'de mut Vec<u64>,
     /// The index of the previous unsigned integer, if that was large.
@@ -26,12 +28,13 @@ pub(super) struct Reader<'de, const COMPACT: bool> {
 }
 
 impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
-    pub(super) fn new(rest: &'de [u8], tables: &'de mut Tables) -> Self {
+    pub(super) fn new(rest: &'de [u8], tables: &'de mut Tables, budget: &'de mut Budget) -> Self {
         Self {
             rest,
             nibble: None,
             depth: 0,
             limit: crate::codec::MAX_ENVELOPE_DEPTH,
+            budget,
             numbers: &mut tables.numbers.entries,
             followers: &mut tables.followers,
             leader: None,

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::*;
+use crate::codec::budget::Budget;
 
 const ID: u64 = 0x8877_6655_4433_2211;
 
@@ -57,7 +58,7 @@ proptest! {
         let mut rest = &bytes[..];
         for value in &values {
             let decoded: Any;
-            (decoded, rest) = decode(rest, &mut reader)?;
+            (decoded, rest) = decode(rest, &mut reader, &mut Budget::unlimited())?;
             prop_assert_eq!(&decoded, value);
             prop_assert!(reader.followers.len().max(reader.strings.entries.len()) <= most);
         }
@@ -68,10 +69,10 @@ proptest! {
     #[test]
     fn damaged_postcard_decodes_as_in_postcard(value in values(), at: usize, byte: u8) {
         let mut bytes = postcard::to_allocvec(&value)?;
-        prop_assert_eq!(decode_postcard(&bytes)?, (value, 0));
+        prop_assert_eq!(decode_postcard(&bytes, &mut Budget::unlimited())?, (value, 0));
         let at = at % bytes.len();
         bytes[at] = byte;
-        let ours = decode_postcard::<Any>(&bytes).map_err(|fault| match fault {
+        let ours = decode_postcard::<Any>(&bytes, &mut Budget::unlimited()).map_err(|fault| match fault {
             Fault::Format(cause) => cause,
             _ => postcard::Error::SerdeDeCustom,
         });
@@ -94,18 +95,18 @@ fn repeated_ids_and_keys_have_frozen_short_forms() {
 #[test]
 fn unsigned_integer_decodes_as_any_width_that_fits() {
     let bytes = encoded(&(ID, 7_u16), &mut Tables::new(0));
-    let wider = decode::<(u128, u64)>(&bytes, &mut Tables::new(0));
+    let wider = decode::<(u128, u64)>(&bytes, &mut Tables::new(0), &mut Budget::unlimited());
     assert_eq!(wider.expect("both fit").0, (ID.into(), 7));
-    assert!(decode::<(u32, u16)>(&bytes, &mut Tables::new(0)).is_err());
+    assert!(decode::<(u32, u16)>(&bytes, &mut Tables::new(0), &mut Budget::unlimited()).is_err());
 }
 
 #[test]
 fn list_of_units_round_trips_but_cannot_be_endless() {
     let bytes = encoded(&(&[(); 3][..], true), &mut Tables::new(0));
-    let decoded = decode::<(Vec<()>, bool)>(&bytes, &mut Tables::new(0));
+    let decoded = decode::<(Vec<()>, bool)>(&bytes, &mut Tables::new(0), &mut Budget::unlimited());
     assert_eq!(decoded.expect("the list ends").0, ([(); 3].to_vec(), true));
     let bytes = [0x0f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
-    assert!(decode::<Vec<()>>(&bytes, &mut Tables::new(0)).is_err());
+    assert!(decode::<Vec<()>>(&bytes, &mut Tables::new(0), &mut Budget::unlimited()).is_err());
 }
 
 #[test]
@@ -115,11 +116,11 @@ fn encoder_and_decoder_have_the_same_depth_limit() {
     let plain = encode(&(Deep(()), &deepest), tables, &mut Vec::new());
     assert!(matches!(plain, Err(Fault::TooDeep { limit: 128 })));
     let bytes = encoded(&Deep(&deepest), tables);
-    assert!(decode::<Deep<Any>>(&bytes, tables).is_ok());
-    let plain = decode::<(Deep<()>, Any)>(&bytes, tables);
+    assert!(decode::<Deep<Any>>(&bytes, tables, &mut Budget::unlimited()).is_ok());
+    let plain = decode::<(Deep<()>, Any)>(&bytes, tables, &mut Budget::unlimited());
     assert!(matches!(plain, Err(Fault::TooDeep { limit: 128 })));
     let deeper = [&[0x10], &bytes[..]].concat();
-    let decoded = decode::<(bool, Option<Deep<Any>>)>(&deeper, tables);
+    let decoded = decode::<(bool, Option<Deep<Any>>)>(&deeper, tables, &mut Budget::unlimited());
     assert!(matches!(decoded, Err(Fault::TooDeep { .. })));
     let encoded = encode(&Some(Deep(deepest)), tables, &mut Vec::new());
     assert!(matches!(encoded, Err(Fault::TooDeep { .. })));

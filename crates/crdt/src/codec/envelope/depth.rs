@@ -28,6 +28,10 @@ pub(crate) struct Limit {
     pub(crate) has_skipped: Cell<bool>,
     /// Counts the parts of the data that the decoded type has ignored, such as unknown fields.
     pub(crate) ignored: Cell<usize>,
+    /// Estimates the heap memory of the lists and maps that were decoded.
+    pub(crate) heap_bytes: Cell<usize>,
+    /// The size of the last key that was decoded.
+    key_bytes: Cell<usize>,
     is_for_tree: bool,
 }
 
@@ -49,6 +53,10 @@ impl Limit {
 
     pub(crate) fn is_exceeded(&self) -> bool {
         self.is_exceeded.get()
+    }
+
+    fn charge(&self, bytes: usize) {
+        self.heap_bytes.update(|sum| sum.saturating_add(bytes));
     }
 }
 

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::causal::{Causal, Crdt, ObjectId, ReplicaId};
+use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::codec::envelope::DOCUMENT_CHUNK;
 use crate::codec::{EnvelopeError, Enveloped, Shape};
@@ -86,13 +87,16 @@ pub(super) struct Stored<'a>(Vec<(Header, &'a [u8])>);
 impl<'a> Stored<'a> {
     /// Splits `bytes` into chunks, and drops a torn last one. Returns `None` if the bytes do not
     /// start with an intact chunk.
-    pub(super) fn read(mut bytes: &'a [u8]) -> Result<Option<Self>, DocumentError> {
+    pub(super) fn read(
+        mut bytes: &'a [u8],
+        budget: &mut Budget,
+    ) -> Result<Option<Self>, DocumentError> {
         let mut chunks = Vec::new();
         while frame::kind_of(bytes) == Some(DOCUMENT_CHUNK as u8)
             && let Ok(frame) = frame::read(bytes)
         {
             let (header, _) =
-                compact::decode(frame.payload, &mut Tables::new(0)).map_err(refused)?;
+                compact::decode(frame.payload, &mut Tables::new(0), budget).map_err(refused)?;
             chunks.push((header, &bytes[..bytes.len() - frame.rest.len()]));
             bytes = frame.rest;
         }
@@ -189,10 +193,11 @@ fn is_torn(tail: &[u8]) -> bool {
 pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
     bytes: &[u8],
     held: Option<(ObjectId, Ancestry)>,
+    budget: &mut Budget,
 ) -> Result<(File<Causal<T>>, Ancestry), DocumentError> {
     let (mut document, known) = held.unzip();
-    let Some(chunks) = Stored::read(bytes)? else {
-        return Ok((decode(bytes)?, known.unwrap_or_default()));
+    let Some(chunks) = Stored::read(bytes, budget)? else {
+        return Ok((decode(bytes, budget)?, known.unwrap_or_default()));
     };
     for found in chunks.0.iter().filter_map(|(header, _)| header.document) {
         let expected = *document.get_or_insert(found);
@@ -207,9 +212,9 @@ pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
     }))?;
     // The first chunk is usually the large one.
     let (first, rest) = chunks.0.split_at(1);
-    let mut state = join_all::<T>(first)?;
+    let mut state = join_all::<T>(first, budget)?;
     if !rest.is_empty() {
-        state.join(&join_all(rest)?);
+        state.join(&join_all(rest, budget)?);
     }
     Ok((File { document, state }, ancestry))
 }
@@ -217,13 +222,14 @@ pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
 /// Joins one or more chunks in halves. One by one, crafted chunks could take quadratic time.
 fn join_all<T: Crdt + Shape + DeserializeOwned>(
     chunks: &[(Header, &[u8])],
+    budget: &mut Budget,
 ) -> Result<Causal<T>, DocumentError> {
     match chunks.split_at(chunks.len() / 2) {
         ([], [(_, bytes)]) => {
-            let chunk = decode::<Contents<Causal<T>>>(bytes)?.state;
+            let chunk = decode::<Contents<Causal<T>>>(bytes, budget)?.state;
             chunk.validate()?;
             Ok(chunk)
         }
-        (first, second) => Ok(join_all::<T>(first)?.joined(&join_all(second)?)),
+        (first, second) => Ok(join_all::<T>(first, budget)?.joined(&join_all(second, budget)?)),
     }
 }

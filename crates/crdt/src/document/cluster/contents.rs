@@ -8,13 +8,16 @@ use core::any::Any;
 use core::fmt::Debug;
 use core::mem;
 
-use super::wire::{decode_delta, encode_checked, encode_delta};
+use super::estimate::Estimate;
+use super::wire::{decode_within, encode_delta};
 use super::{DocumentType, SyncError};
 use crate::causal::inspect::{Inspection, inspect};
 use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
 use crate::document::DocumentError;
 use crate::document::chunks::load;
+use crate::document::error::unreadable;
 use crate::lattice::{Difference as _, Lattice as _};
 
 /// The kinds of chunk: new changes, and the join of other chunks.
@@ -23,6 +26,10 @@ const COMPACTED: u8 = 1;
 
 /// The bytes that a removal may add to a full document, because it can leave a tombstone.
 const TOMBSTONE_BYTES: usize = 64;
+const TOMBSTONE_MEMORY: usize = 1 << 10;
+
+/// The subject of a refusal for memory.
+const DECODED: &str = "decoded document";
 
 /// Returns the default memory limit of a document whose encoded size is at most `max_bytes`.
 pub const fn default_memory_limit(max_bytes: usize) -> usize {
@@ -71,8 +78,7 @@ pub(super) struct Contents<T> {
     max_bytes: usize,
     memory_limit: usize,
     pub(super) state: Causal<T>,
-    /// The encoded size of `state` when it was last measured, plus that of all later changes.
-    estimated_bytes: usize,
+    estimate: Estimate,
     /// The accepted changes that no request has carried yet.
     unstored: Causal<T>,
     /// The copy on which the application's code runs, so that a refused or failed edit leaves no
@@ -88,7 +94,7 @@ impl<T: DocumentType + Send> Contents<T> {
             max_bytes,
             memory_limit: default_memory_limit(max_bytes),
             state: Causal::default(),
-            estimated_bytes: 0,
+            estimate: Estimate::default(),
             unstored: Causal::default(),
             draft: None,
             conflict: None,
@@ -112,7 +118,7 @@ impl<T: DocumentType + Send> Contents<T> {
         if result.is_err() {
             return Ok((result, None));
         }
-        let news = self.accept_news(delta)?;
+        let news = self.accept_news(delta, usize::MAX)?;
         *last = Some(Dot::new(writer, self.state.context().last_counter(writer)));
         self.draft = Some(draft);
         Ok((result, news))
@@ -138,43 +144,86 @@ impl<T: DocumentType + Send> Contents<T> {
         CausalReplica::restore(self.id, writer, self.state.clone()).map_err(SyncError::incompatible)
     }
 
-    fn accept_news(&mut self, news: Causal<T>) -> News {
+    /// Joins `news`, unless it takes the document beyond its size limit or beyond `memory_limit`.
+    fn accept_news(&mut self, news: Causal<T>, memory_limit: usize) -> News {
         if news.context().is_empty() {
             return Ok(None);
         }
-        let bytes = encode_checked(&news)?;
-        self.estimated_bytes = match self.estimated_bytes + bytes.len() {
-            estimate if estimate <= self.max_bytes => estimate,
-            _ => self.size_with(&news)?,
-        };
+        let bytes = encode_delta(&news)?;
+        // A change is encoded less densely than a document, but not by this much.
+        if bytes.len() / 2 > self.max_bytes.max(self.estimate.encoded) {
+            return Err(SyncError::too_large(bytes.len(), self.max_bytes));
+        }
+        let mut budget = Budget::unlimited();
+        let _ = decode_within::<Causal<T>>(&bytes, &mut budget).map_err(unreadable)?;
+        let estimate = self.estimate.with_change(bytes.len(), budget.spent);
+        if estimate.encoded <= self.max_bytes && estimate.memory <= memory_limit {
+            self.estimate = estimate;
+        } else {
+            self.estimate = self.measure_with(&news, memory_limit)?;
+        }
         self.join(&news);
         absorb(&mut self.unstored, news);
         Ok(Some(bytes))
     }
 
-    /// Measures the document with a change, and checks the limit. Concurrent changes through
-    /// several nodes can exceed the limit, and such a document must be able to shrink.
-    fn size_with(&self, news: &Causal<T>) -> Result<usize, SyncError> {
-        let size = encode_delta(&self.state.clone().joined(news))?.len();
-        if size <= self.max_bytes {
-            return Ok(size);
+    /// Measures the document with a change, and checks the limits. Concurrent changes through
+    /// several nodes can exceed a limit, and such a document must be able to shrink.
+    fn measure_with(&self, news: &Causal<T>, memory_limit: usize) -> Result<Estimate, SyncError> {
+        let may_exceed = |size: usize, before: usize, limit: usize, tombstone: usize| {
+            let removed = news.context().intersection(self.state.context());
+            let removes = removed.event_count() >= news.digest().live().event_count().max(1);
+            let may_grow = removes && size / 2 <= limit;
+            size <= before || (may_grow && size - before <= tombstone)
+        };
+        let bytes = encode_delta(&self.state.clone().joined(news))?;
+        if bytes.len() > self.max_bytes {
+            let before = encode_delta(&self.state)?.len();
+            if !may_exceed(bytes.len(), before, self.max_bytes, TOMBSTONE_BYTES) {
+                return Err(SyncError::too_large(bytes.len(), self.max_bytes));
+            }
         }
-        let removed = news.context().intersection(self.state.context());
-        let removes = removed.event_count() >= news.digest().live().event_count().max(1);
-        let may_grow = removes && size / 2 <= self.max_bytes;
-        let growth = size.saturating_sub(encode_delta(&self.state)?.len());
-        match growth == 0 || (may_grow && growth <= TOMBSTONE_BYTES) {
-            true => Ok(size),
-            false => Err(SyncError::too_large(size, self.max_bytes)),
+        let after = Estimate::measure::<T>(&bytes);
+        if after.memory > memory_limit {
+            let before = Estimate::measure::<T>(&encode_delta(&self.state)?).memory;
+            if !may_exceed(after.memory, before, memory_limit, TOMBSTONE_MEMORY) {
+                SyncError::check_limit(DECODED, after.memory, memory_limit)?;
+            }
         }
+        Ok(after)
     }
 
+    /// Decodes a device's delta or saved file within the memory limit.
+    fn decode_input(&self, bytes: &[u8], is_file: bool) -> Result<Causal<T>, SyncError> {
+        let budget = &mut Budget::new(self.memory_limit);
+        let decoded = if is_file {
+            let held = (self.id, Default::default());
+            load::<T>(bytes, Some(held), budget).map(|(file, _)| file.state)
+        } else {
+            decode_within(bytes, budget)
+        };
+        if let Err(DocumentError::OverMemoryLimit { size, limit }) = decoded {
+            SyncError::check_limit(DECODED, size, limit)?;
+        }
+        Ok(valid(decoded?)?)
+    }
+
+    /// Joins a delta that the estimate already includes.
     fn join(&mut self, delta: &Causal<T>) {
         self.state.join(delta);
         self.draft.take_if(|draft| draft.join(delta).is_err());
+        if self.estimate.is_stale()
+            && let Ok(bytes) = encode_delta(&self.state)
+        {
+            self.estimate = Estimate::measure::<T>(&bytes);
+        }
     }
 
-    fn decode_chunks(&mut self, chunks: &[Bytes]) -> Result<Causal<T>, SyncError> {
+    fn decode_chunks(
+        &mut self,
+        chunks: &[Bytes],
+        budget: &mut Budget,
+    ) -> Result<Causal<T>, SyncError> {
         let mut all = Causal::default();
         for chunk in chunks {
             let Some(([CHANGES | COMPACTED, shape @ ..], delta)) = chunk.split_first_chunk::<5>()
@@ -184,7 +233,7 @@ impl<T: DocumentType + Send> Contents<T> {
             if u32::from_le_bytes(*shape) != Causal::<T>::SHAPE {
                 return Err(SyncError::WrongType);
             }
-            let delta = valid(decode_delta(delta)?)?;
+            let delta = valid(decode_within(delta, budget)?)?;
             self.conflict = self.conflict.or_else(|| conflict(&all, &delta));
             absorb(&mut all, delta);
         }
@@ -195,17 +244,11 @@ impl<T: DocumentType + Send> Contents<T> {
 impl<T: DocumentType + Send> AnyContents for Contents<T> {
     fn accept(&mut self, bytes: &[u8], is_file: bool) -> News {
         let (news, draft) = refusing_panics(|| {
-            let delta = if is_file {
-                let (file, _) = load::<T>(bytes, Some((self.id, Default::default())))?;
-                file.state
-            } else {
-                decode_delta(bytes)?
-            };
-            let news = valid(delta)?.difference(&self.state);
+            let news = self.decode_input(bytes, is_file)?.difference(&self.state);
             let draft = self.try_merges(&news)?;
             Ok((news, draft))
         })?;
-        let accepted = self.accept_news(news)?;
+        let accepted = self.accept_news(news, self.memory_limit)?;
         if draft.is_some() {
             self.draft = draft;
         }
@@ -217,13 +260,14 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             return Ok(None);
         }
         // One chunk may lack the changes that it builds on, but all together do not.
-        let all = self.decode_chunks(chunks)?;
+        let mut budget = Budget::unlimited();
+        let all = self.decode_chunks(chunks, &mut budget)?;
         // A compacted chunk always repeats known dots, and its node has compared its parts.
         if chunks.iter().all(|chunk| chunk[0] == CHANGES) {
             self.conflict = self.conflict.or_else(|| conflict(&self.state, &all));
         }
         if !is_watched && self.draft.is_none() && self.state.context().is_empty() {
-            self.estimated_bytes = chunks.iter().map(Bytes::len).sum();
+            self.estimate = Estimate::new(chunks.iter().map(Bytes::len).sum(), budget.spent);
             self.state = all;
             return Ok(None);
         }
@@ -232,7 +276,8 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             return Ok(None);
         }
         let bytes = encode_delta(&news)?;
-        self.estimated_bytes += bytes.len();
+        let memory = Estimate::measure::<T>(&bytes).memory;
+        self.estimate = self.estimate.with_change(bytes.len(), memory);
         self.join(&news);
         Ok(Some(bytes))
     }
@@ -247,7 +292,10 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
     }
 
     fn compact(&mut self, chunks: &[Bytes]) -> Result<Option<Bytes>, SyncError> {
-        encode_chunk(COMPACTED, &self.decode_chunks(chunks)?)
+        encode_chunk(
+            COMPACTED,
+            &self.decode_chunks(chunks, &mut Budget::unlimited())?,
+        )
     }
 
     fn take_conflict(&mut self) -> Option<Dot> {
@@ -255,7 +303,8 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.estimated_bytes * (1 + usize::from(self.draft.is_some()))
+        let copies = 1 + usize::from(self.draft.is_some());
+        self.estimate.memory.saturating_mul(copies)
     }
 
     fn set_memory_limit(&mut self, bytes: usize) {

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::SyncError;
 use super::presence::Entry;
 use crate::causal::{Digest, ObjectId};
-use crate::codec::compact::{self, Tables};
+use crate::codec::budget::Budget;
+use crate::codec::compact::{self, Fault, Tables};
 use crate::codec::{EnvelopeError, Shape};
 use crate::document::DocumentError;
 use crate::document::error::{refused, unreadable, unwritable};
@@ -156,8 +157,11 @@ impl OpenRequest {
 
     /// Decodes [`Open::digest`], unless it takes more than `memory_limit` bytes of memory.
     pub fn decode_digest(&self, memory_limit: usize) -> Result<Option<Digest>, SyncError> {
-        SyncError::check_limit("decoded digest", self.digest.len(), memory_limit)?;
-        postcard::from_bytes(&self.digest).map_err(malformed)
+        let decoded = compact::decode_postcard(&self.digest, &mut Budget::new(memory_limit));
+        if let Err(Fault::OverBudget { size, limit }) = decoded {
+            SyncError::check_limit("decoded digest", size, limit)?;
+        }
+        decoded.map(|(digest, _)| digest).map_err(malformed)
     }
 }
 
@@ -276,7 +280,15 @@ pub(super) fn encode_checked<D: Shape + Serialize + DeserializeOwned>(
 }
 
 pub(super) fn decode_delta<D: DeserializeOwned>(bytes: &[u8]) -> Result<D, DocumentError> {
-    match compact::decode(bytes, &mut Tables::new(0)).map_err(refused)? {
+    decode_within(bytes, &mut Budget::unlimited())
+}
+
+/// Decodes a delta, and charges its memory to `budget`.
+pub(super) fn decode_within<D: DeserializeOwned>(
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<D, DocumentError> {
+    match compact::decode(bytes, &mut Tables::new(0), budget).map_err(refused)? {
         (delta, []) => Ok(delta),
         (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
     }

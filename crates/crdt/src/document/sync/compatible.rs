@@ -41,6 +41,7 @@ use serde::Serialize;
 
 use crate::causal::{Causal, CausalReplica, Digest, DotStore, ObjectId, ReplicaId};
 use crate::codec::Shape;
+use crate::codec::budget::Budget;
 use crate::codec::compact::decode_postcard;
 use crate::codec::envelope::{CHECKSUM, PAYLOAD, checksum, decode_with};
 use crate::document::DocumentError;
@@ -172,14 +173,20 @@ pub(super) fn is_marked(bytes: &[u8]) -> bool {
 
 fn end_of_version(bytes: &[u8]) -> Result<usize, DocumentError> {
     let payload = bytes.get(PAYLOAD..).unwrap_or_default();
-    let fields = decode_postcard::<(ObjectId, ReplicaId, Option<ReplicaId>, u64)>(payload);
+    let fields = decode_postcard::<(ObjectId, ReplicaId, Option<ReplicaId>, u64)>(
+        payload,
+        &mut Budget::unlimited(),
+    );
     Ok(bytes.len() - fields.map_err(refused)?.1)
 }
 
 /// Decodes an intact message as if it had no delta.
-pub(super) fn without_delta<T: Shape>(bytes: &[u8]) -> Result<Message<T>, DocumentError> {
+pub(super) fn without_delta<T: Shape>(
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<Message<T>, DocumentError> {
     decode_with(bytes, MAX_DOCUMENT_BYTES, |payload| {
-        let (fields, _) = decode_postcard(payload).map_err(refused)?;
+        let (fields, _) = decode_postcard(payload, budget).map_err(refused)?;
         let (document, from, to, version, acknowledged, wants_reply, digest) = fields;
         let message = Message {
             document,

@@ -27,6 +27,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
+use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::codec::{EnvelopeError, Enveloped as _, Shape};
 use crate::document::error::{refused, unreadable, unwritable};
@@ -101,7 +102,11 @@ pub(super) struct Packet {
 pub(super) struct Chain([u8; 4], Tables);
 
 /// The encoded parts of a packet that have not been read yet.
-pub(super) struct Body<'a>(&'a [u8], pub(super) Tables);
+pub(super) struct Body<'a> {
+    rest: &'a [u8],
+    pub(super) tables: Tables,
+    budget: Budget,
+}
 
 impl Packet {
     /// Returns the chain that ends with this packet, if the packet can be in one.
@@ -131,8 +136,10 @@ impl Packet {
         if let Some(delta) = delta {
             let (at, readers) = (bytes.len(), (!T::ALWAYS_DECODES).then(|| tables.clone()));
             compact::encode(delta, &mut tables, &mut bytes).map_err(unwritable)?;
-            let read = readers.map(|tables| Body(&bytes[at..], tables).finish::<Causal<T>>());
-            read.transpose().map_err(unreadable)?;
+            if let Some(tables) = readers {
+                let mut body = Body::new(&bytes[at..], tables, Budget::unlimited());
+                let _ = body.finish::<Causal<T>>().map_err(unreadable)?;
+            }
         }
         let bytes = if self.hash.is_some() {
             frame::write(Message::<T>::KIND as u8, Message::<T>::SHAPE, &bytes)
@@ -150,26 +157,36 @@ impl Packet {
         bytes: &'a [u8],
         expected: Option<Route>,
         chain: Option<&Chain>,
+        budget: Budget,
     ) -> Result<Option<(Self, Body<'a>)>> {
         check_size(bytes)?;
         let (route, hash, header, body) = match (split_short(bytes), expected) {
             (Some(_), None) => return Ok(None),
             (Some((checksum, rest)), Some(route)) => {
                 let (unsent, tables) = start(&(T::SHAPE, route), TABLE_CAPACITY)?;
-                let mut body = Body(rest, tables);
+                let mut body = Body::new(rest, tables, budget);
                 let header: Header = body.take()?;
                 let Chain(previous, tables) = match (header.is_chained, chain) {
                     (true, Some(chain)) => chain.clone(),
                     (true, None) => return Ok(None),
-                    (false, _) => Chain([0; 4], body.1),
+                    (false, _) => Chain([0; 4], body.tables),
                 };
                 if frame::checksum(&[&unsent, rest, &previous].concat()) != *checksum {
                     return Ok(None);
                 }
-                (route, None, header, Body(body.0, tables))
+                (
+                    route,
+                    None,
+                    header,
+                    Body::new(body.rest, tables, body.budget),
+                )
             }
             (None, _) => {
-                let mut body = Body(unframe::<Message<T>>(bytes)?, Tables::new(usize::MAX));
+                let mut body = Body::new(
+                    unframe::<Message<T>>(bytes)?,
+                    Tables::new(usize::MAX),
+                    budget,
+                );
                 let (route, hash): Hello = body.take()?;
                 (route, Some(hash), body.take()?, body)
             }
@@ -183,18 +200,27 @@ impl Packet {
     }
 }
 
-impl Body<'_> {
+impl<'a> Body<'a> {
+    const fn new(rest: &'a [u8], tables: Tables, budget: Budget) -> Self {
+        Self {
+            rest,
+            tables,
+            budget,
+        }
+    }
+
     /// Reads the last part.
     pub(super) fn finish<V: DeserializeOwned>(&mut self) -> Result<V> {
-        match (self.take()?, self.0.len()) {
+        match (self.take()?, self.rest.len()) {
             (value, 0) => Ok(value),
             (_, count) => Err(EnvelopeError::TrailingBytes { count }.into()),
         }
     }
 
     fn take<V: DeserializeOwned>(&mut self) -> Result<V> {
-        let (value, rest) = compact::decode(self.0, &mut self.1).map_err(refused)?;
-        self.0 = rest;
+        let (value, rest) =
+            compact::decode(self.rest, &mut self.tables, &mut self.budget).map_err(refused)?;
+        self.rest = rest;
         Ok(value)
     }
 }

@@ -26,7 +26,7 @@
 mod decode;
 mod encode;
 
-pub(super) use decode::decode;
+pub(super) use decode::{decode, heap_bytes};
 pub(super) use encode::encode;
 
 use crate::sequence::run::Kind;

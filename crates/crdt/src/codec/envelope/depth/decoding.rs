@@ -6,6 +6,7 @@ use serde::de::{
 };
 
 use super::Limited;
+use crate::codec::budget::{boxed_bytes, map_slots};
 
 type Names = &'static [&'static str];
 
@@ -122,6 +123,10 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Limited<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
+        if self.inner.size_hint() != Some(0) {
+            let bytes = size_of::<S::Value>() + boxed_bytes::<S::Value>();
+            self.depth.limit.charge(bytes);
+        }
         self.inner.next_element_seed(self.depth.wrap(seed))
     }
 
@@ -137,10 +142,19 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Limited<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_key_seed(self.depth.wrap(seed))
+        let key = self.inner.next_key_seed(self.depth.wrap(seed));
+        self.depth.limit.key_bytes.set(size_of::<S::Value>());
+        key
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
+        let limit = self.depth.limit;
+        limit.charge(boxed_bytes::<S::Value>());
+        // Serde decodes the name of a struct's field as one byte, and a field takes no heap.
+        if limit.key_bytes.get() > 1 {
+            let slots = map_slots(self.inner.size_hint() == Some(0));
+            limit.charge(slots * (limit.key_bytes.get() + size_of::<S::Value>()));
+        }
         self.inner.next_value_seed(self.depth.wrap(seed))
     }
 
@@ -171,6 +185,7 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Limited<'_, A> {
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, A::Error> {
         let depth = self.depth.deeper(A::Error::custom)?;
+        depth.limit.charge(boxed_bytes::<S::Value>());
         self.inner.newtype_variant_seed(depth.wrap(seed))
     }
 

@@ -26,17 +26,32 @@ const UNSORTED: InvalidBytes = InvalidBytes::Unsorted("siblings in a text");
 const UNLISTED: InvalidBytes = InvalidBytes::Sequence("a run refers to a block that is not listed");
 const SURPLUS: InvalidBytes = InvalidBytes::Sequence("there is data that belongs to no run");
 
+/// Estimates the memory of the text with the columns `bytes`, without its characters.
+pub(in crate::sequence::wire) fn heap_bytes(mut bytes: &[u8]) -> usize {
+    /// A block has an item in each of several tables.
+    const BLOCK_BYTES: usize = 128;
+    let columns = split_columns(&mut bytes).unwrap_or_default();
+    let piece_bytes = size_of::<Span>() + size_of::<Entry>();
+    let pieces = columns[HEADERS].len().saturating_mul(piece_bytes);
+    pieces.saturating_add(columns[BLOCKS].len().saturating_mul(BLOCK_BYTES))
+}
+
+fn split_columns<'a>(bytes: &mut &'a [u8]) -> Result<[&'a [u8]; 5]> {
+    let mut columns = [&[][..]; 5];
+    for column in &mut columns {
+        let len = usize::try_from(take(bytes)?).map_err(|_| TRUNCATED)?;
+        *column = bytes.split_off(..len).ok_or(TRUNCATED)?;
+    }
+    Ok(columns)
+}
+
 /// Decodes the columns `bytes`.
 pub(in crate::sequence::wire) fn decode(
     firsts: &[Dot],
     mut bytes: &[u8],
     text: &str,
 ) -> Result<Text> {
-    let mut columns = [&[][..]; 5];
-    for column in &mut columns {
-        let len = usize::try_from(take(&mut bytes)?).map_err(|_| TRUNCATED)?;
-        *column = bytes.split_off(..len).ok_or(TRUNCATED)?;
-    }
+    let mut columns = split_columns(&mut bytes)?;
     // A piece uses at most three blocks.
     let limit = columns[HEADERS].len().saturating_mul(3);
     let blocks = read_blocks(firsts, &mut columns[BLOCKS], limit)?;
