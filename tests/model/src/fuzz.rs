@@ -11,6 +11,7 @@ mod join_decoded;
 mod laws;
 mod map_script;
 mod plain_decoded;
+mod sync_server;
 mod upkeep;
 
 pub use application::application;
@@ -21,6 +22,7 @@ pub use join_decoded::join_decoded;
 pub use laws::laws;
 pub use map_script::map_script;
 pub use plain_decoded::plain_decoded;
+pub use sync_server::sync_server;
 pub use upkeep::upkeep;
 
 use decoding::take;

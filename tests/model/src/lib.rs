@@ -29,7 +29,7 @@ pub use copy::copy_of;
 #[cfg(feature = "built-in-types")]
 pub use fuzz::{application, causal_decoded, causal_script, envelope, join_decoded};
 #[cfg(feature = "built-in-types")]
-pub use fuzz::{laws, map_script, plain_decoded, upkeep};
+pub use fuzz::{laws, map_script, plain_decoded, sync_server, upkeep};
 pub use kind::{Content, Counters, Event, KEYS, Key, Kind, Lww, Mv, Sets, Value};
 pub use own_type::{GameResult, HighScores, Machine, own_type, own_type_planted};
 pub use script::{Op, Script, Setup};

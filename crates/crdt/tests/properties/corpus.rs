@@ -64,3 +64,9 @@ fn the_corpus_of_upkeep_finds_nothing() {
 fn the_corpus_of_application_finds_nothing() {
     replay("application", crdt_model::application);
 }
+
+/// A device's stream takes no more of a node's heap than the memory limit allows.
+#[test]
+fn the_corpus_of_sync_server_finds_nothing() {
+    replay("sync_server", crdt_model::sync_server);
+}
