@@ -72,7 +72,8 @@ proptest! {
         prop_assert_eq!(decode_postcard(&bytes, &mut Budget::unlimited())?, (value, 0));
         let at = at % bytes.len();
         bytes[at] = byte;
-        let ours = decode_postcard::<Any>(&bytes, &mut Budget::unlimited()).map_err(|fault| match fault {
+        let budget = &mut Budget::unlimited();
+        let ours = decode_postcard::<Any>(&bytes, budget).map_err(|fault| match fault {
             Fault::Format(cause) => cause,
             _ => postcard::Error::SerdeDeCustom,
         });

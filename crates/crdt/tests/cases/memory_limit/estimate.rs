@@ -157,6 +157,7 @@ struct Sizes {
     cached: usize,
 }
 
+#[expect(clippy::disallowed_macros, reason = "the guide quotes these figures")]
 fn sizes(name: &str, document: &Document<Book>) -> Sizes {
     let file = document.save().unwrap();
     let (delta, _) = document.missing_from(&Digest::default()).unwrap();
