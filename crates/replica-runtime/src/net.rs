@@ -5,6 +5,8 @@
 
 #[cfg(feature = "certificates")]
 pub mod certificates;
+#[doc(hidden)]
+pub mod descriptors;
 mod frame;
 mod listening;
 pub mod tcp;

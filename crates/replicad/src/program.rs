@@ -1,6 +1,5 @@
 //! Runs nodes as a process: ports, threads, signals and shutdown.
 
-mod descriptors;
 pub(crate) mod output;
 pub(crate) mod reload;
 pub mod run;

@@ -1,6 +1,7 @@
 //! Runs a cluster on this machine until it is told to stop.
 
 use replica::NodeId;
+use replica_runtime::net::descriptors;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use tokio::task::JoinSet;
 use super::run_options::{DEFAULT_PORT, PageOptions, RunOptions, STATUS_PORT};
 use crate::config::{Log, LogFormat, LogLevel};
 use crate::node::{LocalCluster, StartError};
-use crate::program::descriptors;
 use crate::server::{self, Access, BindError};
 use crate::telemetry::logs;
 use crate::telemetry::logs::tell;

@@ -11,15 +11,14 @@ use crate::backend::{Backend, NodeState};
 use crate::config::ClientOptions;
 use crate::model::password::Password;
 use crate::node::{AnyProcessNode, BeginError, NetworkOptions, ProcessStartError};
-use crate::program::descriptors;
 use crate::program::reload::{Hangups, Origin, Reloader};
 use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access, ClientTls};
 use crate::telemetry::logs::tell;
 use crate::telemetry::metrics::{Routes, serve_routes};
 use replica_runtime::disk::{NodeDir, NodeDirError};
-use replica_runtime::net::listen;
 use replica_runtime::net::tcp::TransportOptions;
+use replica_runtime::net::{descriptors, listen};
 
 /// How long a restarted node waits for a quorum before it accepts clients anyway. Without the wait,
 /// it would reject requests that could succeed a moment later. Together with the request timeout,

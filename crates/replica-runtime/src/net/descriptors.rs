@@ -1,11 +1,13 @@
-//! Descriptors of the process: every connection takes one, and the system allows a number that is often small at first.
+//! Divides the process's file descriptors between clients and the node's own needs.
+//!
+//! Only for the other crates of this project. Any release may change it.
 
-/// Those of each node for its store, its port for figures, its log, and clients that are being refused.
-pub(crate) const OF_A_NODE: usize = 64;
+/// The descriptors of one node for its store, its metrics port, its log, and refused clients.
+pub const OF_A_NODE: usize = 64;
 
-/// Has the system allow as many as so many clients need beside `others`, as far as it may be asked to, and answers how many
-/// clients there is room for.
-pub(crate) fn room_for(clients: usize, others: usize) -> usize {
+/// Raises the open-file limit so that `clients` fit beside `others`, as far as the hard limit
+/// allows. Returns the number of clients that fit.
+pub fn room_for(clients: usize, others: usize) -> usize {
     let others = others + OF_A_NODE;
     raise_to(clients + others).map_or(clients, |allowed| clients_within(allowed, clients, others))
 }
