@@ -234,6 +234,18 @@ impl Decoder {
         })
     }
 
+    /// Returns the number of bytes that the next message lacks. If the message is an open whose
+    /// token and name have arrived, also returns its channel and its request without the digest.
+    pub fn peek_request(&self) -> (usize, Option<(u64, Box<OpenRequest>)>) {
+        let start = postcard::take_from_bytes::<usize>(&self.stream[self.read..]);
+        let (size, arrived) = start.unwrap_or_default();
+        let open = match postcard::from_bytes(arrived) {
+            Ok((channel, Incoming::Open(open))) => Some((channel, open)),
+            _ => None,
+        };
+        (size.saturating_sub(arrived.len()), open)
+    }
+
     fn take_with<M>(
         &mut self,
         limit: usize,
@@ -248,10 +260,12 @@ impl Decoder {
             return Ok(None);
         };
         let message = decode(message).map_err(malformed)?;
-        match rest.len() {
-            // An idle connection keeps no buffer.
-            0 => *self = Self::default(),
-            unread => self.read = self.stream.len() - unread,
+        // An idle connection keeps no buffer, and no connection keeps that of a long message.
+        if rest.is_empty() || (size > MAX_FRAME_BYTES && size > rest.len()) {
+            self.stream = rest.to_vec();
+            self.read = 0;
+        } else {
+            self.read = self.stream.len() - rest.len();
         }
         Ok(Some(message))
     }
