@@ -4,15 +4,16 @@ use crdt::document::Format;
 use crdt::document::cluster::internal::{Operation, ToDevice, check_name, object_id};
 use crdt::document::cluster::{DocumentType, SyncError};
 use crdt::view::View;
-use crdt::{Document, Edit};
+use crdt::{Causal, Document, Edit, Shape as _};
 use replica::policies::chunks::Chunks;
 use replica::{Command, Floor, Mode};
 use serde::Serialize;
 use std::convert::Infallible;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use tokio::sync::mpsc;
 
-use crate::node::documents::{Applicant, Membership, Registry};
+use crate::node::documents::{Budget, Membership, Recipient, Registry};
 use crate::node::{Builder, Call, Error, Node, Value, key};
 use crate::system::random;
 
@@ -133,9 +134,10 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     ///
     /// # Errors
     /// [`Error::Document`] if the document was deleted, has another type, or has a field that `T`
-    /// lacks. Also fails if no quorum replies.
+    /// lacks. A document that is still empty has the type with which a sync server of this node
+    /// serves its name. Also fails if no quorum replies.
     pub async fn read<R>(&self, read: impl FnOnce(&T) -> R) -> Result<R, Error> {
-        self.visit().await?.membership.read(read)
+        self.visit().await?.membership.read(read).await
     }
 
     /// Reads and edits the document, and returns once a write quorum has stored the result.
@@ -161,7 +163,7 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<Result<R, E>, Error> {
         let mut visit = self.visit().await?;
-        let result = visit.membership.edit(change)?;
+        let result = visit.membership.edit(change).await?;
         if result.is_ok() {
             visit.stored().await?;
         }
@@ -184,28 +186,38 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         let file = template.fill_template(plain).and_then(|()| template.save());
         let file = file.map_err(SyncError::from)?;
         let mut visit = self.visit().await?;
-        visit
-            .membership
-            .input(|cache, member| cache.change(member, 0, &file));
+        let unlimited = Budget {
+            document_bytes: usize::MAX,
+            total_bytes: usize::MAX,
+        };
+        visit.membership.change(unlimited, 0, file.into()).await;
         visit.stored().await
     }
 
     async fn visit(&self) -> Result<Visit, Error> {
         check_name(&self.name)?;
         let (sender, mut replies) = mpsc::unbounded_channel();
-        let applicant = Applicant {
-            digest: None,
-            can_write: true,
-            deliver: Box::new(move |message| drop(sender.send(message))),
-        };
-        let membership = Registry::join::<T>(&self.node.engine, &self.name, applicant);
-        match replies.recv().await {
-            Some(ToDevice::Opened { .. }) => Ok(Visit {
-                membership,
-                replies,
-            }),
-            _ => Err(membership.error()),
+        let engine = &self.node.engine;
+        let membership = Registry::join::<T>(engine, &self.name, Arc::new(sender), None);
+        if !matches!(replies.recv().await, Some(ToDevice::Opened { .. })) {
+            return Err(membership.error().await);
         }
+        // A document that was stored before its prefix was served must still open.
+        let registry = engine.documents();
+        if registry.serves_other_type(&self.name, Causal::<T>::SHAPE) && !membership.exists().await
+        {
+            return Err(SyncError::WrongType.into());
+        }
+        Ok(Visit {
+            membership,
+            replies,
+        })
+    }
+}
+
+impl Recipient for mpsc::UnboundedSender<ToDevice> {
+    fn deliver(&self, message: ToDevice) {
+        let _ended = self.send(message);
     }
 }
 
@@ -217,7 +229,7 @@ impl Visit {
             Some(ToDevice::Refused(_, error) | ToDevice::Closed(error @ SyncError::Deleted)) => {
                 Err(error.into())
             }
-            _ => Err(Error::Unconfirmed(self.membership.error().into())),
+            _ => Err(Error::Unconfirmed(self.membership.error().await.into())),
         }
     }
 }

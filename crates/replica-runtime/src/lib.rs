@@ -76,7 +76,7 @@ pub use {crdt, replica};
 pub use host::NodeState;
 pub use node::{
     Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, Raw, SnapshotError,
-    StartError, Status, Subscription, Value,
+    StartError, Status, Subscription, SyncStatus, Value,
 };
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,

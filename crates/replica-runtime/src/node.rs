@@ -39,7 +39,7 @@ pub(crate) use engine::Engine;
 pub use error::{Error, StartError};
 pub use identity::Mismatch;
 pub use snapshot::SnapshotError;
-pub use status::{PeerStatus, Status};
+pub use status::{PeerStatus, Status, SyncStatus};
 pub use subscription::Subscription;
 pub use value::{Raw, Value};
 #[cfg(test)]
@@ -96,7 +96,8 @@ impl<V: Value> Node<V> {
 
     /// Returns a snapshot of this node's state, without contacting its peers.
     ///
-    /// While any key is set to expire, this takes time linear in the number of keys.
+    /// While any key is set to expire, and with documents, this takes time linear in the number of
+    /// keys.
     pub fn status(&self) -> Status {
         Status::of(&self.engine)
     }

@@ -17,41 +17,37 @@
 //! # }
 //! ```
 
+mod channel;
 mod connection;
+mod http;
 mod limits;
 mod output;
+mod reader;
 mod session;
 
 use axum::Router;
-use axum::extract::{State, WebSocketUpgrade};
-use axum::http::header::{HOST, ORIGIN};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
-use axum::serve::ListenerExt as _;
+use axum::extract::ConnectInfo;
+use axum::http::request::Parts;
+use axum::http::{Extensions, HeaderMap, Uri};
 use crdt::document::cluster::DocumentType;
-use crdt::document::cluster::internal::{MAX_FRAME_BYTES, PROTOCOL};
 use crdt::{Causal, Shape as _};
-use replica::policies::chunks::Chunks;
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::{fmt, io};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 pub use axum;
 pub use limits::Limits;
 
 use crate::documents::Documents;
 use crate::net::BoxFuture;
-use crate::node::documents::{Applicant, Membership, Registry};
-use crate::node::{Engine, Node};
-
-/// The size of a connection's read buffer. The library's default would dominate its memory.
-const READ_BUFFER_BYTES: usize = 2 << 10;
-
-/// The most long messages that arrive at once from devices that may have no valid token.
-const MAX_UNAUTHORISED_BUFFERS: usize = 32;
+use crate::node::Node;
+use crate::node::documents::{Registry, Resources, Served, Types};
+use crate::system::lock;
+use http::Gate;
 
 /// A device's permission for one document, as returned by the hook of [`Node::sync_server`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,8 +64,8 @@ pub enum Access {
     Undecided,
 }
 
-/// A request to open a document, which the hook of [`Node::sync_server`] authorises. Both fields
-/// come from an untrusted device.
+/// A request to open a document, which the hook of [`Node::sync_server`] authorises. The token,
+/// the name, the headers and the URI come from an untrusted device.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AccessRequest {
@@ -77,6 +73,8 @@ pub struct AccessRequest {
     pub token: String,
     /// The name of the document.
     pub document: String,
+    /// The HTTP request that has opened the connection.
+    upgrade: Arc<Parts>,
 }
 
 /// Serves the documents of one node to devices. See the [module documentation](self).
@@ -84,18 +82,47 @@ pub struct AccessRequest {
 pub struct Server {
     node: Node<Documents>,
     authorise: Box<dyn Fn(AccessRequest) -> BoxFuture<'static, Access> + Send + Sync>,
-    /// The type of the documents under each prefix.
-    types: BTreeMap<String, Served>,
+    types: Arc<Types>,
     origins: Vec<String>,
     limits: Limits,
-    /// Lets connections without an open document buffer a long message.
-    unauthorised_buffers: Semaphore,
+    /// Once the server has started, has a permit for each free byte of long incoming messages.
+    input_bytes: Arc<Semaphore>,
+    /// The output that waits for all devices.
+    output_bytes: Arc<AtomicUsize>,
+    /// Notified when the server refuses a connection because it has too many.
+    is_full: Notify,
 }
 
-struct Served {
-    shape: u32,
-    join: fn(&Arc<Engine<Chunks>>, &str, Applicant) -> Membership,
+impl AccessRequest {
+    /// Returns the headers of the HTTP request that has opened the connection, such as `Cookie`.
+    /// They stay the same for as long as the connection lasts.
+    pub fn headers(&self) -> &HeaderMap {
+        &self.upgrade.headers
+    }
+
+    /// Returns the URI of the HTTP request, without the prefix under which the routes are nested.
+    pub fn uri(&self) -> &Uri {
+        &self.upgrade.uri
+    }
+
+    /// Returns the values that your axum middleware has added to the HTTP request.
+    pub fn extensions(&self) -> &Extensions {
+        &self.upgrade.extensions
+    }
+
+    /// Returns the address of the socket's other end, which may be a proxy.
+    ///
+    /// With [`Server::routes`], this is `None` unless you serve the router with
+    /// `into_make_service_with_connect_info::<SocketAddr>()`.
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        let peer = self.extensions().get::<ConnectInfo<SocketAddr>>();
+        peer.map(|it| it.0)
+    }
 }
+
+// Programs may rely on these traits, which the extensions alone lack.
+impl UnwindSafe for AccessRequest {}
+impl RefUnwindSafe for AccessRequest {}
 
 impl Node<Documents> {
     /// Returns a WebSocket server through which devices edit this node's documents. Register the
@@ -112,10 +139,12 @@ impl Node<Documents> {
         Server {
             node: self.clone(),
             authorise: Box::new(move |request| Box::pin(authorise(request))),
-            types: BTreeMap::new(),
+            types: self.engine.documents().add_server(),
             origins: Vec::new(),
-            limits: Limits::default(),
-            unauthorised_buffers: Semaphore::new(MAX_UNAUTHORISED_BUFFERS),
+            limits: Limits::for_documents_of(self.engine.config.max_value_bytes),
+            input_bytes: Arc::new(Semaphore::new(0)),
+            output_bytes: Arc::default(),
+            is_full: Notify::new(),
         }
     }
 }
@@ -123,9 +152,15 @@ impl Node<Documents> {
 impl Server {
     /// Serves the documents whose names start with `prefix`, as type `T`. If several registered
     /// prefixes match a name, the longest decides the type, and `""` matches all names.
-    pub fn documents<T: DocumentType + Send>(mut self, prefix: impl Into<String>) -> Self {
-        let (shape, join) = (Causal::<T>::SHAPE, Registry::join::<T>);
-        self.types.insert(prefix.into(), Served { shape, join });
+    ///
+    /// From now on, [`Node::document`] on this node refuses to create such a document with
+    /// another type.
+    pub fn documents<T: DocumentType + Send>(self, prefix: impl Into<String>) -> Self {
+        let served = Served {
+            shape: Causal::<T>::SHAPE,
+            join: Registry::join::<T>,
+        };
+        lock(&self.types.0).insert(prefix.into(), served);
         self
     }
 
@@ -149,74 +184,36 @@ impl Server {
     /// Returns a router that accepts devices at `/`, to nest in your own axum router.
     ///
     /// Set `TCP_NODELAY` on your listener with axum's `tap_io`, or an edit can wait for 40 ms.
+    /// Your HTTP server, or a proxy, must time out sockets that never finish their request.
     pub fn routes<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
-        let slots = Semaphore::new(self.limits.connections.min(Semaphore::MAX_PERMITS));
-        let state = (Arc::new(self), Arc::new(slots));
-        Router::new().route("/", get(upgrade)).with_state(state)
+        Gate::new(self).routes()
     }
 
     /// Accepts devices at `ws://ADDRESS/` until the future is dropped. When the node stops, its
     /// devices reconnect to another node.
     ///
-    /// On a public network, put a proxy in front. It must provide TLS, and time out connections
-    /// that never finish their HTTP request.
+    /// On a public network, put a proxy in front that provides TLS. A socket has ten seconds for
+    /// its HTTP request, and less while many others are sending theirs.
     ///
     /// # Errors
-    /// The error of [`axum::serve()`].
+    /// None at present: the server retries if it cannot accept a socket.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        let listener = listener.tap_io(|socket| drop(socket.set_nodelay(true)));
-        axum::serve(listener, self.routes()).await
+        match Gate::new(self).serve(listener).await {}
     }
 
-    fn type_of(&self, name: &str) -> Option<&Served> {
-        let longest = self.types.iter().rfind(|(it, _)| name.starts_with(*it));
-        longest.map(|(_, served)| served)
+    fn resources(&self) -> &Arc<Resources> {
+        &self.node.engine.documents().resources
     }
 
-    fn allows(&self, origin: &str, host: Option<&str>) -> bool {
-        let own = origin.split_once("://").zip(host);
-        own.is_some_and(|((_, theirs), host)| theirs.eq_ignore_ascii_case(host))
-            || self
-                .origins
-                .iter()
-                .any(|it| it.eq_ignore_ascii_case(origin))
+    /// Returns the number of permits of `input_bytes`, within what a semaphore takes.
+    fn input_limit(&self) -> usize {
+        let most = Semaphore::MAX_PERMITS.min(u32::MAX as usize);
+        self.limits.total_buffer_bytes.clamp(1, most)
     }
-}
-
-async fn upgrade(
-    State((server, slots)): State<(Arc<Server>, Arc<Semaphore>)>,
-    headers: HeaderMap,
-    request: WebSocketUpgrade,
-) -> Response {
-    let header = |name| Some(headers.get(name)?.to_str().unwrap_or_default());
-    if let Some(origin) = header(ORIGIN).filter(|it| !server.allows(it, header(HOST))) {
-        // A browser hides the response from the page.
-        let reason = "the origin of the page is not allowed; see `Server::allow_origin`";
-        tracing::info!(?origin, "{reason}");
-        return (StatusCode::FORBIDDEN, reason).into_response();
-    }
-    let request = request.protocols([PROTOCOL]);
-    if request.selected_protocol().is_none() {
-        let reason = format!("this server speaks only the subprotocol {PROTOCOL}");
-        return (StatusCode::BAD_REQUEST, reason).into_response();
-    }
-    let Ok(slot) = slots.try_acquire_owned() else {
-        let limit = server.limits.connections;
-        let reason = format!("this node has reached its limit of {limit} connections");
-        return (StatusCode::SERVICE_UNAVAILABLE, reason).into_response();
-    };
-    request
-        .read_buffer_size(READ_BUFFER_BYTES)
-        .max_frame_size(MAX_FRAME_BYTES)
-        .max_message_size(MAX_FRAME_BYTES)
-        .on_upgrade(|socket| async move {
-            connection::run(&server, socket).await;
-            drop(slot);
-        })
 }
 
 impl fmt::Debug for AccessRequest {
-    /// Leaves out the token.
+    /// Leaves out the token and the HTTP request, which can hold secrets too.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AccessRequest")
             .field("document", &self.document)
@@ -227,7 +224,7 @@ impl fmt::Debug for AccessRequest {
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Server")
-            .field("prefixes", &self.types.keys())
+            .field("prefixes", &lock(&self.types.0).keys())
             .field("limits", &self.limits)
             .finish_non_exhaustive()
     }

@@ -140,7 +140,7 @@ async fn handshake_needs_the_subprotocol_and_an_allowed_origin() {
         let result = RawSocket::handshake(request.with_header("Origin", origin)).await;
         assert_eq!(result.err(), refusal, "{origin}");
     }
-    let newer = endpoint.request().with_sub_protocol("crdt-sync.2");
+    let newer = endpoint.request().with_sub_protocol("crdt-sync.3");
     for request in [endpoint.request(), newer] {
         assert_eq!(RawSocket::handshake(request).await.err(), Some(400));
     }

@@ -2,6 +2,7 @@
 
 use replica::{NodeId, Policy};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 use super::{Engine, has_value};
 use crate::cluster::ClusterId;
@@ -24,7 +25,8 @@ pub struct Status {
     /// This field and `Error::Outdated` clear once no such data has arrived for the request timeout
     /// plus four sync intervals, which is 7 seconds by default.
     pub outdated: Option<String>,
-    /// The number of keys that hold a value on this node. Expired keys do not count.
+    /// The number of keys that hold a value on this node. Expired keys and deleted documents do not
+    /// count.
     pub keys: usize,
     /// The number of deleted keys that are still stored as tombstones.
     pub tombstones: usize,
@@ -40,6 +42,32 @@ pub struct Status {
     pub peers: Vec<PeerStatus>,
     /// The further reachable peers that a gossip node has learned from other nodes.
     pub learned_peers: Vec<NodeId>,
+    /// The open documents and the devices, on a node whose value type is `Documents`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync: Option<SyncStatus>,
+}
+
+/// The open documents of a node, and the devices of all its sync servers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SyncStatus {
+    /// The number of WebSocket connections, with or without an authorised document.
+    pub connections: usize,
+    /// The number of documents that are open for devices or for server code.
+    pub open_documents: usize,
+    /// The estimated memory of the open documents, in bytes.
+    pub memory_bytes: usize,
+    /// The number of refusals since the node started, by cause. A later version may add causes.
+    ///
+    /// | Cause | The node has refused |
+    /// |---|---|
+    /// | `origin`, `subprotocol` | a connection, because of its HTTP request |
+    /// | `denied`, `undecided`, `read_only` | a document or a change, because of the hook |
+    /// | `wrong_type`, `deleted`, `too_large`, `incompatible` | input, with that `SyncError` |
+    /// | `connections`, `open_documents`, `total_memory_bytes`, `total_buffer_bytes` | a device, at that field of `sync::Limits` |
+    /// | the `what` of a `SyncError::OverLimit`, such as `token` or `queued_output` | input or output, because of its size |
+    /// | `failure` | a document that it could not read or store |
+    pub refusals: BTreeMap<String, u64>,
 }
 
 /// What a node knows about one of its peers.
@@ -83,6 +111,7 @@ impl Status {
                 trouble: mismatch.or_else(|| host.trouble(node)),
             }
         };
+        let sync = SyncStatus::of(engine);
         Self {
             node: host.node(),
             state: engine
@@ -91,7 +120,7 @@ impl Status {
                 .map_or_else(|| host.state(), |_| NodeState::Failed),
             cluster: host.cluster(),
             outdated: service.outdated.reason(),
-            keys: key_count(engine),
+            keys: key_count(engine, sync.is_some()),
             tombstones: partitions
                 .iter()
                 .map(|partition| partition.tombstones)
@@ -102,21 +131,46 @@ impl Status {
             is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
             peers: host.current_peers().iter().map(peer).collect(),
             learned_peers: service.notices.learned_peers(),
+            sync,
         }
     }
 }
 
-/// Counts the keys with a value. Scans a snapshot of each partition that has keys with deadlines.
-fn key_count<P: Policy>(engine: &Engine<P>) -> usize {
+impl SyncStatus {
+    #[cfg(feature = "documents")]
+    fn of<P: Policy>(engine: &Engine<P>) -> Option<Self> {
+        use std::any::TypeId;
+        use std::sync::atomic::Ordering::Relaxed;
+        let resources = &engine.documents().resources;
+        let holds_documents =
+            TypeId::of::<P>() == TypeId::of::<replica::policies::chunks::Chunks>();
+        holds_documents.then(|| Self {
+            connections: resources.connections.load(Relaxed),
+            open_documents: engine.documents().len(),
+            memory_bytes: resources.memory.load(Relaxed),
+            refusals: crate::system::lock(&resources.refusals).clone(),
+        })
+    }
+
+    #[cfg(not(feature = "documents"))]
+    const fn of<P: Policy>(_: &Engine<P>) -> Option<Self> {
+        None
+    }
+}
+
+/// Counts the keys with a value. Scans a snapshot of each partition that has keys with deadlines,
+/// or documents, whose deletion markers count as entries.
+fn key_count<P: Policy>(engine: &Engine<P>, holds_documents: bool) -> usize {
     let Some(mailbox) = engine.service.mailbox() else {
         return 0;
     };
     let (mut count, mut snapshots, unix_ms) = (0, Vec::new(), unix_ms());
     for (_, partition) in mailbox.read().node.partitions() {
         let replica = partition.replica();
-        match partition.expiring_count() + partition.remains_count() {
-            0 => count += replica.map().entry_count() - replica.tombstone_count(),
-            _ => snapshots.push(replica.snapshot()),
+        if holds_documents || partition.expiring_count() + partition.remains_count() > 0 {
+            snapshots.push(replica.snapshot());
+        } else {
+            count += replica.map().entry_count() - replica.tombstone_count();
         }
     }
     let cells = snapshots.iter().flat_map(|map| map.visible());

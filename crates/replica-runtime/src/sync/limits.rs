@@ -1,13 +1,14 @@
 //! The limits on untrusted devices.
 
-use crdt::document::cluster::internal::MISSED_HEARTBEATS;
+use crdt::document::cluster::internal::{MISSED_HEARTBEATS, default_memory_limit};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::time::{self, Instant};
 
-/// A connection can use this much of its rate at once.
-const BURST: Duration = Duration::from_secs(1);
+use crate::system::lock;
 
-/// The limits of a [`Server`](super::Server). All but `connections` apply to each connection.
+/// The limits of a [`Server`](super::Server). All apply to each connection, except for
+/// `connections` and those on memory and buffers. None applies to server code or to replication.
 ///
 /// The size limit of a document is the node's
 /// [`max_value_bytes`](replica::Config::max_value_bytes).
@@ -17,7 +18,12 @@ pub struct Limits {
     /// The maximum number of connections to this server. The default is 16,384.
     ///
     /// The server refuses a further connection with HTTP status 503, and the device tries another
-    /// node.
+    /// node. The server also disconnects the sockets that have opened no document in their first
+    /// three seconds then.
+    ///
+    /// The server raises the process's limit on open files to fit this number. If the hard limit
+    /// is too low, the server accepts fewer connections, so that its peers and its store still get
+    /// file descriptors.
     pub connections: usize,
     /// The maximum number of documents that one connection has open. The default is 256.
     pub open_documents: usize,
@@ -38,13 +44,33 @@ pub struct Limits {
     /// The time between two calls of the authorisation hook for an open document. The default is
     /// 60 seconds.
     pub reauthorise: Duration,
+    /// The memory that a device's message may take once it is decoded, and to which devices may
+    /// grow a document. Beyond it, the server refuses the change with `SyncError::OverLimit`. The
+    /// default of a server is 64 times the size limit of a document, and at least 16 MiB.
+    pub document_memory_bytes: usize,
+    /// The memory of all open documents of the node. The default of a server is 512 MiB, and at
+    /// least four times the default of `document_memory_bytes`.
+    ///
+    /// Beyond it, devices cannot open further documents, nor grow one with a change above 2 KiB.
+    /// They get `SyncError::Unavailable`, and try another node. Smaller changes can use a reserve
+    /// of a quarter of this limit, and at least twice `document_memory_bytes`.
+    pub total_memory_bytes: usize,
+    /// The bytes of messages above 32 KiB that all devices may be sending, and also the bytes that
+    /// may wait to be sent to all devices. The default of a server is 64 MiB, and at least the
+    /// default of `document_memory_bytes`.
+    ///
+    /// Beyond it, further long messages wait. The server disconnects the devices that have been
+    /// sending one for three heartbeat intervals, and those with more than 32 KiB of output.
+    pub total_buffer_bytes: usize,
 }
 
 /// Delays work that exceeds a rate.
 pub(super) struct Rate {
     per_second: u32,
+    /// This much of the rate can be used at once.
+    burst: Duration,
     /// The time at which the work so far is paid for.
-    paid: Instant,
+    paid: Mutex<Instant>,
 }
 
 impl Default for Limits {
@@ -57,11 +83,24 @@ impl Default for Limits {
             queued_bytes: 8 << 20,
             heartbeat: Duration::from_secs(10),
             reauthorise: Duration::from_secs(60),
+            document_memory_bytes: default_memory_limit(1 << 20),
+            total_memory_bytes: 512 << 20,
+            total_buffer_bytes: 64 << 20,
         }
     }
 }
 
 impl Limits {
+    /// Returns the defaults for a node with this size limit of a document.
+    pub(super) fn for_documents_of(max_bytes: usize) -> Self {
+        let mut limits = Self::default();
+        limits.document_memory_bytes = default_memory_limit(max_bytes);
+        let least = limits.document_memory_bytes.saturating_mul(4);
+        limits.total_memory_bytes = limits.total_memory_bytes.max(least);
+        limits.total_buffer_bytes = limits.total_buffer_bytes.max(least / 4);
+        limits
+    }
+
     /// Returns the longest silence of a device or of the authorisation hook.
     pub(super) fn timeout(&self) -> Duration {
         self.heartbeat * MISSED_HEARTBEATS
@@ -79,17 +118,30 @@ impl Limits {
 }
 
 impl Rate {
-    pub(super) fn new(per_second: u32) -> Self {
-        let paid = Instant::now();
-        Self { per_second, paid }
+    pub(super) fn new(per_second: u32, burst_seconds: u64) -> Self {
+        Self {
+            per_second,
+            burst: Duration::from_secs(burst_seconds),
+            paid: Mutex::new(Instant::now()),
+        }
     }
 
-    pub(super) async fn take(&mut self, amount: usize) {
-        let now = Instant::now();
-        self.paid = self.paid.max(now) + Duration::from_secs(amount as u64) / self.per_second;
-        if self.paid > now + BURST {
-            time::sleep_until(self.paid - BURST).await;
+    pub(super) fn charge(&self, amount: usize) {
+        let mut paid = lock(&self.paid);
+        *paid = Instant::now().max(*paid) + Duration::from_secs(amount as u64) / self.per_second;
+    }
+
+    /// Waits until the work so far is within the rate.
+    pub(super) async fn ready(&self) {
+        let paid = *lock(&self.paid);
+        if paid > Instant::now() + self.burst {
+            time::sleep_until(paid - self.burst).await;
         }
+    }
+
+    pub(super) async fn take(&self, amount: usize) {
+        self.charge(amount);
+        self.ready().await;
     }
 }
 
@@ -100,7 +152,7 @@ mod tests {
 
     #[tokio::test]
     async fn rate_passes_a_burst_and_delays_all_work_after_an_excess() {
-        let mut rate = Rate::new(10);
+        let rate = Rate::new(10, 1);
         let passes = [10, 1_000_000, 1].map(|amount| rate.take(amount).now_or_never().is_some());
         assert_eq!(passes, [true, false, false]);
     }

@@ -1,93 +1,150 @@
 //! The documents that one device has open, and its access to them.
 
+use axum::http::request::Parts;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
-    CONNECTION, Cache, MISSED_HEARTBEATS, Member, Open, ToDevice, ToNode,
+    CONNECTION, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, OpenRequest, ToDevice,
 };
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::channel::{Channel, Input, Link, Reservation};
+use super::limits::Rate;
 use super::output::Output;
 use super::{Access, AccessRequest, Server};
-use crate::node::documents::{Applicant, Membership};
-use crate::system::{lock, milliseconds};
+use crate::node::documents::{Application, Budget, Served};
+use crate::system::lock;
+
+/// The time that the work for one connection may take, and for how many seconds it can be saved.
+/// The savings cover the opening of a large document.
+const WORK_MICROS_PER_SECOND: u32 = 250_000;
+const WORK_BURST_SECONDS: u64 = 4;
+
+/// The input of one connection that may wait for its documents. An open or a long message counts
+/// as one frame, and no message counts less than the minimum.
+const BACKLOG_BYTES: usize = 16 * MAX_FRAME_BYTES;
+const MIN_MESSAGE_BYTES: usize = 256;
+
+/// The time for which the presence of a channel outlasts it, while the device opens another.
+const RENEWAL: Duration = Duration::from_secs(3);
+
+/// The time that a socket has for its first authorisation while the server is full.
+const GRACE: Duration = Duration::from_secs(3);
 
 pub(super) struct Session<'a> {
-    server: &'a Server,
-    output: Arc<Output>,
+    pub(super) server: &'a Server,
+    pub(super) output: Arc<Output>,
+    upgrade: Arc<Parts>,
+    work: Arc<Rate>,
+    backlog: Arc<Semaphore>,
     channels: Mutex<BTreeMap<u64, Channel>>,
+    /// The tasks that hold the suspended memberships, by document.
+    suspended: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
+    was_authorised: AtomicBool,
 }
 
-struct Channel {
-    membership: Membership,
+/// The permission to open a document.
+pub(super) struct Grant {
     request: AccessRequest,
     access: Access,
+    served: Served,
+}
+
+/// What a long message has obtained before its end arrived.
+#[derive(Default)]
+pub(super) struct Advance {
+    pub(super) grant: Option<Grant>,
+    pub(super) buffer: Option<OwnedSemaphorePermit>,
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(server: &'a Server, output: Arc<Output>) -> Self {
+    pub(super) fn new(server: &'a Server, output: Arc<Output>, upgrade: Parts) -> Self {
         Self {
             server,
             output,
+            upgrade: Arc::new(upgrade),
+            work: Arc::new(Rate::new(WORK_MICROS_PER_SECOND, WORK_BURST_SECONDS)),
+            backlog: Arc::new(Semaphore::new(BACKLOG_BYTES)),
             channels: Mutex::default(),
+            suspended: Mutex::default(),
+            was_authorised: AtomicBool::new(false),
         }
     }
 
-    /// Handles a message. An error ends the connection.
-    pub(super) async fn handle(&self, id: u64, message: ToNode) -> Result<(), SyncError> {
-        match message {
-            ToNode::Pong => {}
-            ToNode::Open(open) => {
-                // The box keeps the future of an idle connection small.
-                if let Err(error) = Box::pin(self.open(id, *open)).await {
-                    self.output.push(id, &ToDevice::Closed(error));
+    pub(super) fn was_authorised(&self) -> bool {
+        self.was_authorised.load(Relaxed)
+    }
+
+    pub(super) async fn handle(&self, id: u64, message: Incoming, advance: Advance) {
+        let (input, bytes) = match message {
+            Incoming::Pong => return,
+            // The box keeps the future of an idle connection small.
+            Incoming::Open(open) => return Box::pin(self.open(id, open, advance)).await,
+            Incoming::Close => {
+                if let Some(channel) = lock(&self.channels).remove(&id) {
+                    lock(&self.suspended).remove(&channel.request.document);
                 }
+                return;
             }
-            ToNode::Change(number, bytes) => {
-                self.input(id, |cache, member| cache.change(member, number, &bytes));
+            Incoming::Change(number, change) => {
+                let bytes = change.len();
+                (Input::Change(number, change), bytes)
             }
-            ToNode::Presence(entry) => {
-                self.input(id, |cache, member| cache.set_presence(member, entry))
-                    .transpose()?;
+            Incoming::Presence(entry) => {
+                let bytes = entry.value.as_ref().map_or(0, |it| it.len());
+                (Input::Presence(entry), bytes)
             }
-            ToNode::Close => drop(lock(&self.channels).remove(&id)),
+        };
+        let space = self.reserve(bytes, advance.buffer).await;
+        if let Some(channel) = lock(&self.channels).get(&id) {
+            if let Input::Change(number, _) = input {
+                channel.link.expect(number);
+            }
+            let _ended = channel.inputs.send(Box::new((input, space)));
         }
-        Ok(())
+    }
+
+    /// Decides on a request to open a document. Sends the refusal, if there is one.
+    pub(super) async fn grant(&self, id: u64, open: &OpenRequest) -> Option<Grant> {
+        let grant = self.decide(open).await;
+        let refuse = |error| self.output.push(id, &ToDevice::Closed(error));
+        grant.map_err(refuse).ok()
     }
 
     /// Sends heartbeats. Ends a connection without documents, which may never have been authorised.
-    pub(super) async fn send_heartbeats(&self) -> Result<Infallible, SyncError> {
-        let (heartbeat, config) = (
-            self.server.limits.heartbeat,
-            &self.server.node.engine.config,
-        );
+    pub(super) async fn send_heartbeats(&self) -> SyncError {
         let mut unused = 0;
-        while unused <= MISSED_HEARTBEATS {
-            let ping = ToDevice::Ping {
-                interval_ms: milliseconds(heartbeat),
-                max_document_bytes: config.max_value_bytes.try_into().unwrap_or(u32::MAX),
-            };
-            self.output.push(CONNECTION, &ping);
-            time::sleep(heartbeat).await;
-            unused = if self.count_open() == 0 {
-                unused + 1
-            } else {
-                0
-            };
+        loop {
+            time::sleep(self.server.limits.heartbeat).await;
+            unused += 1;
+            if self.count_open() > 0 {
+                unused = 0;
+            } else if unused > MISSED_HEARTBEATS {
+                return SyncError::unavailable("the connection had no open document");
+            }
+            self.output.push(CONNECTION, &self.output.heartbeat);
         }
-        Err(SyncError::unavailable(
-            "the connection had no open document",
-        ))
+    }
+
+    /// Ends a connection that was never authorised, once the server has to refuse another.
+    pub(super) async fn make_way(&self) -> Option<SyncError> {
+        time::sleep(GRACE).await;
+        self.server.is_full.notified().await;
+        let reason = "the node is full, and the connection had no open document";
+        (!self.was_authorised()).then(|| SyncError::unavailable(reason))
     }
 
     /// Periodically closes the channels whose tokens now give other access.
     pub(super) async fn reauthorise(&self) -> Infallible {
         let check = async |(id, request, access)| {
-            if self.authorise(request).await != access && lock(&self.channels).remove(&id).is_some()
-            {
+            if self.authorise(request).await != access && self.suspend(|it, _| it == id) {
                 self.output.push(id, &ToDevice::Expired);
             }
         };
@@ -99,41 +156,79 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn open(&self, id: u64, open: Open) -> Result<(), SyncError> {
+    async fn decide(&self, open: &OpenRequest) -> Result<Grant, SyncError> {
         open.check()?;
         // Many channels of one document would multiply its output.
-        lock(&self.channels).retain(|_, it| it.request.document != open.name);
+        self.suspend(|_, name| name == open.name);
         let limit = self.server.limits.open_documents;
         if self.count_open() >= limit {
             return Err(SyncError::too_many_documents(limit));
         }
         let request = AccessRequest {
-            token: open.token,
-            document: open.name,
+            token: open.token.clone(),
+            document: open.name.clone(),
+            upgrade: Arc::clone(&self.upgrade),
         };
         let access = self.authorise(request.clone()).await;
-        let can_write = match access {
+        match access {
             Access::Denied => return Err(SyncError::Denied),
-            Access::Undecided => return Err(SyncError::unavailable("the token cannot be checked")),
-            Access::Read => false,
-            Access::Write => true,
-        };
-        let served = self.server.type_of(&request.document);
+            Access::Undecided => {
+                self.server.resources().count_refusal("undecided");
+                return Err(SyncError::unavailable("the token cannot be checked"));
+            }
+            Access::Read | Access::Write => self.was_authorised.store(true, Relaxed),
+        }
+        let served = self.server.types.of(&open.name);
         let served = served.filter(|it| it.shape == open.shape);
-        let join = served.ok_or(SyncError::WrongType)?.join;
-        let output = Arc::clone(&self.output);
-        let applicant = Applicant {
-            digest: open.digest,
-            can_write,
-            deliver: Box::new(move |message| output.push(id, &message)),
-        };
-        let channel = Channel {
-            membership: join(&self.server.node.engine, &request.document, applicant),
+        Ok(Grant {
             request,
             access,
+            served: served.ok_or(SyncError::WrongType)?,
+        })
+    }
+
+    async fn open(&self, id: u64, open: Box<OpenRequest>, mut advance: Advance) {
+        if advance.grant.is_none() {
+            advance.grant = self.grant(id, &open).await;
+        }
+        let Some(grant) = advance.grant else {
+            return;
+        };
+        let space = self.reserve(MAX_FRAME_BYTES, advance.buffer).await;
+        self.work.ready().await;
+        let budget = Budget {
+            document_bytes: self.server.limits.document_memory_bytes,
+            total_bytes: self.server.limits.total_memory_bytes,
+        };
+        let application = Application {
+            open,
+            can_write: grant.access == Access::Write,
+            budget,
+        };
+        let link = Arc::new(Link::new(id, &self.output, &self.work, space));
+        let membership = Arc::new((grant.served.join)(
+            &self.server.node.engine,
+            &grant.request.document,
+            Arc::<Link>::clone(&link),
+            Some(application),
+        ));
+        let (inputs, queued) = mpsc::unbounded_channel();
+        tokio::spawn(Arc::clone(&link).forward(Arc::clone(&membership), budget, queued));
+        let channel = Channel {
+            link,
+            membership,
+            inputs,
+            request: grant.request,
+            access: grant.access,
         };
         lock(&self.channels).insert(id, channel);
-        Ok(())
+    }
+
+    /// Waits until the connection's backlog has space for a message.
+    async fn reserve(&self, bytes: usize, buffer: Option<OwnedSemaphorePermit>) -> Reservation {
+        let bytes = bytes.clamp(MIN_MESSAGE_BYTES, MAX_FRAME_BYTES) as u32;
+        let backlog = Arc::clone(&self.backlog).acquire_many_owned(bytes);
+        [backlog.await.ok(), buffer]
     }
 
     async fn authorise(&self, request: AccessRequest) -> Access {
@@ -144,14 +239,33 @@ impl<'a> Session<'a> {
         answer.await.unwrap_or(Access::Undecided)
     }
 
-    fn input<R>(&self, id: u64, input: impl FnOnce(&mut Cache, Member) -> R) -> Option<R> {
-        lock(&self.channels).get(&id)?.membership.input(input)
+    /// Closes the channel whose ID and document match, but keeps its presence for [`RENEWAL`].
+    /// Returns whether there was such a channel.
+    fn suspend(&self, matches: impl Fn(u64, &str) -> bool) -> bool {
+        let mut channels = lock(&self.channels);
+        let found = channels
+            .iter()
+            .find(|(id, it)| matches(**id, &it.request.document));
+        let id = found.map(|(id, _)| *id);
+        let Some(channel) = id.and_then(|id| channels.remove(&id)) else {
+            return false;
+        };
+        let membership = channel.membership;
+        membership.suspend();
+        let holder = tokio::spawn(async move {
+            time::sleep(RENEWAL).await;
+            drop(membership);
+        });
+        let mut suspended = lock(&self.suspended);
+        suspended.retain(|_, it| !it.is_finished());
+        suspended.insert(channel.request.document, AbortOnDropHandle::new(holder));
+        true
     }
 
     /// Drops the channels that their rooms have closed, and counts the others.
-    pub(super) fn count_open(&self) -> usize {
+    fn count_open(&self) -> usize {
         let mut channels = lock(&self.channels);
-        channels.retain(|_, channel| channel.membership.is_open());
+        channels.retain(|_, channel| channel.link.is_open());
         channels.len()
     }
 }

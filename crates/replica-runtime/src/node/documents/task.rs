@@ -1,0 +1,213 @@
+//! The task of a room. It executes the cache's requests, and passes on its messages.
+
+use bytes::Bytes;
+use crdt::document::cluster::SyncError;
+use crdt::document::cluster::internal::{
+    Announcement, Operation, Output, Reply, Request, ToDevice,
+};
+use replica::policies::chunks::Chunks;
+use std::any::TypeId;
+use std::mem;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::{self, Instant, MissedTickBehavior};
+
+use super::cost::Cost;
+use super::room::Room;
+use super::state::State;
+use crate::net::BoxFuture;
+use crate::node::{Call, Engine, Error, Subscription, key};
+
+/// The interval at which a room polls its key and repeats the presence of its devices.
+const TICK: Duration = Duration::from_secs(10);
+
+pub(super) struct Task {
+    room: Arc<Room>,
+    kind: TypeId,
+    /// A strong reference would keep the node running after its last handle has gone.
+    engine: Weak<Engine<Chunks>>,
+    changes: Subscription,
+    request: Option<BoxFuture<'static, Result<Reply, Error>>>,
+    /// The room's place in the queue for catch-ups. However many devices wait, it has only one.
+    catch_up: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
+}
+
+enum Event {
+    Input,
+    Replied(Result<Reply, Error>),
+    MayCatchUp(Option<OwnedSemaphorePermit>),
+    KeyChanged,
+    Announced(Announcement),
+    Tick,
+    Stopped,
+}
+
+impl Task {
+    pub(super) fn new(
+        engine: &Arc<Engine<Chunks>>,
+        room: Arc<Room>,
+        name: &str,
+        kind: TypeId,
+    ) -> Self {
+        Self {
+            room,
+            kind,
+            engine: Arc::downgrade(engine),
+            changes: engine.subscribe_to_key(key(name)),
+            request: None,
+            catch_up: None,
+        }
+    }
+
+    pub(super) async fn run(mut self, mut announced: mpsc::Receiver<Announcement>) -> Option<()> {
+        let mut ticks = time::interval_at(Instant::now() + TICK, TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut event = Event::Input;
+        loop {
+            self = self.dispatch(event).await?;
+            // The inputs during a request go out together with its reply, in fewer frames.
+            let is_idle = self.request.is_none();
+            event = tokio::select! {
+                reply = finish(&mut self.request) => Event::Replied(reply),
+                permit = finish(&mut self.catch_up) => Event::MayCatchUp(permit),
+                () = self.room.has_input.notified(), if is_idle => Event::Input,
+                key = self.changes.recv(), if is_idle => {
+                    key.map_or(Event::Stopped, |_| Event::KeyChanged)
+                }
+                Some(announcement) = announced.recv() => Event::Announced(announcement),
+                _ = ticks.tick() => Event::Tick,
+            };
+        }
+    }
+
+    /// Runs a step on the thread that suits its cost. Returns `None` once the room is freed.
+    async fn dispatch(mut self, event: Event) -> Option<Self> {
+        let mut cost = Cost::Small;
+        let mut decoder = None;
+        match &event {
+            Event::Replied(Ok(reply)) => {
+                cost = Cost::of_input(reply.chunks.iter().map(Bytes::len).sum());
+                decoder = self.room.resources.decoder(cost).await;
+                let compaction = reply.to_compact.iter().map(|(_, chunk)| chunk.len());
+                cost = cost.max(Cost::of_input(compaction.sum()));
+            }
+            Event::MayCatchUp(_) => cost = Cost::Large,
+            _ => {}
+        }
+        let mut state = self.room.lock().await;
+        let cost = cost.max(state.step_cost());
+        let step = move || {
+            let _decoder = decoder;
+            self.step(&mut state, event).then_some(self)
+        };
+        cost.run(step).await
+    }
+
+    /// Handles an event and the cache's outputs. Returns `false` once the room is freed.
+    fn step(&mut self, state: &mut State, event: Event) -> bool {
+        let Some(engine) = self.engine.upgrade() else {
+            return false;
+        };
+        let started = Instant::now();
+        let has_chunks = matches!(&event, Event::Replied(Ok(it)) if !it.chunks.is_empty());
+        self.handle(state, event);
+        let mut payers = Vec::new();
+        while let Some(output) = self.poll(state) {
+            match output {
+                Output::Send(member, message) => {
+                    match message {
+                        ToDevice::Opened { .. } => payers.push(member),
+                        // A writer does not pay for the changes that came through other nodes.
+                        ToDevice::Stored(_) if !has_chunks => payers.push(member),
+                        _ => {}
+                    }
+                    state.send(member, message);
+                }
+                Output::Request(kind, operation) => {
+                    if kind == Request::Write {
+                        state.write_bytes = 0;
+                    }
+                    self.request =
+                        Some(execute(&engine, &state.name, kind, operation).into_future());
+                }
+                Output::Announce(announcement) => engine.announce(&state.name, announcement),
+                Output::Conflict(dot) => tracing::error!(
+                    document = ?state.name,
+                    %dot,
+                    "a writer has given one dot two values, so the copies of a document may differ"
+                ),
+            }
+        }
+        for member in &payers {
+            state.charge(*member, started.elapsed() / payers.len() as u32);
+        }
+        if !state.needs_catch_up() {
+            self.catch_up = None;
+        } else if self.catch_up.is_none() {
+            let permits = Arc::clone(&state.resources.catch_ups);
+            self.catch_up = Some(Box::pin(async { permits.acquire_owned().await.ok() }));
+        }
+        let is_freed = state.is_idle() && engine.documents().remove(state, self.kind);
+        if is_freed {
+            // The last reference to the room may be dropped on a worker.
+            state.empty(&SyncError::unavailable("the document was closed"));
+        }
+        !is_freed
+    }
+
+    fn handle(&mut self, state: &mut State, event: Event) {
+        state.review_load();
+        match event {
+            Event::Replied(reply) if !state.has_failed => state.handle_reply(reply),
+            Event::Input | Event::Replied(_) => {}
+            Event::MayCatchUp(permit) => state.admit(permit),
+            Event::KeyChanged => state.cache.handle_key_changed(),
+            Event::Announced(announcement) => state.cache.handle_announcement(&announcement),
+            Event::Tick => {
+                state.linger_ticks = state.linger_ticks.saturating_sub(1);
+                state.cache.tick();
+            }
+            Event::Stopped => state.fail(Error::Stopped),
+        }
+        if self.changes.skip_queued() {
+            state.cache.handle_key_changed();
+        }
+    }
+
+    fn poll(&mut self, state: &mut State) -> Option<Output> {
+        loop {
+            state.admit(None);
+            state.review_load();
+            if mem::take(&mut state.has_failed) {
+                self.request = None;
+            }
+            if let Some(output) = state.guarded(|cache| Ok(cache.poll()?)) {
+                return output;
+            }
+        }
+    }
+}
+
+/// Waits for the future, and removes it. Waits for ever if there is none. Cancel-safe.
+async fn finish<T>(slot: &mut Option<BoxFuture<'static, T>>) -> T {
+    let Some(future) = slot else {
+        return std::future::pending().await;
+    };
+    let output = future.await;
+    *slot = None;
+    output
+}
+
+fn execute(
+    engine: &Arc<Engine<Chunks>>,
+    name: &str,
+    kind: Request,
+    operation: Operation,
+) -> Call<'static, Reply> {
+    let request = Chunks::request(key(name), kind, operation);
+    Call::new(engine, kind == Request::Write, |call| async move {
+        let outcome = call.engine.execute(&request, call.deadline).await?;
+        Chunks::reply(&outcome).ok_or(Error::InvalidReply)
+    })
+}

@@ -1,0 +1,134 @@
+//! Reads the frames of one device, within its rates and the node's buffers.
+
+use axum::extract::ws::{Message, WebSocket};
+use bytes::Bytes;
+use crdt::document::cluster::SyncError;
+use crdt::document::cluster::internal::{Decoder, Incoming, MAX_FRAME_BYTES, max_message_bytes};
+use futures_util::StreamExt as _;
+use futures_util::stream::SplitStream;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use tokio::time::{self, Instant};
+
+use super::limits::Rate;
+use super::session::{Advance, Session};
+
+/// The least that a frame counts for the rate of bytes, so that empty frames are not free.
+const MIN_FRAME_BYTES: usize = 64;
+
+/// The messages that opening a document counts for, because it reads and sends the document.
+const OPEN_MESSAGES: usize = 5;
+
+struct Reader<'a> {
+    session: &'a Session<'a>,
+    decoder: Decoder,
+    messages: Rate,
+    /// The long message that is arriving, and the time at which it got its buffer.
+    long: Option<(Advance, Instant)>,
+    /// The bytes that are still to come of a refused long message.
+    refused_bytes: usize,
+}
+
+pub(super) async fn read(
+    mut frames: SplitStream<WebSocket>,
+    session: &Session<'_>,
+) -> Result<Infallible, SyncError> {
+    let limits = &session.server.limits;
+    let bytes = Rate::new(limits.bytes_per_second, 1);
+    let mut reader = Reader {
+        session,
+        decoder: Decoder::default(),
+        messages: Rate::new(limits.messages_per_second, 1),
+        long: None,
+        refused_bytes: 0,
+    };
+    let mut silence = pin!(time::sleep(limits.timeout()));
+    let mut busy = None;
+    loop {
+        // This runs only if no frame is ready. Until then, a request may be waiting in the socket.
+        let waiting = async {
+            if reader.decoder.buffered_bytes() == 0 {
+                busy = None;
+            }
+            silence.as_mut().await;
+        };
+        let frame = tokio::select! {
+            biased;
+            frame = frames.next() => frame,
+            () = waiting => return Err(SyncError::unavailable("the device was silent")),
+        };
+        let frame = match frame.transpose().map_err(SyncError::unavailable)? {
+            Some(Message::Binary(frame)) => frame,
+            Some(Message::Ping(_) | Message::Pong(_)) => Bytes::new(),
+            Some(Message::Text(_)) => return Err(SyncError::incompatible("a frame is not binary")),
+            Some(Message::Close(_)) | None => {
+                return Err(SyncError::unavailable("the device left"));
+            }
+        };
+        busy.get_or_insert_with(|| session.output.busy());
+        bytes.take(frame.len().max(MIN_FRAME_BYTES)).await;
+        reader.handle(&frame).await?;
+        silence.as_mut().reset(Instant::now() + limits.timeout());
+    }
+}
+
+impl Reader<'_> {
+    async fn handle(&mut self, frame: &[u8]) -> Result<(), SyncError> {
+        let server = self.session.server;
+        let skipped = self.refused_bytes.min(frame.len());
+        self.refused_bytes -= skipped;
+        self.decoder.push(&frame[skipped..]);
+        let max_bytes = max_message_bytes(server.node.engine.config.max_value_bytes);
+        let mut is_counted = frame.len() == MAX_FRAME_BYTES;
+        while let Some((channel, message)) = self.decoder.take_request(max_bytes)? {
+            let is_open = matches!(message, Incoming::Open(_));
+            let count = if is_open { OPEN_MESSAGES } else { 1 };
+            self.messages.take(count).await;
+            let advance = self.long.take().map(|(advance, _)| advance);
+            let advance = advance.unwrap_or_default();
+            self.session.handle(channel, message, advance).await;
+            is_counted = true;
+        }
+        // A ping or a fragment costs as much as a message does.
+        if !is_counted {
+            self.messages.take(1).await;
+        }
+        if let Some((_, started)) = &self.long {
+            // A semaphore has no permits while anything waits for it.
+            let is_wanted = server.input_bytes.available_permits() == 0;
+            if is_wanted && started.elapsed() > server.limits.timeout() {
+                let limit = server.limits.total_buffer_bytes;
+                return Err(server.resources().exhausted("total_buffer_bytes", limit));
+            }
+        } else if self.decoder.buffered_bytes() >= MAX_FRAME_BYTES {
+            // The box keeps the future of an idle connection small.
+            Box::pin(self.start_long_message()).await?;
+        }
+        Ok(())
+    }
+
+    /// Decides on a long message by its start. Only an authorised device gets a buffer for it.
+    async fn start_long_message(&mut self) -> Result<(), SyncError> {
+        let server = self.session.server;
+        let (missing_bytes, open) = self.decoder.peek_request();
+        let size = self.decoder.buffered_bytes() + missing_bytes;
+        let mut advance = Advance::default();
+        if let Some((channel, open)) = open {
+            self.messages.take(OPEN_MESSAGES).await;
+            advance.grant = self.session.grant(channel, &open).await;
+            if advance.grant.is_none() {
+                self.decoder = Decoder::default();
+                self.refused_bytes = missing_bytes;
+                return Ok(());
+            }
+        } else if !self.session.was_authorised() {
+            SyncError::check_limit("unauthorised message", size, MAX_FRAME_BYTES)?;
+        }
+        let size = size.min(server.input_limit());
+        let buffer = Arc::clone(&server.input_bytes).acquire_many_owned(size as u32);
+        advance.buffer = buffer.await.ok();
+        self.long = Some((advance, Instant::now()));
+        Ok(())
+    }
+}
