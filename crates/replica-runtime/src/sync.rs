@@ -89,7 +89,9 @@ pub struct Server {
     input_bytes: Arc<Semaphore>,
     /// The output that waits for all devices.
     output_bytes: Arc<AtomicUsize>,
-    /// Notified when the server refuses a connection because it has too many.
+    /// The number of connections that the hook has never granted access.
+    unauthorised: Arc<AtomicUsize>,
+    /// Notified when the server has too many connections, or too many of those.
     is_full: Notify,
 }
 
@@ -144,6 +146,7 @@ impl Node<Documents> {
             limits: Limits::for_documents_of(self.engine.config.max_value_bytes),
             input_bytes: Arc::new(Semaphore::new(0)),
             output_bytes: Arc::default(),
+            unauthorised: Arc::default(),
             is_full: Notify::new(),
         }
     }

@@ -2,10 +2,11 @@
 //! not delay the connection's other documents.
 
 use bytes::Bytes;
-use crdt::document::cluster::internal::{CONNECTION, Entry, ToDevice};
+use crdt::document::cluster::internal::{Entry, ToDevice};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::time;
 
 use super::limits::Rate;
 use super::output::{Busy, Output};
@@ -13,17 +14,23 @@ use super::{Access, AccessRequest};
 use crate::node::documents::{Budget, Membership, Recipient};
 use crate::system::lock;
 
+/// The least time between two presence updates, each of which goes to all members and all nodes.
+/// Devices wait longer by themselves.
+const PRESENCE_INTERVAL: Duration = Duration::from_millis(20);
+
 pub(super) struct Channel {
     pub(super) link: Arc<Link>,
     pub(super) membership: Arc<Membership>,
-    pub(super) inputs: mpsc::UnboundedSender<Box<(Input, Reservation)>>,
+    pub(super) changes: mpsc::UnboundedSender<Box<Change>>,
+    pub(super) presence: watch::Sender<Entry>,
     pub(super) request: AccessRequest,
     pub(super) access: Access,
 }
 
-pub(super) enum Input {
-    Change(u64, Bytes),
-    Presence(Entry),
+pub(super) struct Change {
+    pub(super) number: u64,
+    pub(super) bytes: Bytes,
+    pub(super) _space: Reservation,
 }
 
 /// The buffer space of a message until it is handled: that of the connection, and of the node.
@@ -85,28 +92,29 @@ impl Link {
         self: Arc<Self>,
         membership: Arc<Membership>,
         budget: Budget,
-        mut inputs: mpsc::UnboundedReceiver<Box<(Input, Reservation)>>,
+        mut changes: mpsc::UnboundedReceiver<Box<Change>>,
+        mut presence: watch::Receiver<Entry>,
     ) {
-        let forwarding = async {
-            while let Some(next) = inputs.recv().await {
-                let (input, _space) = *next;
+        // The boxes keep the future of an idle channel small.
+        let changing = async {
+            while let Some(change) = changes.recv().await {
                 self.work.ready().await;
-                match input {
-                    // The box keeps the future of an idle channel small.
-                    Input::Change(number, bytes) => {
-                        Box::pin(membership.change(budget, number, bytes)).await;
-                    }
-                    Input::Presence(entry) => {
-                        if let Err(error) = membership.set_presence(entry).await {
-                            self.output.push(CONNECTION, &ToDevice::Closed(error));
-                        }
-                    }
-                }
+                Box::pin(membership.change(budget, change.number, change.bytes)).await;
             }
+        };
+        let announcing = async {
+            while presence.changed().await.is_ok() {
+                let entry = presence.borrow_and_update().clone();
+                Box::pin(membership.set_presence(entry)).await;
+                time::sleep(PRESENCE_INTERVAL).await;
+            }
+            // The changes before a `Close` still count.
+            std::future::pending().await
         };
         tokio::select! {
             biased;
-            () = forwarding => {}
+            () = changing => {}
+            () = announcing => {}
             () = self.output.closed.cancelled() => {}
         }
     }

@@ -28,6 +28,9 @@ use crate::system::lock;
 /// The size of a connection's read buffer. The library's default would dominate its memory.
 const READ_BUFFER_BYTES: usize = 2 << 10;
 
+/// The space in a connection's write buffer beside one frame.
+const PONG_BYTES: usize = 4 << 10;
+
 /// The file descriptors for the node's peers: two connections each way with each of 16 peers, as
 /// many that are being replaced, and 64 unauthenticated ones.
 const PEER_DESCRIPTORS: usize = 8 * 16 + 64;
@@ -169,7 +172,7 @@ async fn upgrade(
         .read_buffer_size(READ_BUFFER_BYTES)
         // Each frame is flushed, so only the automatic replies to pings can pile up.
         .write_buffer_size(0)
-        .max_write_buffer_size(2 * MAX_FRAME_BYTES)
+        .max_write_buffer_size(MAX_FRAME_BYTES + PONG_BYTES)
         .max_frame_size(MAX_FRAME_BYTES)
         .max_message_size(MAX_FRAME_BYTES)
         .on_upgrade(|socket| async move {

@@ -18,8 +18,8 @@ pub struct Limits {
     /// The maximum number of connections to this server. The default is 16,384.
     ///
     /// The server refuses a further connection with HTTP status 503, and the device tries another
-    /// node. The server also disconnects the sockets that have opened no document in their first
-    /// three seconds then.
+    /// node. The server then also disconnects the sockets that have had no authorisation for three
+    /// seconds, as it does once there are more than 512 without one.
     ///
     /// The server raises the process's limit on open files to fit this number. If the hard limit
     /// is too low, the server accepts fewer connections, so that its peers and its store still get

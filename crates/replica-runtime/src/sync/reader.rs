@@ -87,7 +87,7 @@ impl Reader<'_> {
             self.messages.take(count).await;
             let advance = self.long.take().map(|(advance, _)| advance);
             let advance = advance.unwrap_or_default();
-            self.session.handle(channel, message, advance).await;
+            self.session.handle(channel, message, advance).await?;
             is_counted = true;
         }
         // A ping or a fragment costs as much as a message does.

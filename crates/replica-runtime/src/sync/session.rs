@@ -3,23 +3,22 @@
 use axum::http::request::Parts;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
-    CONNECTION, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, OpenRequest, ToDevice,
+    CONNECTION, Entry, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, OpenRequest, ToDevice,
 };
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::channel::{Channel, Input, Link, Reservation};
+use super::channel::{Change, Channel, Link, Reservation};
 use super::limits::Rate;
 use super::output::Output;
 use super::{Access, AccessRequest, Server};
-use crate::node::documents::{Application, Budget, Served};
+use crate::node::documents::{Application, Budget, Served, Share};
 use crate::system::lock;
 
 /// The time that the work for one connection may take, and for how many seconds it can be saved.
@@ -27,8 +26,8 @@ use crate::system::lock;
 const WORK_MICROS_PER_SECOND: u32 = 250_000;
 const WORK_BURST_SECONDS: u64 = 4;
 
-/// The input of one connection that may wait for its documents. An open or a long message counts
-/// as one frame, and no message counts less than the minimum.
+/// The input of one connection that may wait for its documents. An open counts as a frame, and no
+/// message counts less than the minimum.
 const BACKLOG_BYTES: usize = 16 * MAX_FRAME_BYTES;
 const MIN_MESSAGE_BYTES: usize = 256;
 
@@ -37,6 +36,9 @@ const RENEWAL: Duration = Duration::from_secs(3);
 
 /// The time that a socket has for its first authorisation while the server is full.
 const GRACE: Duration = Duration::from_secs(3);
+
+/// The number of sockets without any authorisation beyond which the server counts as full for them.
+const MAX_UNAUTHORISED: usize = 512;
 
 pub(super) struct Session<'a> {
     pub(super) server: &'a Server,
@@ -47,7 +49,8 @@ pub(super) struct Session<'a> {
     channels: Mutex<BTreeMap<u64, Channel>>,
     /// The tasks that hold the suspended memberships, by document.
     suspended: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
-    was_authorised: AtomicBool,
+    /// One until the hook has first granted access, and then zero.
+    unauthorised: Mutex<Share>,
 }
 
 /// The permission to open a document.
@@ -66,6 +69,10 @@ pub(super) struct Advance {
 
 impl<'a> Session<'a> {
     pub(super) fn new(server: &'a Server, output: Arc<Output>, upgrade: Parts) -> Self {
+        let unauthorised = Share::new(&server.unauthorised, 1);
+        if unauthorised.total() > MAX_UNAUTHORISED {
+            server.is_full.notify_waiters();
+        }
         Self {
             server,
             output,
@@ -74,41 +81,49 @@ impl<'a> Session<'a> {
             backlog: Arc::new(Semaphore::new(BACKLOG_BYTES)),
             channels: Mutex::default(),
             suspended: Mutex::default(),
-            was_authorised: AtomicBool::new(false),
+            unauthorised: Mutex::new(unauthorised),
         }
     }
 
     pub(super) fn was_authorised(&self) -> bool {
-        self.was_authorised.load(Relaxed)
+        lock(&self.unauthorised).own() == 0
     }
 
-    pub(super) async fn handle(&self, id: u64, message: Incoming, advance: Advance) {
-        let (input, bytes) = match message {
-            Incoming::Pong => return,
+    /// Handles a message. An error ends the connection.
+    pub(super) async fn handle(
+        &self,
+        id: u64,
+        message: Incoming,
+        advance: Advance,
+    ) -> Result<(), SyncError> {
+        match message {
+            Incoming::Pong => {}
             // The box keeps the future of an idle connection small.
-            Incoming::Open(open) => return Box::pin(self.open(id, open, advance)).await,
+            Incoming::Open(open) => Box::pin(self.open(id, open, advance)).await,
+            Incoming::Change(number, bytes) => {
+                let _space = self.reserve(bytes.len(), advance.buffer).await;
+                if let Some(channel) = lock(&self.channels).get(&id) {
+                    channel.link.expect(number);
+                    let _ended = channel.changes.send(Box::new(Change {
+                        number,
+                        bytes,
+                        _space,
+                    }));
+                }
+            }
+            Incoming::Presence(entry) => {
+                entry.check()?;
+                if let Some(channel) = lock(&self.channels).get(&id) {
+                    channel.presence.send_replace(entry);
+                }
+            }
             Incoming::Close => {
                 if let Some(channel) = lock(&self.channels).remove(&id) {
                     lock(&self.suspended).remove(&channel.request.document);
                 }
-                return;
             }
-            Incoming::Change(number, change) => {
-                let bytes = change.len();
-                (Input::Change(number, change), bytes)
-            }
-            Incoming::Presence(entry) => {
-                let bytes = entry.value.as_ref().map_or(0, |it| it.len());
-                (Input::Presence(entry), bytes)
-            }
-        };
-        let space = self.reserve(bytes, advance.buffer).await;
-        if let Some(channel) = lock(&self.channels).get(&id) {
-            if let Input::Change(number, _) = input {
-                channel.link.expect(number);
-            }
-            let _ended = channel.inputs.send(Box::new((input, space)));
         }
+        Ok(())
     }
 
     /// Decides on a request to open a document. Sends the refusal, if there is one.
@@ -133,7 +148,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Ends a connection that was never authorised, once the server has to refuse another.
+    /// Ends a connection that was never authorised, once the server is full.
     pub(super) async fn make_way(&self) -> Option<SyncError> {
         time::sleep(GRACE).await;
         self.server.is_full.notified().await;
@@ -176,7 +191,7 @@ impl<'a> Session<'a> {
                 self.server.resources().count_refusal("undecided");
                 return Err(SyncError::unavailable("the token cannot be checked"));
             }
-            Access::Read | Access::Write => self.was_authorised.store(true, Relaxed),
+            Access::Read | Access::Write => lock(&self.unauthorised).set(0),
         }
         let served = self.server.types.of(&open.name);
         let served = served.filter(|it| it.shape == open.shape);
@@ -194,7 +209,8 @@ impl<'a> Session<'a> {
         let Some(grant) = advance.grant else {
             return;
         };
-        let space = self.reserve(MAX_FRAME_BYTES, advance.buffer).await;
+        let bytes = open.digest_bytes().max(MAX_FRAME_BYTES);
+        let space = self.reserve(bytes, advance.buffer).await;
         self.work.ready().await;
         let budget = Budget {
             document_bytes: self.server.limits.document_memory_bytes,
@@ -212,12 +228,14 @@ impl<'a> Session<'a> {
             Arc::<Link>::clone(&link),
             Some(application),
         ));
-        let (inputs, queued) = mpsc::unbounded_channel();
-        tokio::spawn(Arc::clone(&link).forward(Arc::clone(&membership), budget, queued));
+        let (changes, queued) = mpsc::unbounded_channel();
+        let (presence, latest) = watch::channel(Entry::default());
+        tokio::spawn(Arc::clone(&link).forward(Arc::clone(&membership), budget, queued, latest));
         let channel = Channel {
             link,
             membership,
-            inputs,
+            changes,
+            presence,
             request: grant.request,
             access: grant.access,
         };
@@ -226,8 +244,12 @@ impl<'a> Session<'a> {
 
     /// Waits until the connection's backlog has space for a message.
     async fn reserve(&self, bytes: usize, buffer: Option<OwnedSemaphorePermit>) -> Reservation {
-        let bytes = bytes.clamp(MIN_MESSAGE_BYTES, MAX_FRAME_BYTES) as u32;
-        let backlog = Arc::clone(&self.backlog).acquire_many_owned(bytes);
+        let mut bytes = bytes.max(MIN_MESSAGE_BYTES);
+        if bytes > MAX_FRAME_BYTES {
+            // A connection gets one place in the queue for the decoders.
+            bytes = BACKLOG_BYTES / 2 + 1;
+        }
+        let backlog = Arc::clone(&self.backlog).acquire_many_owned(bytes as u32);
         [backlog.await.ok(), buffer]
     }
 

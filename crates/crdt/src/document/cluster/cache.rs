@@ -15,7 +15,7 @@ use core::any::Any;
 use core::mem;
 
 use super::contents::{AnyContents, Contents};
-use super::presence::{Announcement, Entry, MAX_PRESENCE_BYTES, Presence};
+use super::presence::{Announcement, Entry, Presence};
 use super::store::{Operation, Reply, Request};
 use super::wire::{ToDevice, object_id};
 use super::{DocumentType, SyncError};
@@ -198,8 +198,7 @@ impl Cache {
 
     /// Handles a device's presence. A channel has at most one entry.
     pub fn set_presence(&mut self, member: Member, entry: Entry) -> Result<(), SyncError> {
-        let size = entry.value.as_ref().map_or(0, Bytes::len);
-        SyncError::check_limit("presence", size, MAX_PRESENCE_BYTES)?;
+        entry.check()?;
         if let Some(channel) = self.members.get_mut(&member).filter(|it| it.is_watching) {
             let previous = channel.presence.replace(entry.clone());
             if let Some(other) = previous.filter(|it| it.handle != entry.handle) {

@@ -5,6 +5,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::SyncError;
+
 pub(super) const MAX_PRESENCE_BYTES: usize = 4 << 10;
 
 /// The most entries of one document. A newcomer gets all at once, so they must fit into its queue.
@@ -42,6 +44,12 @@ pub struct Announcement {
 pub(super) struct Presence(BTreeMap<u64, (Entry, u32)>);
 
 impl Entry {
+    /// Checks the size of the value.
+    pub fn check(&self) -> Result<(), SyncError> {
+        let size = self.value.as_ref().map_or(0, Bytes::len);
+        SyncError::check_limit("presence", size, MAX_PRESENCE_BYTES)
+    }
+
     pub(super) fn into_removal(self) -> Self {
         let value = None;
         Self { value, ..self }

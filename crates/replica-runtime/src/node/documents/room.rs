@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use crdt::Edit;
+use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Announcement, Entry, Member};
-use crdt::document::cluster::{DocumentType, SyncError};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, mpsc};
@@ -97,10 +97,11 @@ impl Membership {
         cost.run(change).await;
     }
 
-    pub(crate) async fn set_presence(&self, entry: Entry) -> Result<(), SyncError> {
+    /// Sets the member's presence, whose size the caller has checked.
+    pub(crate) async fn set_presence(&self, entry: Entry) {
         let mut state = self.room.lock().await;
+        let _checked = state.cache.set_presence(self.member, entry);
         self.room.has_input.notify_one();
-        state.cache.set_presence(self.member, entry)
     }
 
     /// Ends the member's access, but keeps its presence until the membership is dropped.
