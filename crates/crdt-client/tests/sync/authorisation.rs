@@ -1,11 +1,13 @@
 //! The authorisation hook, and tokens whose access changes.
 
+use crdt::document::cluster::internal::{PROTOCOL, ToDevice};
 use crdt_client::{SyncError, Token};
 use replica_runtime::sync::axum::extract::Request;
-use replica_runtime::sync::axum::{Router, middleware};
+use replica_runtime::sync::axum::{self, Extension, Router, middleware};
 use replica_runtime::sync::{Access, AccessRequest};
 use replica_runtime::{Documents, Node};
 use std::future::{pending, ready};
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -145,5 +147,39 @@ async fn hook_that_never_answers_counts_as_undecided() -> TestResult {
     let note = client(&url, TOKEN).await.document(NAME).await?;
     until(|| is_unavailable(&note, "cannot be checked")).await;
     assert!(!note.status().is_loaded);
+    Ok(())
+}
+
+#[tokio::test]
+async fn hook_reads_the_upgrade_request_and_the_peer_and_debug_hides_them() -> TestResult {
+    let cluster = cluster(1).await;
+    let (sender, requests) = watch::channel(None);
+    let server = || {
+        let sender = sender.clone();
+        let authorise = move |request: AccessRequest| {
+            sender.send_replace(Some(request));
+            ready(Access::Read)
+        };
+        cluster.node(1).sync_server(authorise).documents::<Note>("")
+    };
+    let (listener, nested) = Endpoint::bind();
+    let router: Router = server().routes().layer(Extension(7_u8));
+    let service = router.into_make_service_with_connect_info::<SocketAddr>();
+    tokio::spawn(axum::serve(listener, service).into_future());
+    for (mut endpoint, extension) in [(Endpoint::start(server()), None), (nested, Some(&7_u8))] {
+        endpoint.url += "/?key=secret";
+        let request = endpoint.request().with_sub_protocol(PROTOCOL);
+        let request = request.with_header("Cookie", "session=secret");
+        let mut raw = RawSocket::handshake(request).await.unwrap();
+        raw.send(1, &open_request(NAME, "")).await;
+        assert_matches!(raw.receive().await.1, ToDevice::Opened { .. });
+        let request = requests.borrow().clone().ok_or("the hook has not run")?;
+        assert_eq!(request.headers()["cookie"], "session=secret");
+        assert_eq!(request.uri().query(), Some("key=secret"));
+        assert_eq!(request.extensions().get(), extension);
+        let peer = request.peer_address().ok_or("there is no address")?;
+        assert!(peer.ip().is_loopback() && peer != endpoint.address);
+        assert!(!format!("{request:?}").contains("secret"));
+    }
     Ok(())
 }

@@ -6,13 +6,16 @@
 #![cfg(feature = "native")]
 
 mod authorisation;
+mod budgets;
 mod client;
 mod golden;
+mod isolation;
 mod keeping;
 mod many;
 mod mutation;
 mod operations;
 mod presence;
+mod reconnection;
 mod renewal;
 mod restores;
 mod scenarios;

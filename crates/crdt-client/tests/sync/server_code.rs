@@ -1,8 +1,9 @@
 //! Documents in the code of a server.
 
-use crdt::{DotStore as _, Json};
+use crdt::{DotStore as _, Json, Text};
 use crdt_client::SyncError;
 use futures_util::future::try_join_all;
+use replica_runtime::sync::Access;
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Builder, Documents, Error};
 use serde_json::json;
@@ -194,5 +195,36 @@ async fn template_of_server_code_and_of_a_device_applies_once() -> TestResult {
     copy.update(|it| it.fill_template(&expected))?;
     copy.stored().bounded().await?;
     assert_eq!(list.read(Json::to_value).await?, expected);
+    Ok(())
+}
+
+#[tokio::test]
+async fn served_name_refuses_another_type_unless_it_is_already_stored_with_it() -> TestResult {
+    let cluster = cluster(1).await;
+    let node = cluster.node(1);
+    let set = async |name| node.document::<Text>(name).change(|it| it.set("!")).await;
+    set("notes/old").await?;
+    let server = node.sync_server(async |_| Access::Write);
+    let server = server.documents::<Note>("notes/");
+    let url = Endpoint::start(server.documents::<Text>("notes/text/")).url;
+    assert_eq!(set("notes/new").await, Err(SyncError::WrongType.into()));
+    store(&open(&client(&url, "").await, "notes/new").await?, "!").await?;
+    for name in ["notes/old", "notes/text/new", "unserved"] {
+        set(name).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn status_does_not_count_deleted_documents_as_keys() -> TestResult {
+    let cluster = Cluster::<Documents>::start_with(1, |_, it| patient(it)).await;
+    let node = cluster.node(1);
+    for number in 0..100 {
+        write(node, &number.to_string(), "!").await?;
+    }
+    for number in 0..90 {
+        node.delete(number.to_string()).await?;
+    }
+    assert_eq!(node.status().keys, 10);
     Ok(())
 }

@@ -5,7 +5,8 @@ use crdt::document::cluster::internal::{
 };
 use crdt_client::SyncError;
 use std::time::Duration;
-use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::connect_async;
+use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::support::*;
 
@@ -144,6 +145,23 @@ async fn handshake_needs_the_subprotocol_and_an_allowed_origin() {
     for request in [endpoint.request(), newer] {
         assert_eq!(RawSocket::handshake(request).await.err(), Some(400));
     }
+}
+
+#[tokio::test]
+async fn refusal_of_an_origin_names_the_host_and_the_remedy() -> TestResult {
+    let cluster = cluster(1).await;
+    let endpoint = serve(cluster.node(1));
+    let request = endpoint.request().with_sub_protocol(PROTOCOL);
+    let refused = connect_async(request.with_header("Origin", "https://app.example")).await;
+    let Err(tungstenite::Error::Http(response)) = refused else {
+        return Err("the origin is not refused".into());
+    };
+    let reason = String::from_utf8(response.into_body().ok_or("there is no reason")?)?;
+    let host = endpoint.address.to_string();
+    for part in ["https://app.example", &host, "allow_origin"] {
+        assert!(reason.contains(part), "{reason}");
+    }
+    Ok(())
 }
 
 #[tokio::test]

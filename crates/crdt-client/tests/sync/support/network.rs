@@ -1,7 +1,7 @@
 //! Servers, proxies and raw sockets on loopback. They run until the test's runtime ends.
 
 use crdt::document::cluster::internal::{
-    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, ToDevice, ToNode,
+    Bytes, CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, ToDevice, ToNode,
 };
 use crdt::{Causal, Digest, Shape as _};
 use crdt_client::SyncError;
@@ -52,7 +52,7 @@ impl Endpoint {
         ClientRequestBuilder::new(self.url.parse().unwrap())
     }
 
-    fn bind() -> (TcpListener, Self) {
+    pub(crate) fn bind() -> (TcpListener, Self) {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
@@ -125,20 +125,40 @@ impl RawSocket {
 
     /// Connects, and opens the note [`NAME`] for writing on channel 1.
     pub(crate) async fn open(endpoint: &Endpoint) -> Self {
+        Self::open_with(endpoint, &open_request(NAME, "write")).await
+    }
+
+    /// Connects, and opens a document on channel 1.
+    pub(crate) async fn open_with(endpoint: &Endpoint, request: &ToNode) -> Self {
         let mut raw = Self::connect(endpoint).await;
-        raw.send(1, &open_request(NAME, "write")).await;
+        raw.send(1, request).await;
         assert_matches!(raw.receive().await, (1, ToDevice::Opened { .. }));
         raw
     }
 
+    /// Sends a change, and returns the next message other than a heartbeat.
+    pub(crate) async fn change(&mut self, channel: u64, number: u64, delta: Bytes) -> ToDevice {
+        self.send(channel, &ToNode::Change(number, delta)).await;
+        self.receive().await.1
+    }
+
     pub(crate) async fn send(&mut self, channel: u64, message: &ToNode) {
-        for part in frame(channel, message).chunks(MAX_FRAME_BYTES) {
+        self.send_bytes(&frame(channel, message)).await;
+    }
+
+    pub(crate) async fn send_bytes(&mut self, stream: &[u8]) {
+        for part in stream.chunks(MAX_FRAME_BYTES) {
             self.send_frame(part.to_vec().into()).await;
         }
     }
 
     pub(crate) async fn send_frame(&mut self, frame: Message) {
         self.socket.send(frame).bounded().await.unwrap();
+    }
+
+    /// Returns the next frame, unless the socket has ended.
+    pub(crate) async fn receive_frame(&mut self) -> Option<Message> {
+        self.socket.next().bounded().await?.ok()
     }
 
     /// Returns the next message, which may be a heartbeat.
