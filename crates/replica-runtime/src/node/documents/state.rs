@@ -205,7 +205,8 @@ impl State {
         if budget.allows_growth(Cost::of_input(bytes.len()), &self.memory) {
             self.starved.remove(&member);
         } else if self.recipients.contains_key(&member) {
-            limit = limit.min(self.cache.memory_bytes());
+            // The memory can include a second copy, and the limit is that of one.
+            limit = limit.min(self.cache.memory_bytes() / 2);
             self.starved.insert(member, budget);
         }
         self.write_bytes += bytes.len();
