@@ -142,7 +142,10 @@ impl Inputs {
                     socket.frames.send(ping).await?;
                 }
                 Kind::Digest => drop(socket.ask(&self.digest).await?),
-                Kind::IdleSockets => occupy_descriptors(address).await,
+                Kind::IdleSockets => {
+                    self.occupy_descriptors(address).await;
+                    return Ok(());
+                }
                 Kind::Presence => {
                     let entry = Entry {
                         handle: client as u64,
@@ -158,21 +161,22 @@ impl Inputs {
             self.sent[kind as usize].fetch_add(1, Relaxed);
         }
     }
-}
 
-async fn occupy_descriptors(address: SocketAddr) {
-    for upgrades in [true, false] {
-        time::sleep(WAVE).await;
-        let mut upgraded = Vec::new();
-        let mut silent = Vec::new();
-        for _ in 0..IDLE_SOCKETS {
-            if upgrades {
-                upgraded.push(Socket::connect(address).await);
-            } else {
-                silent.push(TcpStream::connect(address).await);
+    async fn occupy_descriptors(&self, address: SocketAddr) {
+        for upgrades in [true, false] {
+            time::sleep(WAVE).await;
+            let mut upgraded = Vec::new();
+            let mut silent = Vec::new();
+            for _ in 0..IDLE_SOCKETS {
+                if upgrades {
+                    upgraded.push(Socket::connect(address).await);
+                } else {
+                    silent.push(TcpStream::connect(address).await);
+                }
+                self.sent[Kind::IdleSockets as usize].fetch_add(1, Relaxed);
             }
+            time::sleep(WAVE).await;
         }
-        time::sleep(WAVE).await;
     }
 }
 
