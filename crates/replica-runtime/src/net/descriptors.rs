@@ -12,12 +12,12 @@ pub fn room_for(clients: usize, others: usize) -> usize {
     raise_to(clients + others).map_or(clients, |allowed| clients_within(allowed, clients, others))
 }
 
-/// How many clients may take a descriptor if the others are to find one; half of all if there is not enough for both.
+/// Returns how many clients fit beside `others`. Clients get at least half of the descriptors.
 fn clients_within(allowed: usize, clients: usize, others: usize) -> usize {
     clients.min(allowed.saturating_sub(others).max(allowed / 2))
 }
 
-/// Raises the limit to `wanted`, or as far as it can be. Answers what it is then; `None` if there is none.
+/// Raises the limit towards `wanted`. Returns the new limit, or `None` if there is none.
 #[cfg(unix)]
 fn raise_to(wanted: usize) -> Option<usize> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -59,14 +59,13 @@ pub struct SyncStatus {
     pub memory_bytes: usize,
     /// The number of refusals since the node started, by cause. A later version may add causes.
     ///
-    /// | Cause | The node has refused |
-    /// |---|---|
-    /// | `origin`, `subprotocol` | a connection, because of its HTTP request |
-    /// | `denied`, `undecided`, `read_only` | a document or a change, because of the hook |
-    /// | `wrong_type`, `deleted`, `too_large`, `incompatible` | input, with that `SyncError` |
-    /// | `connections`, `open_documents`, `total_memory_bytes`, `total_buffer_bytes` | a device, at that field of `sync::Limits` |
-    /// | the `what` of a `SyncError::OverLimit`, such as `token` or `queued_output` | input or output, because of its size |
-    /// | `failure` | a document that it could not read or store |
+    /// - `origin`, `subprotocol`: the HTTP request of a connection.
+    /// - `denied`, `undecided`, `read_only`: the result of the authorisation hook.
+    /// - `wrong_type`, `deleted`, `too_large`, `incompatible`: that `SyncError`.
+    /// - `connections`, `open_documents`, `total_memory_bytes`, `total_buffer_bytes`: that field of
+    ///   `sync::Limits`.
+    /// - `decoded_document`, `queued_output` and the like: the `what` of a `SyncError::OverLimit`.
+    /// - `failure`: a document that the node could not read or store.
     pub refusals: BTreeMap<String, u64>,
 }
 

@@ -109,7 +109,7 @@ impl Link {
                 time::sleep(PRESENCE_INTERVAL).await;
             }
             // The changes before a `Close` still count.
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             biased;

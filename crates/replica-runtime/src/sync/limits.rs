@@ -93,12 +93,14 @@ impl Default for Limits {
 impl Limits {
     /// Returns the defaults for a node with this size limit of a document.
     pub(super) fn for_documents_of(max_bytes: usize) -> Self {
-        let mut limits = Self::default();
-        limits.document_memory_bytes = default_memory_limit(max_bytes);
-        let least = limits.document_memory_bytes.saturating_mul(4);
-        limits.total_memory_bytes = limits.total_memory_bytes.max(least);
-        limits.total_buffer_bytes = limits.total_buffer_bytes.max(least / 4);
-        limits
+        let defaults = Self::default();
+        let document = default_memory_limit(max_bytes);
+        Self {
+            document_memory_bytes: document,
+            total_memory_bytes: defaults.total_memory_bytes.max(document.saturating_mul(4)),
+            total_buffer_bytes: defaults.total_buffer_bytes.max(document),
+            ..defaults
+        }
     }
 
     /// Returns the longest silence of a device or of the authorisation hook.
