@@ -1,12 +1,12 @@
 import { Connection } from "./connection.js";
-import { type Copy, Database } from "./database.js";
+import { Database, marksOf, NO_COPY } from "./database.js";
 import { SharedDocument } from "./document.js";
 import { checkArgument, CrdtError, withCode } from "./error.js";
-import { isRecord, wellFormed } from "./json.js";
+import { Jobs } from "./jobs.js";
+import { decode, isRecord, wellFormed } from "./json.js";
 import { Slot } from "./slot.js";
 import type { DocumentType, Token, WasmModule } from "./types.js";
-import { Uploads } from "./uploads.js";
-import { type Exports, INTERFACE, load, opener, random } from "./wasm.js";
+import { type Exports, INTERFACE, type Job, load, opener, random } from "./wasm.js";
 
 export interface ClientOptions {
   /** The `ws://` or `wss://` URLs of the nodes. The client uses one at a time. */
@@ -23,28 +23,40 @@ export class Client {
   readonly #wasm: Exports;
   readonly #connection: Connection;
   readonly #database: Database;
-  readonly #uploads: Uploads;
-  readonly #hasStorage: boolean;
+  readonly #jobs: Jobs;
   readonly #slots = new Map<string, Slot>();
   readonly #listening = new AbortController();
+  #isPersistent: boolean;
   #closing?: Promise<void>;
+  /** Continues `close` once the device has finished its work. */
+  #onClosed?: () => void;
   /** Counts the calls of `forget`, which outdate a copy that is being read. */
   #forgotten = 0;
 
   /** Creates a client, also offline. It uploads the edits that earlier clients have left. */
   static async open(options: ClientOptions): Promise<Client> {
     checkOptions(options);
-    return new Client(await load(options.wasm), options);
+    const [wasm, isPersistent] = await Promise.all([load(options.wasm), askBrowser("persisted")]);
+    return new Client(wasm, options, isPersistent);
   }
 
-  private constructor(wasm: Exports, { urls, token, storage }: ClientOptions) {
-    const device = withCode("incompatible", () => new wasm.CrdtDevice(INTERFACE, random()));
+  private constructor(wasm: Exports, options: ClientOptions, isPersistent: boolean) {
+    const { urls, token, storage } = options;
     this.#wasm = wasm;
-    this.#hasStorage = storage !== undefined;
-    this.#connection = new Connection(device, [...urls], token, () => this.#afterPoll());
     this.#database = new Database(storage, (name) => this.#afterOtherTab(name));
-    this.#uploads = new Uploads(this.#database, this.#connection, (it) => this.#slots.has(it));
-    this.#uploads.scan();
+    const hasStorage = this.#database.isEnabled;
+    let device;
+    try {
+      device = withCode("incompatible", () => new wasm.CrdtDevice(INTERFACE, random(), hasStorage));
+    } catch (error) {
+      this.#database.close();
+      throw error;
+    }
+    this.#isPersistent = hasStorage && isPersistent;
+    this.#jobs = new Jobs(device, this.#database, this.#slots);
+    const run = (job: Job) => this.#jobs.run(job);
+    this.#connection = new Connection(device, [...urls], token, run, () => this.#afterPoll());
+    this.#connection.wake();
     const { signal } = this.#listening;
     const resume = () => this.#connection.isPaused || this.reconnect();
     const fail = () => this.#connection.fail("the browser is offline");
@@ -59,9 +71,10 @@ export class Client {
   ): Promise<SharedDocument<Value, Edits>> {
     this.#checkName(name);
     const open = opener(this.#wasm, type?.name);
-    let copy: Copy = { bytes: new Uint8Array(), ids: [], marked: [] };
+    let copy = NO_COPY;
     let error = null;
     const forgotten = this.#forgotten;
+    this.#publish();
     try {
       if (!this.#slots.has(name)) copy = await this.#database.read(name);
     } catch (failure) {
@@ -69,34 +82,56 @@ export class Client {
     }
     this.#checkOpen();
     if (forgotten !== this.#forgotten) return this.document(type, name);
+    this.#publish();
+    const { device } = this.#connection;
     let slot = this.#slots.get(name);
     if (!slot) {
-      const isStored = copy.marked.length === 0;
-      const content = withCode("localCopy", () => open(name, random(), copy.bytes, isStored));
-      const storage = { database: this.#database, copy, error };
+      const content = withCode("localCopy", () => open(name, random(), copy.bytes, marksOf(copy)));
+      const storage = { database: this.#database, copy, error, isPersistent: this.#isPersistent };
       slot = new Slot(name, type.name, content, storage, this.#connection);
       this.#slots.set(name, slot);
-      this.#uploads.cancel(name);
-      this.#connection.device.insert(name, slot.link);
-    } else if (slot.type !== type.name) {
+      device.insert(name, slot.link);
+      // Another tab may have saved since the copy was read.
+      this.#connection.noteStorageChange(name);
+    } else if (slot.type === type.name) {
+      device.acquire(name);
+      this.#connection.wake();
+    } else {
       throw new CrdtError("wrongType", `the document "${name}" is open as ${slot.type}`);
     }
-    slot.link.retry();
-    this.#connection.wake();
     return new SharedDocument(slot);
   }
 
   /** Returns the names of the documents with edits that the cluster lacks, also closed ones. */
   async unconfirmed(): Promise<string[]> {
-    const marks = this.#database.isEnabled ? await this.#database.unconfirmed() : undefined;
-    this.#checkOpen();
-    const names = new Set(marks?.keys());
+    const names = await this.#storedNames("unconfirmed");
     // The marks lag behind the documents that are being synced.
     for (const { name, status } of this.#slots.values()) {
       if (status.stored) names.delete(name);
       else names.add(name);
     }
     return [...names].sort();
+  }
+
+  /** Returns the names of the documents of which this device has a copy, also closed ones. */
+  async localDocuments(): Promise<string[]> {
+    const names = await this.#storedNames("all");
+    for (const { name, status } of this.#slots.values()) {
+      if (status.loaded || !status.stored) names.add(name);
+    }
+    return [...names].sort();
+  }
+
+  /**
+   * Asks the browser never to evict the storage, and returns the answer, which `status.persistent`
+   * shows too. The browser may ask the user. A worker cannot make this request.
+   */
+  async requestPersistence(): Promise<boolean> {
+    this.#checkOpen();
+    if (!this.#database.isEnabled) return false;
+    this.#isPersistent = (await askBrowser("persist")) || (await askBrowser("persisted"));
+    for (const slot of this.#slots.values()) slot.setPersistent(this.#isPersistent);
+    return this.#isPersistent;
   }
 
   /**
@@ -107,15 +142,11 @@ export class Client {
     this.#checkName(name);
     this.#checkOpen();
     this.#forgotten += 1;
-    this.#uploads.cancel(name);
-    const slot = this.#slots.get(name);
-    if (slot) {
-      slot.saver.stop();
-      slot.users.forEach((user) => user.close());
-      this.#release(slot);
-    }
+    this.#slots.get(name)?.users.forEach((user) => user.close());
+    this.#connection.device.remove(name);
+    this.#connection.wake();
+    this.#free(name);
     if (this.#database.isEnabled) await this.#database.update(name, (records) => records.clear());
-    this.#uploads.cancel(name);
     this.#database.announce(name);
   }
 
@@ -127,10 +158,12 @@ export class Client {
   /** Connects again at once with a fresh token, and asks again for refused documents. */
   reconnect(): void {
     this.#connection.reconnect();
-    this.#uploads.scan();
   }
 
-  /** Saves and closes all documents. Rejects if unconfirmed edits could not be saved. */
+  /**
+   * Saves and closes all documents. Without storage, it gives a reachable node three seconds to
+   * confirm the edits. Rejects with the code `storage` if it drops unconfirmed edits.
+   */
   close(): Promise<void> {
     return (this.#closing ??= this.#close());
   }
@@ -151,44 +184,78 @@ export class Client {
     if (this.#closing) throw new CrdtError("closed", "the client is closed");
   }
 
+  async #storedNames(which: "all" | "unconfirmed"): Promise<Set<string>> {
+    const names = this.#database.isEnabled ? await this.#database.names(which) : new Set<string>();
+    this.#checkOpen();
+    return names;
+  }
+
   async #close(): Promise<void> {
     this.#listening.abort();
+    for (const slot of this.#slots.values()) slot.users.forEach((user) => user.close());
+    this.#connection.device.close(performance.now());
+    this.#connection.wake();
+    await new Promise<void>((resolve) => (this.#onClosed = resolve));
+    const dropped = [...this.#slots.values()].filter((it) => it.saver.error && !it.status.stored);
     this.#connection.close();
-    const slots = [...this.#slots.values()];
-    this.#slots.clear();
-    for (const slot of slots) slot.users.forEach((user) => user.close());
-    await Promise.all(slots.map(({ saver }) => saver.saveForUpload().then(() => saver.stop())));
-    const unsafe = slots.find((slot) => slot.saver.error && !slot.status.stored);
-    const error = this.#hasStorage && unsafe?.saver.error;
     this.#database.close();
-    this.#uploads.close();
-    for (const slot of slots) this.#release(slot);
-    if (error) throw error;
+    for (const name of this.#slots.keys()) {
+      this.#connection.device.remove(name);
+      this.#free(name);
+    }
+    const cause = dropped[0]?.saver.error;
+    if (!cause) return;
+    const names = dropped.map(({ name }) => `"${name}"`).join(", ");
+    const message = `the unconfirmed edits of ${names} were dropped, because ${cause.message}`;
+    throw new CrdtError("storage", message, { cause });
   }
 
   #afterPoll(): void {
-    for (const slot of this.#slots.values()) {
-      slot.afterPoll();
-      if (!slot.isFinished) continue;
-      this.#release(slot);
+    this.#publish();
+    if (this.#onClosed && this.#connection.device.is_closed()) this.#onClosed();
+  }
+
+  /** Updates the slots that the device has changed, and frees those that it has dropped. */
+  #publish(): void {
+    const { device } = this.#connection;
+    for (const name of decode<string[]>(device.take_changed())) {
+      if (device.marks(name) !== undefined) {
+        this.#slots.get(name)?.afterPoll();
+        continue;
+      }
       // The marks of another tab may be left.
-      this.#uploads.scanLater();
+      if (this.#slots.has(name)) this.#connection.noteStorageChange(name);
+      this.#free(name);
     }
-    this.#uploads.advance();
   }
 
   #afterOtherTab(name?: string): void {
-    for (const slot of this.#slots.values()) {
-      if (name === undefined || name === slot.name) void slot.saver.save();
+    if (this.#database.isEnabled) {
+      const names = name === undefined ? this.#slots.keys() : [name];
+      for (const it of names) this.#connection.noteStorageChange(it);
+      return;
     }
-    if (name !== undefined && !this.#slots.has(name)) this.#uploads.scanLater();
+    this.#connection.device.lose_storage();
+    this.#connection.wake();
+    for (const slot of this.#slots.values()) {
+      slot.saver.error = this.#database.failure();
+      slot.afterSave();
+    }
   }
 
-  #release(slot: Slot): void {
-    this.#slots.delete(slot.name);
-    this.#connection.device.remove(slot.name);
-    this.#connection.wake();
-    void slot.free();
+  #free(name: string): void {
+    this.#slots.get(name)?.free();
+    this.#slots.delete(name);
+    this.#jobs.drop(name);
+  }
+}
+
+/** Returns `false` where the browser lacks or refuses the method. */
+async function askBrowser(method: "persist" | "persisted"): Promise<boolean> {
+  try {
+    return await navigator.storage[method]();
+  } catch {
+    return false;
   }
 }
 

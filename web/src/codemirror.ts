@@ -1,4 +1,11 @@
-import { EditorState, type Extension, Facet, Prec, Transaction } from "@codemirror/state";
+import {
+  EditorState,
+  type Extension,
+  Facet,
+  Prec,
+  StateField,
+  Transaction,
+} from "@codemirror/state";
 import { type Command, EditorView, keymap, ViewPlugin } from "@codemirror/view";
 import { Binding } from "./codemirror/binding.js";
 import { remoteCursors } from "./codemirror/cursors.js";
@@ -16,7 +23,8 @@ export const redo: Command = (view) => travel(view, "redo");
  * Binds an editor to the text at `pointer`, which replaces the editor's contents and its history.
  *
  * The editor shares its selection as the presence field `selection`. It shows the selections of
- * others with their presence fields `name` and `color` (`#rrggbb`).
+ * others with their presence fields `name` and `color` (`#rrggbb`). The editor is read-only while
+ * the document is.
  */
 export function sharedText(document: SharedDocument, pointer = ""): Extension {
   // CodeMirror would only log the error for a wrong pointer.
@@ -29,7 +37,15 @@ export function sharedText(document: SharedDocument, pointer = ""): Extension {
     },
   });
   const whileOpen = EditorState.changeFilter.of(() => !document.closed);
-  return [plugin, plugins.of(plugin), whileOpen, remoteCursors, Prec.highest([lineEnds, history])];
+  const overrides = Prec.highest([lineEnds, history, followAccess(document)]);
+  return [plugin, plugins.of(plugin), whileOpen, remoteCursors, overrides];
+}
+
+/** With write access this provides no value, so that the application's own `readOnly` counts. */
+function followAccess(document: SharedDocument): Extension {
+  const isReadOnly = () => document.status.readOnly;
+  const field = StateField.define({ create: isReadOnly, update: isReadOnly });
+  return [field, EditorState.readOnly.computeN([field], (it) => (it.field(field) ? [true] : []))];
 }
 
 function travel(view: EditorView, direction: "undo" | "redo"): boolean {

@@ -1,12 +1,12 @@
 import type { Token } from "./types.js";
-import type { Device } from "./wasm.js";
+import type { Device, Job } from "./wasm.js";
 
 /** The longest sleep. A node could ask for one that overflows the timer. */
 const MAX_SLEEP_MS = 3_600_000;
 
 const PAUSED = "the application has disconnected";
 
-/** Carries out the actions of the device, which decides everything about the protocol. */
+/** Carries out the actions of the device, which makes all decisions. */
 export class Connection {
   isPaused = false;
   #isClosed = false;
@@ -18,6 +18,7 @@ export class Connection {
     readonly device: Device,
     private readonly urls: readonly string[],
     private readonly token: Token,
+    private readonly run: (job: Job) => Promise<void>,
     private readonly afterPoll: () => void,
   ) {}
 
@@ -26,6 +27,18 @@ export class Connection {
     if (this.#isWaking) return;
     this.#isWaking = true;
     queueMicrotask(() => this.#poll());
+  }
+
+  /** Call this after each change of a document or its link. */
+  touch(name: string): void {
+    this.device.touch(name);
+    this.wake();
+  }
+
+  /** Call this if the stored copy of a document may differ from what the device knows. */
+  noteStorageChange(name: string): void {
+    this.device.handle_storage_change(name, performance.now());
+    this.wake();
   }
 
   fail(reason: string): void {
@@ -47,7 +60,6 @@ export class Connection {
   }
 
   close(): void {
-    this.#poll();
     this.#isClosed = true;
     clearTimeout(this.#timer);
     this.#dropSocket();
@@ -61,6 +73,7 @@ export class Connection {
       if (typeof action === "number") this.#connect(this.urls[action % this.urls.length]!);
       else if (action === "disconnect") this.#dropSocket();
       else if (action === "fetchToken") void this.#fetchToken();
+      else if (typeof action === "string") void this.#run(JSON.parse(action) as Job);
       else this.#socket?.send(action);
     }
     clearTimeout(this.#timer);
@@ -72,10 +85,15 @@ export class Connection {
     this.afterPoll();
   }
 
+  async #run(job: Job): Promise<void> {
+    await this.run(job);
+    this.wake();
+  }
+
   #connect(url: string): void {
     if (this.isPaused) return this.fail(PAUSED);
     try {
-      this.#socket = new WebSocket(url, this.device.protocol());
+      this.#socket = new WebSocket(url, JSON.parse(this.device.protocols()) as string[]);
     } catch (error) {
       return this.fail(`${url}: ${String(error)}`);
     }

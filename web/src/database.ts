@@ -1,8 +1,11 @@
 // One user's IndexedDB database. Both of its object stores have the key [document, chunk ID].
 // `chunks` has the bytes. `unconfirmed` marks the chunks with edits that the cluster may lack.
+//
+// Version 0.1.2 of the package can share the database, and never lists two further kinds of keys in
+// `chunks`: [0, document] has the `Access` of a document, and [1] the device's record of replicas.
 
 import { CrdtError } from "./error.js";
-import { random } from "./wasm.js";
+import { LOADING, random, READ_ONLY, UNCONFIRMED, WITHHELD } from "./wasm.js";
 
 const [CHUNKS, MARKS] = ["chunks", "unconfirmed"];
 
@@ -10,18 +13,42 @@ const [CHUNKS, MARKS] = ["chunks", "unconfirmed"];
 const OPEN_TIMEOUT_MS = 10_000;
 
 /** Starts the ID of a chunk that was saved before the device had the cluster's contents. */
-const LOADING = "loading-";
+const LOADING_PREFIX = "loading-";
+
+const REPLICAS_KEY = [1];
+const accessKey = (document: string) => [0, document];
 
 /** Returns whether none of these chunks has the cluster's contents. */
-export const areLoading = (ids: Iterable<string>) => [...ids].every((id) => id.startsWith(LOADING));
+export const areLoading = (ids: Iterable<string>) =>
+  [...ids].every((id) => id.startsWith(LOADING_PREFIX));
 
 type Key = [document: string, id: string];
 
-/** All chunks of a document, concatenated, with their IDs and the IDs of the marked ones. */
-export interface Copy {
-  bytes: Uint8Array;
+export interface Access {
+  isReadOnly?: boolean;
+  /** Whether the marked chunks must not be uploaded, or a tab has since allowed that. */
+  edits?: "withheld" | "released";
+}
+
+/** The IDs of all chunks of a document, and of the marked ones. */
+export interface Listing {
   ids: string[];
   marked: string[];
+  access: Access;
+}
+
+/** A listing with its chunks, concatenated. */
+export type Copy = Listing & { bytes: Uint8Array };
+
+export const NO_COPY: Copy = { bytes: new Uint8Array(), ids: [], marked: [], access: {} };
+
+/** Returns the bits of a copy's marks. */
+export function marksOf({ ids, marked, access }: Listing): number {
+  let marks = areLoading(ids) ? LOADING : 0;
+  if (access.isReadOnly) marks |= READ_ONLY;
+  if (marked.length > 0) marks |= UNCONFIRMED;
+  if (marked.length > 0 && access.edits === "withheld") marks |= WITHHELD;
+  return marks;
 }
 
 export class Database {
@@ -54,26 +81,53 @@ export class Database {
     return this.#refusal === undefined;
   }
 
+  /** Returns the error for a failed request. */
+  failure(cause?: unknown): CrdtError {
+    const reason = this.#refusal ?? String(cause);
+    return new CrdtError("storage", `edits are not kept on this device: ${reason}`, { cause });
+  }
+
   /** Runs `work` in a transaction, and waits until it is durable. `work` awaits only `Records`. */
   update<T>(document: string, work: (records: Records) => T | Promise<T>): Promise<T> {
     return this.#transact("readwrite", (it) => work(new Records(it, document)));
   }
 
-  read(document: string): Promise<Copy> {
+  /** Reads the copy of a document. With `isForUpload`, a confirmed copy counts as none. */
+  read(document: string, isForUpload = false): Promise<Copy> {
     return this.#transact("readonly", async (transaction) => {
       const records = new Records(transaction, document);
-      const { ids, marked } = await records.list();
-      return { ids, marked, bytes: await records.read(ids) };
+      const listing = await records.list();
+      if (isForUpload && listing.marked.length === 0) return NO_COPY;
+      return { ...listing, bytes: await records.read(listing.ids) };
     });
   }
 
-  /** Returns the IDs of the marked chunks, by document. */
-  unconfirmed(): Promise<Map<string, string[]>> {
+  /** Returns the names of the documents that have chunks, or that have marked chunks. */
+  names(which: "all" | "unconfirmed"): Promise<Set<string>> {
     return this.#transact("readonly", async (transaction) => {
-      const keys = (await result(transaction.objectStore(MARKS).getAllKeys())) as Key[];
-      const marks = new Map<string, string[]>();
-      for (const [document, id] of keys) marks.set(document, [...(marks.get(document) ?? []), id]);
-      return marks;
+      const keys = await keysIn(transaction.objectStore(which === "all" ? CHUNKS : MARKS));
+      return new Set(keys.map(([document]) => document));
+    });
+  }
+
+  replicas(): Promise<Uint8Array> {
+    return this.#transact("readonly", async (transaction) => {
+      const bytes: unknown = await result(transaction.objectStore(CHUNKS).get(REPLICAS_KEY));
+      return bytes instanceof Uint8Array ? bytes : new Uint8Array();
+    });
+  }
+
+  /** Saves the record of replicas. After a restore, it also marks every chunk of a writer. */
+  record(replicas: Uint8Array, isRestored: boolean): Promise<void> {
+    return this.#transact("readwrite", async (transaction) => {
+      const chunks = transaction.objectStore(CHUNKS);
+      chunks.put(replicas, REPLICAS_KEY);
+      if (!isRestored) return;
+      for (const document of new Set((await keysIn(chunks)).map(([it]) => it))) {
+        const records = new Records(transaction, document);
+        const { ids, access } = await records.list();
+        if (!access.isReadOnly) ids.forEach((id) => records.mark(id));
+      }
     });
   }
 
@@ -113,8 +167,7 @@ export class Database {
       } catch {
         // The transaction has already ended.
       }
-      const reason = this.#refusal ?? String(cause);
-      throw new CrdtError("storage", `edits are not kept on this device: ${reason}`, { cause });
+      throw this.failure(cause);
     }
   }
 
@@ -163,13 +216,17 @@ export class Records {
     this.#marks = transaction.objectStore(MARKS);
   }
 
-  async list(): Promise<Omit<Copy, "bytes">> {
+  async list(): Promise<Listing> {
     // An array sorts after every string.
     const range = IDBKeyRange.bound([this.document], [this.document, []]);
-    const idsIn = async (store: IDBObjectStore) =>
-      ((await result(store.getAllKeys(range))) as Key[]).map(([, id]) => id);
-    const [ids, marked] = await Promise.all([idsIn(this.#chunks), idsIn(this.#marks)]);
-    return { ids, marked };
+    const idsIn = async (store: IDBObjectStore) => (await keysIn(store, range)).map(([, id]) => id);
+    const [ids, marked, access] = await Promise.all([
+      idsIn(this.#chunks),
+      idsIn(this.#marks),
+      result(this.#chunks.get(accessKey(this.document))) as Promise<Access | undefined>,
+    ]);
+    // Version 0.1.2 leaves the access of a forgotten document behind.
+    return { ids, marked, access: (ids.length > 0 && access) || {} };
   }
 
   async read(ids: string[]): Promise<Uint8Array> {
@@ -186,9 +243,9 @@ export class Records {
 
   /** Returns the new ID. It is random, because a counter would start again in a cleared store. */
   add(chunk: Uint8Array, isMarked: boolean, isLoading: boolean): string {
-    const id = (isLoading ? LOADING : "") + random().toString(36);
+    const id = (isLoading ? LOADING_PREFIX : "") + random().toString(36);
     this.#chunks.add(chunk, [this.document, id]);
-    if (isMarked) this.#marks.add(true, [this.document, id]);
+    if (isMarked) this.mark(id);
     return id;
   }
 
@@ -200,11 +257,26 @@ export class Records {
   async clear(): Promise<void> {
     const { ids, marked } = await this.list();
     for (const id of new Set([...ids, ...marked])) this.remove(id);
+    this.setAccess({});
+  }
+
+  setAccess(access: Access): void {
+    if (access.isReadOnly || access.edits) this.#chunks.put(access, accessKey(this.document));
+    else this.#chunks.delete(accessKey(this.document));
+  }
+
+  mark(id: string): void {
+    this.#marks.put(true, [this.document, id]);
   }
 
   unmark(id: string): void {
     this.#marks.delete([this.document, id]);
   }
+}
+
+/** By default, this lists the keys of all documents. A number sorts before every string. */
+function keysIn(store: IDBObjectStore, range = IDBKeyRange.lowerBound([""])): Promise<Key[]> {
+  return result(store.getAllKeys(range)) as Promise<Key[]>;
 }
 
 function result<T>(request: IDBRequest<T>): Promise<T> {

@@ -108,12 +108,12 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Reverts this client's last step. Returns `false` if there is none. */
   undo(): boolean {
-    return this.#slot.write("undo", "undo");
+    return this.#slot.travel("undo");
   }
 
   /** Reverts the last undo. Returns `false` if there is none. */
   redo(): boolean {
-    return this.#slot.write("undo", "redo");
+    return this.#slot.travel("redo");
   }
 
   /** Shows up to 4 KiB of JSON to the other clients. It is never stored. `null` removes it. */
@@ -147,6 +147,21 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return this.#waitFor(() => this.#outcome(this.#slot.link.synced()));
   }
 
+  /** Waits until the document has every edit that the cluster stored before this call. */
+  async refresh(): Promise<void> {
+    const ticket = this.#slot.link.refresh();
+    this.#slot.touch();
+    return this.#waitFor(() => this.#outcome(this.#slot.link.refreshed(ticket)));
+  }
+
+  /**
+   * Lets the client upload the edits of `status.withheld`. Ask the user first, because they may be
+   * stray keystrokes. `Client.forget` discards them instead.
+   */
+  uploadWithheld(): void {
+    this.#slot.uploadWithheld();
+  }
+
   /** Waits until a write quorum holds the edits so far. Rejects if the cluster refuses them. */
   async stored(): Promise<void> {
     const count = this.#slot.link.edit_count();
@@ -155,8 +170,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Waits until IndexedDB holds the current contents. Rejects if the last save has failed. */
   async savedLocally(): Promise<void> {
-    const { saver, link } = this.#slot;
-    const version = link.version();
+    const { saver, version } = this.#slot;
     return this.#waitFor(() => saver.error ?? (saver.version >= version || undefined));
   }
 
@@ -166,10 +180,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     if (!slot.users.delete(this)) return;
     const error = this.#closedError();
     this.#closedStatus = Object.freeze({ ...slot.status, online: false, error });
-    if (slot.users.size === 0) {
-      slot.setPresence(null);
-      if (!slot.link.is_finished()) void slot.saver.saveForUpload();
-    }
+    slot.release();
     for (const listeners of Object.values(this.#listeners)) listeners.clear();
     this.settle();
   }

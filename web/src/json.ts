@@ -15,6 +15,11 @@ export function encode(value: unknown): string {
   }
 }
 
+/** Returns a JSON array. An argument that is `undefined` is an absent one, which Rust reads as null. */
+export function encodeArguments(values: unknown[]): string {
+  return encode(values.map((it) => it ?? null));
+}
+
 /** Parses JSON into frozen values, which several readers can share. */
 export function decode<T>(json: string): T {
   return JSON.parse(json, (_, value: unknown) => Object.freeze(value)) as T;
@@ -24,15 +29,19 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function checked(_key: string, value: unknown): unknown {
+function checked(this: Record<string, unknown>, key: string): unknown {
+  const value = this[key];
   if (typeof value === "string") {
     checkArgument(wellFormed(value) === value, "a string contains half of a surrogate pair");
   } else if (typeof value === "number") {
     checkArgument(Number.isFinite(value), `the number ${value} is not finite`);
-  } else {
+  } else if (value === undefined) {
+    checkArgument(!Array.isArray(this), `the item ${key} of an array is undefined`);
+  } else if (value !== null && typeof value !== "boolean") {
     const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
-    const isJson = ["Object", "Array", "Boolean", "Null", "Undefined"].includes(kind);
-    checkArgument(isJson, `a value of type ${kind} is not JSON`);
+    checkArgument(kind === "Object" || kind === "Array", `a value of type ${kind} is not JSON`);
+    const hasMethod = typeof (value as { toJSON?: unknown }).toJSON === "function";
+    checkArgument(!hasMethod, "an object with `toJSON` is not JSON; pass the method's result");
   }
   return value;
 }

@@ -1,9 +1,6 @@
-import { areLoading, type Copy, type Database, type Records } from "./database.js";
+import { type Access, areLoading, type Copy, type Database, type Records } from "./database.js";
 import type { CrdtError } from "./error.js";
-import type { Content, Link } from "./wasm.js";
-
-/** The pause after a failed save. */
-const RETRY_MS = 1000;
+import { type Content, type Link, LOADING, READ_ONLY, UNCONFIRMED, WITHHELD } from "./wasm.js";
 
 /** Each save lists the document's chunks, so more than this many are compacted. */
 const MAX_CHUNKS = 200;
@@ -12,9 +9,18 @@ interface Owner {
   readonly name: string;
   readonly content: Content;
   readonly link: Link;
-  merge(chunks: Uint8Array, isAll: boolean, hasEdits: boolean): void;
-  /** Publishes the state of the saver. */
+  readonly version: number;
+  readonly editedVersion: number;
+  readonly isFreed: boolean;
+  /** Publishes the changes of the document, of its link and of the saver. */
   afterSave(): void;
+}
+
+/** The result of a transaction, which counts only once that is durable. */
+interface Saved {
+  version: number;
+  edits: Access["edits"];
+  concernsOthers: boolean;
 }
 
 /**
@@ -22,22 +28,18 @@ interface Owner {
  *
  * One transaction reads the unknown chunks and writes the next one, so compaction replaces only
  * chunks that were read. A mark is written with its chunk, passes to a chunk that replaces it, and
- * is removed only after the cluster has confirmed a state that includes the chunk.
+ * is removed only after the cluster has confirmed a state that includes the chunk. In the same way,
+ * a tab takes over the withheld edits of others before it can release them.
  */
 export class Saver {
   /** The version of the document that is durable. */
   version: number;
-  /** The current run of saves. It never rejects. */
-  running?: Promise<void>;
   /** The chunks that the document includes. Unknown after a failure. */
   #known?: Set<string>;
   /** For each marked chunk, the count of edits whose confirmation covers it. */
   #marks: Map<string, number>;
-  #isLoaded = false;
-  #isDue = true;
-  #isClosing = false;
-  #isStopped = false;
-  #retry?: ReturnType<typeof setTimeout>;
+  /** The stored state of withholding, as this tab last left it. */
+  #edits: Access["edits"];
 
   constructor(
     private readonly owner: Owner,
@@ -45,73 +47,41 @@ export class Saver {
     copy: Copy,
     public error: CrdtError | null,
   ) {
-    this.version = owner.link.version();
+    this.version = owner.version;
     this.#known = new Set(copy.ids);
     this.#marks = new Map(copy.marked.map((id) => [id, owner.link.edit_count()]));
+    this.#edits = copy.access.edits;
   }
 
-  /** Saves if the document or its confirmation has changed. */
-  check(isLoaded: boolean): void {
-    this.#isDue ||= isLoaded !== this.#isLoaded;
-    this.#isLoaded = isLoaded;
-    if (!this.error && !this.running && this.#hasWork()) void this.save();
-  }
-
-  /** Compares the document with the store, in a transaction that starts after this call. */
-  save(): Promise<void> {
-    this.#isDue = true;
-    return (this.running ??= this.#run());
-  }
-
-  /** Saves unconfirmed edits as one chunk, so that a later upload carries no deleted content. */
-  saveForUpload(): Promise<void> {
-    this.#isClosing = true;
-    return this.save();
-  }
-
-  /** Starts no further save. Wait for `running` before freeing the document. */
-  stop(): void {
-    this.#isStopped = true;
-    clearTimeout(this.#retry);
-  }
-
-  #hasWork(): boolean {
-    if (this.#isStopped) return false;
-    const { link } = this.owner;
-    const hasConfirmed = () => [...this.#marks.values()].some((count) => link.stored(count));
-    return this.#isDue || this.version !== link.version() || hasConfirmed();
-  }
-
-  async #run(): Promise<void> {
-    clearTimeout(this.#retry);
+  async save(isWhole: boolean): Promise<void> {
     const { name } = this.owner;
     try {
-      while (this.#hasWork()) {
-        this.#isDue = false;
-        const { version, hasAdded } = await this.database.update(name, (it) => this.#exchange(it));
-        [this.version, this.error] = [version, null];
-        if (hasAdded) this.database.announce(name);
-        this.owner.afterSave();
-      }
+      const saved = await this.database.update(name, (it) => this.#exchange(it, isWhole));
+      if (!saved) return;
+      this.version = saved.version;
+      this.#edits = saved.edits;
+      // The storage may have gone during the transaction.
+      this.error = this.database.isEnabled ? null : this.database.failure();
+      if (saved.concernsOthers) this.database.announce(name);
     } catch (error) {
-      [this.error, this.#known] = [error as CrdtError, undefined];
-      const canRetry = this.database.isEnabled && !this.#isStopped;
-      if (canRetry) this.#retry = setTimeout(() => void this.save(), RETRY_MS);
+      this.error = error as CrdtError;
+      this.#known = undefined;
+      throw error;
+    } finally {
+      this.owner.afterSave();
     }
-    this.running = undefined;
-    this.owner.afterSave();
   }
 
-  async #exchange(records: Records): Promise<{ version: number; hasAdded: boolean }> {
-    const { link } = this.owner;
-    const { ids, marked } = await records.list();
+  async #exchange(records: Records, isWhole: boolean): Promise<Saved | undefined> {
+    const { content, link } = this.owner;
+    const { ids, marked, access } = await records.list();
     const unknown = ids.filter((id) => !this.#known?.has(id));
     const needsAll = ids.length - unknown.length !== this.#known?.size;
     const bytes = await records.read(needsAll ? ids : unknown);
-    if (this.#isStopped) return { version: this.version, hasAdded: false };
-    // A new mark counts as an edit, because an earlier confirmation says nothing about its chunk.
-    const hasEdits = marked.some((id) => !this.#marks.has(id));
-    if (needsAll || unknown.length > 0) this.owner.merge(bytes, needsAll, hasEdits);
+    if (this.owner.isFreed) return;
+    const marks = this.#compareMarks(marked, access);
+    if (needsAll || unknown.length > 0 || marks !== 0) content.merge(bytes, needsAll, marks);
+    this.owner.afterSave();
     this.#known = new Set(ids);
     this.#marks = new Map(marked.map((id) => [id, this.#marks.get(id) ?? link.edit_count()]));
     for (const [id, count] of this.#marks) {
@@ -119,21 +89,39 @@ export class Saver {
       records.unmark(id);
       this.#marks.delete(id);
     }
-    return { version: link.version(), hasAdded: this.#append(records, this.#known) };
+    const hasAdded = this.#append(records, this.#known, isWhole);
+    const isWithheld = Boolean(link.marks() & WITHHELD) && this.#marks.size > 0;
+    const edits = isWithheld ? "withheld" : access.edits && "released";
+    const isReadOnly = Boolean(link.marks() & READ_ONLY);
+    const isChanged = edits !== access.edits || isReadOnly !== Boolean(access.isReadOnly);
+    if (isChanged || (hasAdded && ids.length === 0)) records.setAccess({ isReadOnly, edits });
+    const concernsOthers = hasAdded || edits !== access.edits;
+    return { version: this.owner.version, edits, concernsOthers };
   }
 
-  #append(records: Records, known: Set<string>): boolean {
-    const { content, link } = this.owner;
+  /** Follows another tab's release of withheld edits. Returns the marks that are new to this tab. */
+  #compareMarks(marked: string[], { edits }: Access): number {
+    const wasWithheld = this.#edits === "withheld";
+    // The other tab has not seen an unsaved edit.
+    const isSaved = this.version >= this.owner.editedVersion;
+    if (wasWithheld && edits === "released" && isSaved) this.owner.link.upload_withheld();
+    // A new mark counts as an edit, because an earlier confirmation says nothing about its chunk.
+    const hasEdits = marked.some((id) => !this.#marks.has(id));
+    const isWithheld = edits === "withheld" && marked.length > 0;
+    if (isWithheld && (hasEdits || !wasWithheld)) return UNCONFIRMED | WITHHELD;
+    return hasEdits ? UNCONFIRMED : 0;
+  }
+
+  #append(records: Records, known: Set<string>, needsWhole: boolean): boolean {
+    const { content, link, version } = this.owner;
     let count = link.edit_count();
-    const isForUpload = this.#isClosing && !link.is_finished();
-    this.#isClosing = false;
+    const isLoaded = !(link.marks() & LOADING);
     // A document that was only asked for needs no chunk.
-    if (!this.#isLoaded && count === 0) return false;
-    const total = known.size + Number(this.version !== link.version());
-    const hasTooMany = total > (isForUpload ? 1 : MAX_CHUNKS);
+    if (!isLoaded && count === 0) return false;
+    const hasTooMany = known.size + Number(this.version !== version) > MAX_CHUNKS;
     // A chunk records the end of loading, even if the cluster had nothing new.
     const wasLoading = areLoading(known);
-    const flagged = content.next_chunk(hasTooMany || (wasLoading && this.#isLoaded));
+    const flagged = content.next_chunk(needsWhole || hasTooMany || (wasLoading && isLoaded));
     if (!flagged) return false;
     const [chunk, isWhole] = [flagged.slice(0, -1), flagged.at(-1) === 1];
     if (isWhole) {
@@ -143,7 +131,7 @@ export class Saver {
       this.#marks.clear();
     }
     const isMarked = !link.stored(count);
-    const id = records.add(chunk, isMarked, wasLoading && !this.#isLoaded);
+    const id = records.add(chunk, isMarked, wasLoading && !isLoaded);
     known.add(id);
     if (isMarked) this.#marks.set(id, count);
     return true;

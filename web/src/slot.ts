@@ -1,7 +1,7 @@
 import type { Connection } from "./connection.js";
-import { areLoading, type Copy, type Database } from "./database.js";
-import { CrdtError, type ErrorCode, withCode } from "./error.js";
-import { decode, encode } from "./json.js";
+import type { Copy, Database } from "./database.js";
+import { checkArgument, CrdtError, type ErrorCode, withCode } from "./error.js";
+import { decode, encode, encodeArguments } from "./json.js";
 import { Saver } from "./saver.js";
 import type { Change, Events, HistoryMode, JsonValue, Patch, Status } from "./types.js";
 import type { Content, Link } from "./wasm.js";
@@ -25,38 +25,45 @@ export class Slot {
   ownPresence: unknown = null;
   /** The version of the document after the last local edit. */
   editedVersion = 0;
+  /** Whether the device has dropped the document. Nothing may then use its link or its content. */
+  isFreed = false;
   /** The mode of the next edit within `SharedDocument.change`. */
   mode?: HistoryMode;
   #value: unknown;
   #viewError: CrdtError | null = null;
+  #isPersistent: boolean;
+  #version = 0;
+  #linkVersion: string;
   readonly #seen = { version: 0, revision: -1, others: "[]" };
 
   constructor(
     readonly name: string,
     readonly type: string,
     readonly content: Content,
-    storage: { database: Database; copy: Copy; error: CrdtError | null },
+    storage: { database: Database; copy: Copy; error: CrdtError | null; isPersistent: boolean },
     private readonly connection: Connection,
   ) {
     this.link = content.link();
-    if (areLoading(storage.copy.ids)) this.link.set_loading();
+    this.#linkVersion = this.link.version();
+    this.#isPersistent = storage.isPersistent;
     this.saver = new Saver(this, storage.database, storage.copy, storage.error);
     this.status = this.#readStatus();
-    // Another tab may have saved since the copy was read.
-    void this.saver.save();
   }
 
   get value(): unknown {
     return (this.#value ??= this.call("value", [], "incompatible"));
   }
 
-  /** Whether the document has no handle, and nothing left to upload or save. */
-  get isFinished(): boolean {
-    return this.users.size === 0 && !this.saver.running && this.link.is_finished();
+  /** A number that grows whenever the contents have changed since it was last read. */
+  get version(): number {
+    const current = this.link.version();
+    if (current !== this.#linkVersion) this.#version += 1;
+    this.#linkVersion = current;
+    return this.#version;
   }
 
   call<T>(method: string, values: unknown[] = [], code: ErrorCode = "invalidArgument"): T {
-    return decode(withCode(code, () => this.content.call(method, encode(values))));
+    return decode(withCode(code, () => this.content.call(method, encodeArguments(values))));
   }
 
   /** Calls a method that may change the document, even if it fails. */
@@ -65,12 +72,21 @@ export class Slot {
       return this.call(method, values);
     } finally {
       this.#publish(origin);
-      this.connection.wake();
+      this.touch();
     }
+  }
+
+  /** Undoes or redoes a step. */
+  travel(direction: "undo" | "redo"): boolean {
+    this.#checkAccess();
+    return this.write("undo", direction);
   }
 
   /** Runs a named edit, or a splice. */
   edit(name: string | null, values: unknown[]): void {
+    this.#checkAccess();
+    // No edit of `Json` has an optional argument, so `undefined` would be written as null.
+    checkArgument(this.type !== "Json" || !values.includes(undefined), "an argument is undefined");
     this.write("local", this.mode ?? "step", [name, ...values]);
     if (this.mode === "step") this.mode = "amend";
   }
@@ -79,15 +95,29 @@ export class Slot {
     const json = encode(value ?? null);
     withCode("overLimit", () => this.link.set_presence(json === "null" ? undefined : json));
     this.ownPresence = decode(json);
-    this.connection.wake();
+    this.touch();
   }
 
-  /** Merges the chunks of other tabs. Their unconfirmed edits count as edits of this client. */
-  merge(chunks: Uint8Array, isAll: boolean, hasEdits: boolean): void {
-    this.content.merge(chunks, isAll, hasEdits);
-    // A reader may send no edits. A new channel finds out whether the node has them already.
-    if (hasEdits && this.status.readOnly) this.connection.device.insert(this.name, this.link);
-    this.afterSave();
+  setPersistent(isPersistent: boolean): void {
+    this.#isPersistent = isPersistent;
+    this.#publish("remote");
+  }
+
+  uploadWithheld(): void {
+    this.link.upload_withheld();
+    this.#publish("remote");
+    this.touch();
+  }
+
+  touch(): void {
+    this.connection.touch(this.name);
+  }
+
+  /** Tells the device that a user has left. */
+  release(): void {
+    if (this.users.size === 0) this.ownPresence = null;
+    this.connection.device.release(this.name);
+    this.connection.wake();
   }
 
   afterPoll(): void {
@@ -95,30 +125,34 @@ export class Slot {
   }
 
   afterSave(): void {
+    if (this.isFreed) return;
     this.#publish("remote");
-    this.connection.wake();
+    this.touch();
   }
 
-  async free(): Promise<void> {
-    this.saver.stop();
-    await this.saver.running;
+  free(): void {
+    this.isFreed = true;
     this.link.free();
     this.content.free();
   }
 
+  #checkAccess(): void {
+    if (!this.status.readOnly) return;
+    throw new CrdtError("readOnly", `the token allows only reading the document "${this.name}"`);
+  }
+
   #publish(origin: Change["origin"]): void {
     this.#seen.revision = this.link.revision();
-    if (this.#seen.version !== this.link.version()) this.#publishChange(origin);
+    if (this.#seen.version !== this.version) this.#publishChange(origin);
     const [status, others] = [this.#readStatus(), this.link.others()];
     if (describe(status) !== describe(this.status)) this.#emit("status", (this.status = status));
     if (others !== this.#seen.others) this.#emit("presence", (this.others = parseOthers(others)));
     this.#seen.others = others;
     for (const user of this.users) user.settle();
-    this.saver.check(status.loaded);
   }
 
   #publishChange(origin: Change["origin"]): void {
-    this.#seen.version = this.link.version();
+    this.#seen.version = this.version;
     if (origin !== "remote") this.editedVersion = this.#seen.version;
     let patches: Patch[] = [];
     try {
@@ -141,6 +175,7 @@ export class Slot {
     return Object.freeze({
       ...sync,
       savedLocally: !this.saver.error && this.saver.version >= this.editedVersion,
+      persistent: this.#isPersistent,
       error: sync.error ? new CrdtError(...sync.error) : this.#viewError,
       storageError: this.saver.error,
     });

@@ -1,53 +1,77 @@
 // The classes of crates/crdt-client/src/web, which documents them. They throw strings.
 
-import { checkArgument } from "./error.js";
+import { checkArgument, CrdtError } from "./error.js";
+import { glue, gzipped } from "./generated/module.js";
 import type { WasmModule } from "./types.js";
 
-export const INTERFACE = 1;
+export const INTERFACE = 2;
+
+/** The bits of the marks of a local copy. */
+export const UNCONFIRMED = 1;
+export const LOADING = 2;
+export const READ_ONLY = 4;
+export const WITHHELD = 8;
+
+export type Job =
+  | { job: "save"; name: string; isWhole: boolean }
+  | { job: "list" }
+  | { job: "read"; name: string }
+  | { job: "record"; replicas: number[]; isRestored: boolean };
 
 export interface Device {
-  protocol(): string;
+  protocols(): string;
   check_name(name: string): void;
   insert(name: string, link: Link): void;
-  upload(name: string, chunks: Uint8Array): Link;
+  marks(name: string): number | undefined;
+  acquire(name: string): boolean;
+  release(name: string): void;
   remove(name: string): void;
+  touch(name: string): void;
+  take_changed(): string;
   reconnect(): void;
+  close(nowMs: number): void;
+  is_closed(): boolean;
+  lose_storage(): void;
+  handle_storage_change(name: string, nowMs: number): void;
+  handle_done(isOk: boolean, nowMs: number): void;
+  handle_listed(unconfirmed: string[], replicas: Uint8Array, nowMs: number): void;
+  handle_read(name: string, chunks: Uint8Array, marks: number, nowMs: number): void;
   handle_frame(frame: Uint8Array, nowMs: number): void;
   handle_token(token: string): void;
   handle_failure(reason: string, nowMs: number): void;
-  /** Returns the index of a node to connect to, a frame to send, or another action. */
-  poll(nowMs: number): number | Uint8Array | "disconnect" | "fetchToken" | undefined;
+  /** Returns the index of a node, a frame, "disconnect", "fetchToken", or a `Job` as JSON. */
+  poll(nowMs: number): number | Uint8Array | string | undefined;
   deadline(): number | undefined;
 }
 
 export interface Link {
   revision(): number;
-  version(): number;
+  version(): string;
   edit_count(): number;
-  has_failed(): boolean;
-  is_finished(): boolean;
+  marks(): number;
   stored(count: number): boolean | undefined;
   synced(): boolean | undefined;
+  refresh(): number;
+  refreshed(ticket: number): boolean | undefined;
   status(): string;
   others(): string;
   set_presence(json?: string): void;
-  set_loading(): void;
-  retry(): void;
+  upload_withheld(): void;
   free(): void;
 }
 
 export interface Content {
   link(): Link;
   call(method: string, json: string): string;
-  merge(chunks: Uint8Array, isAll: boolean, hasEdits: boolean): void;
+  merge(chunks: Uint8Array, isAll: boolean, marks: number): void;
   next_chunk(compact: boolean): Uint8Array | undefined;
   free(): void;
 }
 
-type Open = (name: string, random: bigint, chunks: Uint8Array, stored: boolean) => Content;
+type Open = (name: string, random: bigint, chunks: Uint8Array, marks: number) => Content;
 
 export interface Exports {
-  CrdtDevice: new (version: number, random: bigint) => Device;
+  CrdtDevice: new (version: number, random: bigint, hasStorage: boolean) => Device;
   [type: string]: unknown;
 }
 
@@ -77,12 +101,18 @@ export const random = () => crypto.getRandomValues(new BigUint64Array(1))[0]!;
 async function initialise(module: WasmModule, bytes?: ArrayBuffer): Promise<Exports> {
   const isModule = typeof module.default === "function" && "CrdtDevice" in module;
   checkArgument(isModule, "`wasm` must be `import * as wasm` of `wasm-bindgen --target web`");
-  await module.default(bytes && { module_or_path: bytes });
+  try {
+    await module.default(bytes && { module_or_path: bytes });
+  } catch (cause) {
+    if (!(cause instanceof WebAssembly.CompileError || cause instanceof EvalError)) throw cause;
+    const advice = "a Content-Security-Policy needs 'wasm-unsafe-eval' in script-src";
+    const message = `the WebAssembly module does not compile; ${advice}: ${cause.message}`;
+    throw new CrdtError("incompatible", message, { cause });
+  }
   return module as unknown as Exports;
 }
 
 async function initialiseOwn(): Promise<Exports> {
-  const { glue, gzipped } = await import("./generated/module.js");
   const bytes = Uint8Array.from(atob(gzipped), (byte) => byte.charCodeAt(0));
   const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
   return initialise(glue, await new Response(stream).arrayBuffer());

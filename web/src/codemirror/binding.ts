@@ -41,6 +41,10 @@ export class Binding {
     this.#subscriptions = [
       document.observe("change", (change) => this.#collect(change)),
       document.observe("presence", () => this.#schedule()),
+      document.observe("status", ({ readOnly }) => {
+        // Any transaction makes the editor's state read the access again.
+        if (readOnly !== view.state.readOnly) this.#schedule();
+      }),
     ];
     this.#schedule();
   }

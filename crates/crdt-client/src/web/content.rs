@@ -194,9 +194,10 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
 
     fn merge(&mut self, chunks: &[u8], is_all: bool, marks: u8) -> Edited {
         let mut merge = |document: &mut Document<T>| {
-            match is_all {
-                true => self.saved = (document.resume_saving(chunks)?, chunks.len()),
-                false => drop(document.merge(chunks)?),
+            if is_all {
+                self.saved = (document.resume_saving(chunks)?, chunks.len());
+            } else if !chunks.is_empty() {
+                document.merge(chunks)?;
             }
             Ok(())
         };

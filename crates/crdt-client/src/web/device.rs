@@ -43,8 +43,9 @@ impl Device {
         self.0.insert(name, link.clone());
     }
 
-    pub fn has(&self, name: &str) -> bool {
-        self.0.get(name).is_some()
+    /// Returns the marks of a document, unless the device has dropped it.
+    pub fn marks(&self, name: &str) -> Option<u8> {
+        self.0.get(name).map(Link::marks)
     }
 
     pub fn acquire(&mut self, name: &str) -> bool {
@@ -98,21 +99,13 @@ impl Device {
         self.0.handle_outcome(outcome, now_ms as u64);
     }
 
-    /// Ends a job that has read a closed document. Returns the link of its upload, unless the
-    /// chunks are unreadable.
-    pub fn handle_read(
-        &mut self,
-        name: &str,
-        chunks: Vec<u8>,
-        marks: u8,
-        now_ms: f64,
-    ) -> Option<Link> {
+    /// Ends a job that has read a closed document. Opening the document reports unreadable chunks.
+    pub fn handle_read(&mut self, name: &str, chunks: Vec<u8>, marks: u8, now_ms: f64) {
         let copy = SavedCopy::new(chunks).ok();
         let synced = copy.and_then(|it| Synced::new(name, it, Some(marks::decode(marks))).ok());
         let link = synced.map(|it| Link(Rc::new(RefCell::new(it))));
-        let outcome = link.clone().map_or(Outcome::Done, Outcome::Read);
+        let outcome = link.map_or(Outcome::Done, Outcome::Read);
         self.0.handle_outcome(outcome, now_ms as u64);
-        link
     }
 
     pub fn remove(&mut self, name: &str) {
@@ -157,16 +150,15 @@ impl Link {
         self.0.borrow().revision() as f64
     }
 
-    pub fn version(&self) -> f64 {
-        self.0.borrow().document.version().1 as f64
+    /// Returns a text that changes whenever the contents do. It has no order, because the device
+    /// can replace the document's handle.
+    pub fn version(&self) -> String {
+        let (handle, version) = self.0.borrow().document.version();
+        format!("{}.{version}", handle.0)
     }
 
     pub fn edit_count(&self) -> f64 {
         self.0.borrow().edit_count() as f64
-    }
-
-    pub fn is_finished(&self) -> bool {
-        self.0.borrow().is_finished()
     }
 
     pub fn marks(&self) -> u8 {
@@ -206,6 +198,7 @@ impl Link {
             "online": status.is_online,
             "stored": status.is_stored,
             "readOnly": status.is_read_only,
+            "withheld": self.0.borrow().marks().is_withheld,
             "error": status.error.map(|it| json!([code(&it), it.to_string()])),
         });
         json.to_string()
