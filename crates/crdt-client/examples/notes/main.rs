@@ -1,7 +1,8 @@
 //! The nodes of the browser demo, which `web/run demo` starts, and a device for the terminal.
 //!
-//! The device reads JSON strings, one per line. It appends each to the document, waits until the
-//! cluster has stored it, and prints the document. Both programs stop at the end of their input.
+//! The device reads JSON values, one per line. It appends a string to the document, and fills in
+//! any other value as a template. It then waits until the cluster has stored the change, and prints
+//! the document. Both programs stop at the end of their input.
 
 mod card;
 
@@ -10,6 +11,7 @@ use crdt::{Edit, Json, RichText};
 use crdt_client::{Client, DocumentType};
 use replica_runtime::sync::{Access, AccessRequest};
 use replica_runtime::{Documents, Node};
+use serde_json::Value;
 use std::{env, io};
 use tokio::net::TcpListener;
 
@@ -76,8 +78,10 @@ async fn device<T: DocumentType + View + Send>(
     document.set_presence("a terminal")?;
     document.synced().await?;
     for line in io::stdin().lines() {
-        let text: String = serde_json::from_str(&line?)?;
-        document.change(|edit| append(edit, &text));
+        match serde_json::from_str(&line?)? {
+            Value::String(text) => document.change(|edit| append(edit, &text)),
+            template => document.update(|it| it.fill_template(&template))?,
+        }
         document.stored().await?;
         println!("{}", document.read(|it| it.to_json())?);
     }
