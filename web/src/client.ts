@@ -105,10 +105,11 @@ export class Client {
   /** Returns the names of the documents with edits that the cluster lacks, also closed ones. */
   async unconfirmed(): Promise<string[]> {
     const names = await this.#storedNames("unconfirmed");
-    // The marks lag behind the documents that are being synced.
+    // The marks lag behind the documents that are being synced. A reader's status leaves out the
+    // edits of other tabs.
     for (const { name, status } of this.#slots.values()) {
-      if (status.stored) names.delete(name);
-      else names.add(name);
+      if (!status.stored) names.add(name);
+      else if (!status.readOnly) names.delete(name);
     }
     return [...names].sort();
   }

@@ -5,6 +5,9 @@ import { type Content, type Link, LOADING, READ_ONLY, UNCONFIRMED, WITHHELD } fr
 /** Each save lists the document's chunks, so more than this many are compacted. */
 const MAX_CHUNKS = 200;
 
+/** The count for a mark whose chunk this tab does not upload. No confirmation reaches it. */
+const FOREIGN = Infinity;
+
 interface Owner {
   readonly name: string;
   readonly content: Content;
@@ -83,7 +86,8 @@ export class Saver {
     if (needsAll || unknown.length > 0 || marks !== 0) content.merge(bytes, needsAll, marks);
     this.owner.afterSave();
     this.#known = new Set(ids);
-    this.#marks = new Map(marked.map((id) => [id, this.#marks.get(id) ?? link.edit_count()]));
+    const adopted = marks & UNCONFIRMED ? link.edit_count() : FOREIGN;
+    this.#marks = new Map(marked.map((id) => [id, Math.min(this.#countOf(id), adopted)]));
     for (const [id, count] of this.#marks) {
       if (!link.stored(count)) continue;
       records.unmark(id);
@@ -106,10 +110,16 @@ export class Saver {
     const isSaved = this.version >= this.owner.editedVersion;
     if (wasWithheld && edits === "released" && isSaved) this.owner.link.upload_withheld();
     // A new mark counts as an edit, because an earlier confirmation says nothing about its chunk.
-    const hasEdits = marked.some((id) => !this.#marks.has(id));
+    const hasEdits = marked.some((id) => this.#countOf(id) === FOREIGN);
     const isWithheld = edits === "withheld" && marked.length > 0;
     if (isWithheld && (hasEdits || !wasWithheld)) return UNCONFIRMED | WITHHELD;
-    return hasEdits ? UNCONFIRMED : 0;
+    // A reader would be refused, and so withhold the edits of a tab that has write access.
+    const isReadOnly = this.owner.link.marks() & READ_ONLY;
+    return hasEdits && !isReadOnly ? UNCONFIRMED : 0;
+  }
+
+  #countOf(id: string): number {
+    return this.#marks.get(id) ?? FOREIGN;
   }
 
   #append(records: Records, known: Set<string>, needsWhole: boolean): boolean {
