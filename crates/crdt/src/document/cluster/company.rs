@@ -41,7 +41,8 @@ impl Company {
     /// Notes that a channel has opened. The node then repeats the entries that still exist.
     pub(super) fn start(&mut self, now_ms: u64) {
         self.is_due = self.own.value.is_some();
-        self.stale = self.others.keys().copied().collect();
+        self.stale.clear();
+        self.stale.extend(self.others.keys());
         self.stale_ms = now_ms + REPEAT_MS;
     }
 

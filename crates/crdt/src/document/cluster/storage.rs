@@ -91,7 +91,10 @@ impl Storage {
     }
 
     pub(super) fn note_replicas(&mut self, replicas: Vec<(u64, u64)>) {
-        self.reported = replicas.into_iter().take(MAX_REPLICAS).collect();
+        // `collect` would add a sorting routine to the WebAssembly module.
+        self.reported.clear();
+        self.reported
+            .extend(replicas.into_iter().take(MAX_REPLICAS));
         self.is_in_doubt = false;
     }
 
@@ -169,7 +172,9 @@ impl Storage {
                     replicas,
                 },
             ) => {
-                self.uploads = unconfirmed.into_iter().map(|name| (name, 0)).collect();
+                self.uploads.clear();
+                self.uploads
+                    .extend(unconfirmed.into_iter().map(|name| (name, 0)));
                 self.recorded = Some(decode(&replicas));
             }
             (Job::Read(name), Outcome::Read(copy)) if self.is_active && !self.is_job_outdated => {
