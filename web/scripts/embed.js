@@ -1,11 +1,14 @@
 // Copies the output of wasm-bindgen to dist/generated, with the module as gzipped text. A module
 // inside JavaScript needs no bundler setting, no MIME type and no file system.
 
+import zopfli from "@gfx/zopfli";
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { gzipSync } from "node:zlib";
 
 const source = process.argv[2];
-const gzipped = gzipSync(readFileSync(`${source}/crdt_bg.wasm`), { level: 9 });
+// Zopfli's gzip is a twentieth smaller than zlib's.
+const options = { numiterations: 3, blocksplittingmax: 0 };
+const module = readFileSync(`${source}/crdt_bg.wasm`);
+const gzipped = Buffer.from(await zopfli.gzipAsync(module, options));
 mkdirSync("dist/generated");
 copyFileSync(`${source}/crdt.js`, "dist/generated/glue.js");
 writeFileSync(
