@@ -10,9 +10,9 @@ export const target = resolve(web, "..", process.env.CARGO_TARGET_DIR ?? "target
 
 /** A process of the example `notes`. It stops when this process does, because its input ends. */
 export class Program {
-  constructor(...args) {
+  constructor(args, file = join(target, "debug/examples/notes")) {
     const stdio = ["pipe", "pipe", "inherit"];
-    this.child = spawn(join(target, "debug/examples/notes"), args, { stdio });
+    this.child = spawn(file, args, { stdio });
     this.exited = once(this.child, "exit");
     this.lines = createInterface(this.child.stdout)[Symbol.asyncIterator]();
   }
@@ -32,6 +32,8 @@ export class Program {
 export class Cluster {
   ids = [1, 2, 3];
   running = new Map();
+  /** The program for the next nodes, in place of the current build. */
+  file;
 
   /** `ports` has three ports for devices, and then three for the nodes. */
   constructor(directory, origin, ports) {
@@ -48,7 +50,7 @@ export class Cluster {
   async start(ids = this.ids) {
     const starting = ids.map(async (id) => {
       const own = [this.directoryOf(id), id, this.addresses[id - 1], this.origin];
-      const node = new Program("node", ...own, ...this.addresses.slice(3));
+      const node = new Program(["node", ...own, ...this.addresses.slice(3)], this.file);
       this.running.set(id, node);
       const line = await node.nextLine();
       if (line !== "ready") throw new Error(`node ${id}: ${line}`);

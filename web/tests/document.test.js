@@ -154,6 +154,66 @@ test("bad arguments give a typed error, and change nothing", async () => {
   assert.deepEqual(result, [[], "😀b", { items: [1], plain: "x" }]);
 });
 
+test("numbers are the same after an edit, a sync and a reload", async () => {
+  const name = newName("lists");
+  const [a, b] = [await open(name), await open(name)];
+  const integers = [2 ** 53, 2 ** 53 + 2, 2 ** 63, 2 ** 64 - 2048, 2 ** 64, 1e21, 1e23];
+  const fractions = Array.from(
+    { length: 2000 },
+    (_, it) => ((it + 1) / 11) * 7 ** ((it % 600) - 300),
+  );
+  const positive = [10 / 11, Number.MIN_VALUE, Number.MAX_VALUE, ...integers, ...fractions];
+  const numbers = positive.flatMap((it) => [it, -it]);
+  await a.evaluate((it) => doc.edit.set("", it) ?? doc.savedLocally(), numbers);
+  await until(b, () => doc.value, numbers);
+  await reload(a, name, { offline: true });
+  await gives(a, () => doc.value, numbers);
+});
+
+test("negative zero is the integer zero, as a value and as a position", async () => {
+  const page = await open(newName("lists"));
+  await page.evaluate(() => doc.edit.set("", [1]) ?? doc.edit.insert("", -0, -0));
+  await gives(page, () => doc.value, [0, 1]);
+});
+
+test("a value that JSON would change is refused, but an undefined field is left out", async () => {
+  const page = await open(newName("lists"));
+  const codes = await page.evaluate(async () => {
+    doc.edit.set("", { kept: 1, absent: undefined });
+    const objects = [new Date(), new URL(location), { toJSON: () => 1 }, Object(true), Object(1)];
+    const values = [...objects, [undefined], new Array(2), Symbol(), new Uint8Array(1)];
+    const calls = values.flatMap((it) => [
+      () => doc.edit.set("/x", it),
+      () => doc.edit.set("/x", { deep: [it] }),
+      () => doc.fillTemplate({ it }),
+      () => doc.setPresence({ it }),
+    ]);
+    calls.push(() => doc.edit.set("/x", undefined));
+    return [...new Set(await Promise.all(calls.map(app.codeOf)))];
+  });
+  assert.deepEqual(codes, ["invalidArgument"]);
+  await gives(page, () => doc.value, { kept: 1 });
+});
+
+test("an optional argument of an edit can be absent or undefined", async () => {
+  const page = await open(newName("cards"), { offline: true });
+  const places = await page.evaluate(async () => {
+    const header = await client.document(app.documentType("NewerHeader"), "header");
+    return [[2], [], [3], [undefined]].map((it) => header.edit.pin(...it) ?? header.value.pin);
+  });
+  assert.deepEqual(places, [2, 1, 3, 1]);
+});
+
+test("a template with 1.0 in Rust and 1 in JavaScript applies once", async () => {
+  const name = newName();
+  const page = await open(name, { offline: true });
+  const ops = [{ insert: "tea", attributes: { size: 1, alpha: 10 / 11 } }];
+  await page.evaluate((ops) => doc.fillTemplate({ ops }), ops);
+  await rustDevice(name).send(JSON.stringify({ ops }).replace('"size":1', '"size":1.0'));
+  await page.evaluate(() => client.reconnect() ?? doc.refresh());
+  await gives(page, () => doc.value, { ops });
+});
+
 test("the deepest JSON is saved, synced and undone within the module's stack", async () => {
   const name = newName("lists");
   const [a, b] = [await open(name), await open(name)];
@@ -163,7 +223,7 @@ test("the deepest JSON is saved, synced and undone within the module's stack", a
   await until(b, () => JSON.stringify(doc.value), "null");
 });
 
-test("a refused client has a typed error, and uploads once its token allows that", async () => {
+test("a refused client has a typed error, and uploads once the application asks", async () => {
   const page = await open(newName(), { offline: true });
   const codes = await page.evaluate(async () => {
     let token;
@@ -175,9 +235,10 @@ test("a refused client has a typed error, and uploads once its token allows that
       other.reconnect();
       seen.push(await app.codeOf(() => note.stored()), note.status.readOnly);
     }
-    return seen;
+    note.uploadWithheld();
+    return [...seen, await app.codeOf(() => note.stored())];
   });
-  assert.deepEqual(codes, ["denied", false, "readOnly", true, "no error", false]);
+  assert.deepEqual(codes, ["denied", false, "readOnly", true, "readOnly", false, "no error"]);
 });
 
 test("a token function that fails is reported, and asked again", async () => {

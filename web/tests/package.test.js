@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer as createHttpServer } from "node:http";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { build, createServer, preview } from "vite";
@@ -25,6 +27,18 @@ const files = {
     document.title = "stored";
     // @ts-expect-error An index is a number.
     export const wrong = () => list.edit.move("/items", "0", 1);`,
+  "worker.js": `
+    import { Client, Json } from "crdt-client";
+    async function store() {
+      const urls = ["${cluster.urls[0]}"];
+      const client = await Client.open({ urls, token: "writer", storage: "worker" });
+      const list = await client.document(Json, "lists/worker");
+      list.edit.set("", 7);
+      await Promise.all([list.stored(), list.savedLocally()]);
+      return list.value;
+    }
+    const report = (error) => \`\${error.name} \${error.code}: \${error.message}\`;
+    onmessage = async ({ source }) => source.postMessage(await store().catch(report));`,
   "node.js": `
     import { Client, Json } from "crdt-client";
     const urls = ["${cluster.urls[0]}"];
@@ -75,4 +89,43 @@ test("the example syncs in Vite's production build, without plug-ins", async (co
   const server = await preview(config);
   context.after(() => server.close());
   await checkPage("production");
+});
+
+/** Runs the package's own files, without a bundler, in a service worker under this policy. */
+async function runWorker(context, policy) {
+  const server = createHttpServer(({ url }, response) => {
+    if (!url.endsWith(".js")) return response.setHeader("Content-Type", "text/html").end();
+    const source = readFileSync(join(root, url), "utf8");
+    response.setHeader("Content-Type", "text/javascript");
+    response.setHeader("Content-Security-Policy", policy);
+    response.end(
+      source.replace('from "crdt-client"', 'from "/node_modules/crdt-client/dist/index.js"'),
+    );
+  });
+  context.after(() => server.close().closeAllConnections());
+  await once(server.listen(port, address.host), "listening");
+  return (await newPage()).evaluate(async () => {
+    const { serviceWorker } = navigator;
+    await serviceWorker.register("/worker.js", { type: "module" });
+    (await serviceWorker.ready).active.postMessage("start");
+    return new Promise((done) => (serviceWorker.onmessage = ({ data }) => done(data)));
+  });
+}
+
+test("a service worker saves and syncs a document", async (context) => {
+  assert.equal(await runWorker(context, "script-src 'self' 'wasm-unsafe-eval'"), 7);
+});
+
+test("a policy that forbids WebAssembly gives an error with the remedy", async (context) => {
+  const error = await runWorker(context, "script-src 'self'");
+  assert.match(error, /^CrdtError incompatible: .* needs 'wasm-unsafe-eval'/);
+});
+
+test("the package has the notices of the crates in its module, and of no others", () => {
+  const notices = readFileSync(join(root, "node_modules/crdt-client/dist/NOTICES"), "utf8");
+  for (const name of ["serde_json", "wasm-bindgen", "foldhash", "ciborium"]) {
+    assert.match(notices, new RegExp(`^${name} \\d`, "m"));
+  }
+  assert.match(notices, /Copyright \(c\) 2018 Carl Lerche/);
+  assert.doesNotMatch(notices, /^tokio /m);
 });

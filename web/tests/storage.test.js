@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import {
+  append,
   eventually,
   gives,
+  hasText,
   newName,
+  newPage,
   open,
   origin,
   reload,
@@ -15,12 +18,6 @@ import {
 await serveSite();
 
 const offline = true;
-const hasText = (page, text) => until(page, () => doc.text(), text);
-const append = (page, text) =>
-  page.evaluate((it) => {
-    doc.splice("", doc.text().length, doc.text().length, it);
-    return app.codeOf(() => doc.savedLocally());
-  }, text);
 
 test("an unseen document is loading while offline, unlike an empty one", async () => {
   const name = newName();
@@ -103,7 +100,7 @@ for (const offline of [true, false]) {
         doc.splice("", 0, 1);
         await doc.savedLocally();
       }
-      const chunks = await app.store("chunks", "count");
+      const chunks = (await app.chunks()).length;
       await client.close();
       return chunks;
     };
@@ -252,12 +249,28 @@ test("forgetting an open document of the wrong type keeps the edits of the other
   await hasText(await open(name), "a");
 });
 
-test("without storage, unconfirmed names an edited document, and close succeeds", async () => {
+test("without storage, close names the documents whose edits it drops", async () => {
   const name = newName();
-  const page = await open(name, { offline, storage: undefined });
+  const page = await open(name, { storage: undefined });
+  await page.evaluate(async () => {
+    await (await app.open("notes/unedited")).synced();
+    client.disconnect();
+  });
   await append(page, "a");
   await gives(page, () => client.unconfirmed(), [name]);
-  await gives(page, () => app.codeOf(() => client.close()), "no error");
+  const error = await page.evaluate(() => client.close().catch((it) => [it.code, it.message]));
+  assert.equal(error[0], "storage");
+  assert.ok(error[1].includes(`edits of "${name}" were dropped`), error[1]);
+});
+
+test("without storage, close waits for a reachable node to confirm the edits", async () => {
+  const name = newName();
+  const page = await newPage();
+  await page.clock.install();
+  await page.clock.pauseAt(Date.now() + 60_000);
+  await reload(page, name, { storage: undefined });
+  await page.evaluate(() => doc.splice("", 0, 0, "a") ?? client.close());
+  await hasText(await open(name), "a");
 });
 
 test("an unseen document with edits is loading after a reload, until it has synced", async () => {
@@ -277,6 +290,9 @@ test("a last save that fails is not retried while close waits for another", asyn
   await page.clock.install();
   await page.evaluate(async () => {
     const other = await app.open("notes/other");
+    // The save that follows the opening must be over.
+    other.splice("", 0, 0, "a");
+    await other.savedLocally();
     app.attempts = 0;
     IDBObjectStore.prototype.add = function (_, [name]) {
       app.failing ??= name;
@@ -299,7 +315,7 @@ test("closing an unconfirmed note removes its deleted content from the store", a
   const name = newName();
   const page = await open(name, { offline });
   await append(page, Array.from({ length: 20_000 }, (_, index) => index).join());
-  const size = async () => new Blob(await app.store("chunks", "getAll")).size;
+  const size = async () => new Blob(await app.chunks()).size;
   const before = await page.evaluate(size);
   await page.evaluate(() => {
     doc.splice("", 0, doc.text().length, "a");
@@ -310,27 +326,25 @@ test("closing an unconfirmed note removes its deleted content from the store", a
   await hasText(await open(name), "a");
 });
 
-for (const state of ["under way", "refused as deleted"]) {
-  test(`a scan does not restart an upload that is ${state}`, async () => {
-    const [first, second] = ["cards/first", "cards/second"];
-    const page = await open(newName("cards"), { offline });
-    await page.evaluate((isDeleted) => {
-      const { prototype } = app.cards.CrdtDevice;
-      const { upload } = prototype;
-      app.uploads = [];
-      prototype.upload = function (name, chunks) {
-        app.uploads.push(name);
-        return Object.assign(upload.call(this, name, chunks), { is_finished: () => isDeleted });
-      };
-    }, state !== "under way");
-    for (const name of [first, second]) {
-      const tab = await open(name, { beside: page, offline });
-      await tab.evaluate(() => doc.edit.rate(1) ?? client.close());
-      await until(page, () => app.uploads.at(-1), name);
-    }
-    await gives(page, () => app.uploads, [first, second]);
+test("another tab's save of one document does not restart the upload of another", async () => {
+  const [first, second] = ["cards/first", "cards/second"];
+  const page = await open(newName("cards"), { offline });
+  await page.evaluate(() => {
+    const { prototype } = app.cards.CrdtDevice;
+    const { handle_read: handleRead } = prototype;
+    app.uploads = [];
+    prototype.handle_read = function (name, ...values) {
+      if (app.uploads.at(-1) !== name) app.uploads.push(name);
+      handleRead.call(this, name, ...values);
+    };
   });
-}
+  for (const name of [first, second]) {
+    const tab = await open(name, { beside: page, offline });
+    await tab.evaluate(() => doc.edit.rate(1) ?? client.close());
+    await until(page, () => app.uploads.at(-1), name);
+  }
+  await gives(page, () => app.uploads, [first, second]);
+});
 
 test("a tab gets a confirmation for a marked chunk whose edits it already has", async () => {
   const name = newName();
@@ -338,7 +352,7 @@ test("a tab gets a confirmation for a marked chunk whose edits it already has", 
   await append(page, "a");
   await until(page, () => app.store("unconfirmed", "count"), 0);
   await page.evaluate(async () => {
-    const [chunk] = await app.store("chunks", "getAll");
+    const [chunk] = await app.chunks();
     await app.store("chunks", "put", chunk, [doc.name, "other"]);
     await app.store("unconfirmed", "put", true, [doc.name, "other"]);
     new BroadcastChannel("crdt-client/user").postMessage(doc.name);
@@ -359,4 +373,51 @@ test("a copy that is forgotten while it is being opened does not return", async 
     return note.text();
   }, name);
   assert.equal(text, "");
+});
+
+test("localDocuments names open and closed copies, but no forgotten or unseen one", async () => {
+  const page = await open("notes/local-a", { token: "reader" });
+  await page.evaluate(async () => {
+    for (const name of ["notes/local-b", "notes/local-c"]) {
+      const note = await app.open(name);
+      await note.synced();
+      note.close();
+    }
+    await client.close();
+  });
+  await reload(page, "notes/local-unseen", { offline });
+  await page.evaluate(() => client.forget("notes/local-c"));
+  await gives(page, () => client.localDocuments(), ["notes/local-a", "notes/local-b"]);
+  await gives(page, () => app.store("chunks", "count", [0, "notes/local-c"]), 0);
+});
+
+test("the error for a copy from a newer program does not advise forget", async () => {
+  const page = await open(newName("cards"), { offline });
+  const message = await page.evaluate(async () => {
+    const newer = await client.document(app.documentType("NewerHeader"), "header");
+    newer.edit.pin();
+    await client.close();
+    const older = await app.connect({ wasm: app.cards });
+    const opening = older.document(app.documentType("Header"), "header");
+    return opening.catch((error) => `${error.code}: ${error.message}`);
+  });
+  assert.match(message, /^localCopy: .*a newer version of the program wrote this copy/);
+  assert.doesNotMatch(message, /forget/);
+});
+
+test("the status says whether the browser has granted persistent storage", async () => {
+  const name = newName();
+  const page = await open(name);
+  const request = async () => [await client.requestPersistence(), doc.status.persistent];
+  await gives(page, request, [false, false]);
+  const session = await page.context().newCDPSession(page);
+  const { browserContextId } = (await session.send("Target.getTargetInfo")).targetInfo;
+  const browser = await page.context().browser().newBrowserCDPSession();
+  const permissions = ["durableStorage"];
+  await browser.send("Browser.grantPermissions", { origin, browserContextId, permissions });
+  await gives(page, request, [true, true]);
+  await reload(page, name);
+  await gives(page, () => doc.status.persistent, true);
+  await reload(page, name, { storage: undefined });
+  await gives(page, request, [false, false]);
 });

@@ -27,8 +27,8 @@ export const cluster = new Cluster(scratch, origin, nodePorts);
 /** The uncaught and logged errors of the pages. A test fails if it leaves any. */
 export const errors = [];
 
-const args = ["--disable-gpu", "--no-proxy-server"];
-const [browser] = await Promise.all([chromium.launch({ executablePath, args }), cluster.start()]);
+export const launchOptions = { executablePath, args: ["--disable-gpu", "--no-proxy-server"] };
+const [browser] = await Promise.all([chromium.launch(launchOptions), cluster.start()]);
 const programs = [];
 let site;
 let names = 0;
@@ -38,8 +38,8 @@ after(async () => {
   rmSync(scratch, { recursive: true });
 });
 
-export async function serveSite(root = "tests/page") {
-  const alias = { "card-wasm": join(target, "web/card/card.js") };
+export async function serveSite(root = "tests/page", aliases = {}) {
+  const alias = { "card-wasm": join(target, "web/card/card.js"), ...aliases };
   site = await serve({ root, outDir: join(scratch, "site"), port, urls: cluster.urls, alias });
 }
 
@@ -85,14 +85,28 @@ export async function reload(page, name, options = {}) {
 
 /** Starts a Rust client. Its `append` returns the document once the cluster has stored the text. */
 export function rustDevice(name) {
-  const device = new Program("device", mkdtempSync(join(scratch, "rust-")), name, ...cluster.urls);
+  const device = new Program([
+    "device",
+    mkdtempSync(join(scratch, "rust-")),
+    name,
+    ...cluster.urls,
+  ]);
   programs.push(device);
-  const append = async (text) => {
-    device.child.stdin.write(`${JSON.stringify(text)}\n`);
+  const send = async (line) => {
+    device.child.stdin.write(`${line}\n`);
     return JSON.parse(await device.nextLine());
   };
-  return { append, kill: () => device.kill() };
+  return { send, append: (text) => send(JSON.stringify(text)), kill: () => device.kill() };
 }
+
+export const hasText = (page, text) => until(page, () => doc.text(), text);
+
+/** Appends to the text of `doc`, and returns the code of the error of saving that. */
+export const append = (page, text) =>
+  page.evaluate((it) => {
+    doc.splice("", doc.text().length, doc.text().length, it);
+    return app.codeOf(() => doc.savedLocally());
+  }, text);
 
 export async function eventually(read, expected) {
   const deadline = Date.now() + TIMEOUT_MS;

@@ -19,6 +19,9 @@ window.app = {
 
   /** Sets `client`, and opens `doc`. */
   async start(name, { offline, ...options }) {
+    // A test changes the access by setting `app.token`.
+    app.token = options.token;
+    options.token = () => app.token ?? "writer";
     const wasm = name.startsWith("cards/") ? cards : undefined;
     window.client = await this.connect({ wasm, ...options });
     if (offline) client.disconnect();
@@ -47,6 +50,9 @@ window.app = {
       return error instanceof crdt.CrdtError ? error.code : String(error);
     }
   },
+
+  /** Returns the stored chunks of all documents. */
+  chunks: () => app.store("chunks", "getAll", IDBKeyRange.lowerBound([""])),
 
   /** Calls a method of an object store, behind the back of the client. */
   async store(name, method, ...values) {

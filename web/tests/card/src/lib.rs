@@ -26,3 +26,22 @@ crdt_client::export_document!(Header {
         header.title().remove(..)?;
     }
 });
+
+/// A later release of `Header`.
+mod newer {
+    use crdt::{Crdt, Register, Text};
+
+    #[derive(Crdt)]
+    pub(crate) struct Header {
+        pub title: Text,
+        pub pin: Register<u8>,
+    }
+
+    type NewerHeader = Header;
+
+    crdt_client::export_document!(NewerHeader {
+        fn pin(header, place: Option<u8>) {
+            header.pin().set(place.unwrap_or(1));
+        }
+    });
+}
