@@ -1,0 +1,11 @@
+// The page of the other tests, whose `app.start` takes the option `released`.
+/* global NODE_URLS */
+
+import * as released from "released-client";
+import "../page/main.js";
+
+const { connect } = app;
+app.connect = (options) =>
+  options.released
+    ? released.Client.open({ urls: NODE_URLS, storage: "user", ...options })
+    : connect(options);

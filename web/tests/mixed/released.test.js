@@ -1,0 +1,100 @@
+// The package and the nodes of version 0.1.2 with the current ones. `web/run mixed` builds both.
+
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { chromium } from "playwright-core";
+import { target } from "../../scripts/cluster.js";
+import {
+  append,
+  cluster,
+  gives,
+  hasText,
+  launchOptions,
+  newName,
+  open,
+  origin,
+  reload,
+  scratch,
+  serveSite,
+  test,
+  until,
+} from "../support.js";
+
+const old = join(target, "web/released");
+await serveSite("tests/mixed", { "released-client": join(old, "web/dist/index.js") });
+
+const [released, offline] = [true, true];
+
+/** Checks edits, presence, a reader and the upload of a closed document, between both packages. */
+async function checkSync() {
+  for (const released of [true, false]) {
+    const [name, closed] = [newName(), newName()];
+    const page = await open(closed, { released, offline });
+    await gives(page, () => "refresh" in doc, !released);
+    await append(page, "jam");
+    await reload(page, name, { released });
+    const other = await open(name, { released: !released, token: "reader" });
+    await page.evaluate(() => doc.setPresence("A") ?? doc.splice("", 0, 0, "tea") ?? doc.stored());
+    const seen = () => [doc.text(), ...doc.presence.values(), doc.status.readOnly];
+    await until(other, seen, ["tea", "A", true]);
+    await until(page, () => client.unconfirmed(), []);
+    await reload(other, closed, { released: !released });
+    await hasText(other, "jam");
+  }
+}
+
+test("both packages sync through current nodes", checkSync);
+
+test("a profile of the released package opens with its unsent edits, and uploads them", async (context) => {
+  const [first, second] = [newName(), newName()];
+  const launch = async () => {
+    const profile = await chromium.launchPersistentContext(join(scratch, "profile"), launchOptions);
+    context.after(() => profile.close());
+    const page = await profile.newPage();
+    await page.goto(origin);
+    return page;
+  };
+  const before = await launch();
+  for (const name of [first, second]) {
+    await reload(before, name, { released, offline });
+    for (const text of ["tea", " and ", name]) await append(before, text);
+  }
+  await before.context().close();
+  const after = await launch();
+  await reload(after, first, { offline });
+  await gives(after, () => [doc.text(), doc.status.stored], [`tea and ${first}`, false]);
+  await gives(after, () => client.unconfirmed(), [first, second]);
+  await after.evaluate(() => client.reconnect());
+  await until(after, () => client.unconfirmed(), []);
+  for (const name of [first, second]) await hasText(await open(name), `tea and ${name}`);
+});
+
+test("tabs of both packages share a database that has the current package's records", async () => {
+  const name = newName();
+  const current = await open(name, { token: "reader" });
+  await until(current, () => app.store("chunks", "count", IDBKeyRange.upperBound([""])), 2);
+  const earlier = await open(name, { beside: current, released, offline });
+  await reload(current, name);
+  await current.evaluate(() => client.disconnect());
+  await append(earlier, "a");
+  await hasText(current, "a");
+  await append(current, "b");
+  await hasText(earlier, "ab");
+  await gives(earlier, () => client.unconfirmed(), [name]);
+  await current.close();
+  await reload(earlier, newName(), { released });
+  await hasText(await open(name), "ab");
+  await gives(earlier, () => indexedDB.databases(), [{ name: "crdt-client/user", version: 1 }]);
+});
+
+test("both packages sync through released nodes", async () => {
+  await cluster.kill();
+  for (const id of cluster.ids) rmSync(cluster.directoryOf(id), { recursive: true });
+  cluster.file = join(old, "notes");
+  await cluster.start();
+  await checkSync();
+  const page = await open(newName());
+  await page.evaluate(() => doc.splice("", 0, 0, "a") ?? doc.refresh());
+  assert.equal(await page.evaluate(() => app.store("chunks", "count", [1])), 0);
+});
