@@ -113,6 +113,15 @@ pub enum TlsError {
         /// The name of the authority that issued them.
         authority: String,
     },
+    /// A revocation list is older than the one in use, and would admit a revoked certificate.
+    #[error(
+        "the revocation list of the authority \"{authority}\" is older than the one in use, and \
+         lacks some of its entries; install the newest list"
+    )]
+    OutdatedRevocations {
+        /// The name of the authority that issued the list.
+        authority: String,
+    },
 }
 
 /// Returns the name that identifies a node in its certificate.
@@ -149,7 +158,10 @@ impl Trust<'_> {
 /// Checks whether the certificate of an established connection is still trusted after the CA
 /// certificate or the revocation list ([`Trust`]) has been reloaded.
 #[derive(Debug, Clone)]
-pub struct Verifier(Arc<dyn ClientCertVerifier>);
+pub struct Verifier {
+    of_clients: Arc<dyn ClientCertVerifier>,
+    revoked: Arc<[CertificateRevocationListDer<'static>]>,
+}
 
 impl Verifier {
     /// Loads the CA certificate and the revocation list.
@@ -157,8 +169,27 @@ impl Verifier {
     /// # Errors
     /// Fails if a file cannot be read or used.
     pub fn load(trust: Trust<'_>) -> Result<Self, TlsError> {
-        let verifier = trust.read()?.of_clients();
-        verifier.map(Self).map_err(unusable(trust.authority))
+        Self::new(&trust.read()?).map_err(unusable(trust.authority))
+    }
+
+    fn new(trusted: &Trusted) -> Result<Self, String> {
+        Ok(Self {
+            of_clients: trusted.of_clients()?,
+            revoked: trusted.revoked.as_slice().into(),
+        })
+    }
+
+    /// Checks that these settings can replace `current` without going back to an older revocation
+    /// list.
+    ///
+    /// # Errors
+    /// Fails if a list is older than the current one of the same authority, and lacks one of its
+    /// entries.
+    pub fn check_replaces(&self, current: &Self) -> Result<(), TlsError> {
+        match inspect::issuer_of_outdated_list(&self.revoked, &current.revoked) {
+            Some(authority) => Err(TlsError::OutdatedRevocations { authority }),
+            None => Ok(()),
+        }
     }
 
     /// Returns the reason why an incoming connection with this certificate chain would be rejected
@@ -168,7 +199,7 @@ impl Verifier {
             return Some("no certificate was presented".into());
         };
         let verified = self
-            .0
+            .of_clients
             .verify_client_cert(own, intermediates, UnixTime::now());
         verified.err().map(|error| error.to_string())
     }

@@ -1,8 +1,9 @@
 //! Reloads a node's certificates and revocation lists on SIGHUP.
 
-use replica_runtime::net::tls::{PeerTls, Trust, Verifier};
+use replica_runtime::net::tls::{PeerTls, TlsError, Trust, Verifier};
 use std::error::Error;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
 use crate::config::{ConfigArgs, Settings};
@@ -22,6 +23,41 @@ pub(super) struct Reloader {
     pub(super) node: AnyProcessNode,
     pub(super) peers: Option<PeerTls>,
     pub(super) clients: Option<watch::Sender<ClientTls>>,
+    pub(super) trusted: Mutex<Trusted>,
+}
+
+/// The authorities and revocation lists that the two ports use.
+pub(super) struct Trusted {
+    peers: Option<Verifier>,
+    clients: Option<Verifier>,
+}
+
+impl Trusted {
+    pub(super) fn load(settings: &Settings) -> Result<Self, TlsError> {
+        let load = |authority: &Option<PathBuf>, revoked: &Option<PathBuf>| {
+            let revoked = revoked.as_deref();
+            let trust = authority
+                .as_ref()
+                .map(|authority| Trust { authority, revoked });
+            trust.map(Verifier::load).transpose()
+        };
+        let tls = &settings.tls;
+        Ok(Self {
+            peers: load(&tls.peers.ca, &tls.peers.revoked)?,
+            clients: load(&tls.clients.ca, &tls.clients.revoked)?,
+        })
+    }
+
+    /// Takes over `new`, unless one of its revocation lists is outdated.
+    fn replace(&mut self, new: Self) -> Result<(), TlsError> {
+        for pair in [(&new.peers, &self.peers), (&new.clients, &self.clients)] {
+            if let (Some(new), Some(current)) = pair {
+                new.check_replaces(current)?;
+            }
+        }
+        *self = new;
+        Ok(())
+    }
 }
 
 impl Reloader {
@@ -52,10 +88,9 @@ impl Reloader {
         if (peers.is_some(), clients.is_some()) != (self.peers.is_some(), self.clients.is_some()) {
             return Err("turning TLS on or off needs a restart".into());
         }
-        let files = &settings.tls.clients;
-        let (authority, revoked) = (files.ca.as_deref(), files.revoked.as_deref());
-        let verifier = authority.map(|authority| Verifier::load(Trust { authority, revoked }));
-        let verifier = verifier.transpose()?;
+        let mut trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
+        trusted.replace(Trusted::load(&settings)?)?;
+        let verifier = trusted.clients.clone();
         if let (Some(old), Some(new)) = (&self.peers, peers) {
             old.replace(&new);
         }

@@ -11,7 +11,7 @@ use crate::backend::{Backend, NodeState};
 use crate::config::ClientOptions;
 use crate::model::password::Password;
 use crate::node::{AnyProcessNode, BeginError, NetworkOptions, ProcessStartError};
-use crate::program::reload::{Hangups, Origin, Reloader};
+use crate::program::reload::{Hangups, Origin, Reloader, Trusted};
 use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access, ClientTls};
 use crate::telemetry::logs::tell;
@@ -183,7 +183,9 @@ async fn run(
     let client_tls = access.tls.map(|acceptor| watch::channel(acceptor.into()));
     let (replace_tls, client_tls) = client_tls.unzip();
     if let Some(origin) = origin {
+        let trusted = Trusted::load(&origin.settings).map_err(std::io::Error::other)?;
         let reloader = Reloader {
+            trusted: trusted.into(),
             origin,
             node: node.clone(),
             peers: peer_tls,

@@ -23,16 +23,36 @@ pub(super) fn is_for_servers(chain: &[CertificateDer<'_>]) -> bool {
 /// Returns the issuer of a list whose revocations would be ignored. rustls consults only the first
 /// list that covers a certificate.
 pub(super) fn issuer_of_ignored_list(lists: &[CertificateRevocationListDer<'_>]) -> Option<String> {
-    let parsed = lists.iter().filter_map(|der| parse_x509_crl(der).ok());
-    let lists: Vec<_> = parsed.map(|(_, list)| list).collect();
+    let lists = parse(lists);
     lists.iter().enumerate().find_map(|(position, list)| {
         let first = lists[..position].iter().find(|first| covers(first, list))?;
         // A newer list may omit certificates that have expired.
-        let is_outdated =
-            (list.last_update(), list.crl_number()) < (first.last_update(), first.crl_number());
-        let is_ignored = !is_outdated && !serials(list).is_subset(&serials(first));
+        let is_ignored = !is_older(list, first) && !serials(list).is_subset(&serials(first));
         is_ignored.then(|| list.issuer().to_string())
     })
+}
+
+/// Returns the issuer of a list in `new` that is older than one in `current`, and lacks one of its
+/// revocations.
+pub(super) fn issuer_of_outdated_list(
+    new: &[CertificateRevocationListDer<'_>],
+    current: &[CertificateRevocationListDer<'_>],
+) -> Option<String> {
+    let new = parse(new);
+    parse(current).iter().find_map(|current| {
+        let list = new.iter().find(|list| covers(list, current))?;
+        let is_outdated = is_older(list, current) && !serials(current).is_subset(&serials(list));
+        is_outdated.then(|| list.issuer().to_string())
+    })
+}
+
+fn parse<'l>(lists: &'l [CertificateRevocationListDer<'_>]) -> Vec<CertificateRevocationList<'l>> {
+    let parsed = lists.iter().filter_map(|der| parse_x509_crl(der).ok());
+    parsed.map(|(_, list)| list).collect()
+}
+
+fn is_older(list: &CertificateRevocationList<'_>, other: &CertificateRevocationList<'_>) -> bool {
+    (list.last_update(), list.crl_number()) < (other.last_update(), other.crl_number())
 }
 
 /// Returns whether `first` applies to all certificates that `second` applies to.

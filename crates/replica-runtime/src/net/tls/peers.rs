@@ -53,7 +53,7 @@ impl PeerTls {
     }
 
     /// Makes this value and its clones use the certificates of `new`. [Check](Self::check) `new`
-    /// first.
+    /// first, and [check its revocation list](Verifier::check_replaces).
     ///
     /// New connections use the new certificates. An established connection is closed if the peer's
     /// certificate is no longer trusted, and otherwise stays open.
@@ -162,11 +162,11 @@ impl Loaded {
         key: PrivateKeyDer<'static>,
         certificate: &Path,
     ) -> Result<Self, String> {
-        let (of_clients, of_servers) = (Verifier(trusted.of_clients()?), trusted.of_servers()?);
+        let (of_clients, of_servers) = (Verifier::new(trusted)?, trusted.of_servers()?);
         let server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&version::TLS13])
             .and_then(|config| {
-                let config = config.with_client_cert_verifier(Arc::clone(&of_clients.0));
+                let config = config.with_client_cert_verifier(Arc::clone(&of_clients.of_clients));
                 config.with_single_cert(chain.to_vec(), key.clone_key())
             })
             .map_err(|error| error.to_string())?;

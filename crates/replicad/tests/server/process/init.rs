@@ -255,6 +255,21 @@ fn sighup_disconnects_only_the_clients_whose_certificate_is_revoked() {
 }
 
 #[test]
+fn sighup_refuses_a_revocation_list_that_is_older_than_the_one_in_use() {
+    let cluster = Cluster::start();
+    cluster.copy("node-1/revoked.pem", "older.pem");
+    cluster.done("cert revoke --ca replicad-cluster/ca replicad-cluster/node-3/node-3.pem");
+    cluster.copy("ca/revoked.pem", "node-1/revoked.pem");
+    cluster.reload(1, RELOADED);
+    cluster.copy("older.pem", "node-1/revoked.pem");
+    for _ in 0..2 {
+        cluster.reload(1, "is older than the one in use");
+    }
+    cluster.copy("ca/revoked.pem", "node-1/revoked.pem");
+    cluster.reload(1, RELOADED);
+}
+
+#[test]
 fn completions_and_manual_pages_cover_the_subcommands() {
     for shell in ["bash", "zsh", "fish"] {
         let script = String::from_utf8(run(&["completions", shell]).stdout).expect("text");
