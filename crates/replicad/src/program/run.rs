@@ -129,8 +129,11 @@ async fn serve_until_stopped(options: RunOptions, page: PageOptions) -> Result<(
         ));
     }
     if let Some(listener) = page {
-        let (watched, page) = (None, Some(cluster.page()));
-        servers.spawn(serve_routes(listener, Routes { watched, page }, shutdown));
+        let routes = Routes {
+            page: Some(cluster.page()),
+            ..Routes::default()
+        };
+        servers.spawn(serve_routes(listener, routes, shutdown));
     }
     wait_for_signal().await?;
     tell("stopping: finishing what has been started");

@@ -199,6 +199,7 @@ async fn run(
         let routes = Routes {
             watched: Some(Arc::new(node.clone())),
             page: Some(node.page()),
+            address: metrics,
         };
         tokio::spawn(serve_routes(watchers, routes, unwatched));
     }

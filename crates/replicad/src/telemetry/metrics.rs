@@ -3,6 +3,7 @@
 //! `docs/server/monitoring.md` lists every metric, and a test compares the two.
 
 mod endpoint;
+mod rebinding;
 mod requests;
 
 pub(crate) use endpoint::{Routes, serve_routes};

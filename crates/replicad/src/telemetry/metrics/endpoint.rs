@@ -9,6 +9,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::{self, JoinHandle};
 use tokio::time;
 
+use super::rebinding;
 use crate::model::BoxFuture;
 use crate::telemetry::page::{Page, SECURITY_POLICY};
 
@@ -52,9 +54,12 @@ pub trait Watched: Send + Sync + 'static {
 }
 
 /// What a port serves.
+#[derive(Default)]
 pub(crate) struct Routes {
     pub(crate) watched: Option<Arc<dyn Watched>>,
     pub(crate) page: Option<Page>,
+    /// The configured `host:port`. Browsers may use its host name.
+    pub(crate) address: Option<String>,
 }
 
 /// Serves `/metrics`, `/health` and `/ready` until `shutdown` holds `true` or its sender is gone.
@@ -63,8 +68,11 @@ pub async fn serve(
     watched: Arc<dyn Watched>,
     shutdown: watch::Receiver<bool>,
 ) {
-    let (watched, page) = (Some(watched), None);
-    serve_routes(listener, Routes { watched, page }, shutdown).await;
+    let routes = Routes {
+        watched: Some(watched),
+        ..Routes::default()
+    };
+    serve_routes(listener, routes, shutdown).await;
 }
 
 /// Serves `routes` like [`serve`].
@@ -124,10 +132,13 @@ impl Drop for Connection {
 }
 
 async fn converse(stream: TcpStream, routes: Arc<Routes>, has_asked: Arc<AtomicBool>) {
+    let Ok(local) = stream.local_addr() else {
+        return;
+    };
     let service = service_fn(move |request| {
         has_asked.store(true, Relaxed);
         let routes = Arc::clone(&routes);
-        async move { Ok::<_, Infallible>(answer(&request, &routes).await) }
+        async move { Ok::<_, Infallible>(answer(&request, local, &routes).await) }
     });
     let served = http1::Builder::new()
         .max_buf_size(MAX_HEAD_BYTES)
@@ -138,12 +149,20 @@ async fn converse(stream: TcpStream, routes: Arc<Routes>, has_asked: Arc<AtomicB
     }
 }
 
-async fn answer(request: &Request<Incoming>, routes: &Routes) -> Response<Full<Bytes>> {
+async fn answer(
+    request: &Request<Incoming>,
+    local: SocketAddr,
+    routes: &Routes,
+) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let text = "only GET is supported\n".to_owned();
         return response(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
+    }
+    if rebinding::is_suspected(request, local, routes.address.as_deref()) {
+        let text = "on loopback, use localhost, an IP address or the host name in metrics.listen\n";
+        return response(StatusCode::FORBIDDEN, TEXT, text);
     }
     let verdict = |found: Result<(), String>, well: &str| match found {
         Ok(()) => response(StatusCode::OK, TEXT, format!("{well}\n")),
@@ -235,6 +254,47 @@ mod tests {
             let first = answer.lines().next().expect("a line");
             assert!(first.contains(status), "{request:?}: {first}");
             assert!(answer.ends_with(body), "{request:?}: {answer}");
+        }
+    }
+
+    #[tokio::test]
+    async fn page_under_a_foreign_name_is_refused_but_scrapers_and_proxies_are_served() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let (_stop, shutdown) = watch::channel(false);
+        let routes = Routes {
+            watched: Some(Arc::new(Draining)),
+            page: Some(Page::new(|| Box::pin(async { "{}".to_owned() }))),
+            address: Some(format!("db1:{}", address.port())),
+        };
+        tokio::spawn(serve_routes(listener, routes, shutdown));
+        const BROWSER: &str = "connection: keep-alive\r\naccept-language: en\r\n";
+        for (path, host, headers, status) in [
+            ("/overview.json", "other.test:#", BROWSER, "403"),
+            ("/overview.json", "other.test:#", "", "403"),
+            ("/", "localhost.other.test:#", BROWSER, "403"),
+            ("/metrics", "other.test:#", BROWSER, "403"),
+            // A script can set this header.
+            ("/", "other.test:#", "x-forwarded-for: 127.0.0.1\r\n", "403"),
+            ("/", "localhost:#", BROWSER, "200"),
+            ("/", "node-1.localhost:#", BROWSER, "200"),
+            ("/", "127.0.0.1:#", BROWSER, "200"),
+            ("/", "[::1]:#", BROWSER, "200"),
+            ("/", "DB1:#", BROWSER, "200"),
+            ("/metrics", "other.test:#", "", "200"),
+            ("/health", "other.test:#", BROWSER, "200"),
+            ("/", "proxy.test", BROWSER, "200"),
+            ("/", "proxy.test:1", BROWSER, "200"),
+            ("/", "proxy.test:#", "via: 1.1 proxy\r\n", "200"),
+            ("/", "proxy.test:#", "connection: close\r\n", "200"),
+        ] {
+            let host = host.replace('#', &address.port().to_string());
+            let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n{headers}\r\n");
+            let mut stream = TcpStream::connect(address).await.expect("connected");
+            stream.write_all(request.as_bytes()).await.expect("sent");
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).await.expect("text");
+            assert_eq!(answer.split(' ').nth(1), Some(status), "{request}");
         }
     }
 
