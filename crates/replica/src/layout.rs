@@ -141,6 +141,17 @@ impl Quorums {
     pub(crate) fn settling(self) -> usize {
         self.write.max(self.replication_factor / 2 + 1) as usize
     }
+
+    /// Returns how many replicas must seal an epoch if only `live` of them are not declared dead.
+    ///
+    /// If the live replicas are too few for a write quorum, all of them suffice, provided that they
+    /// are a majority. They then have every acknowledged write, and the dead replicas are too few
+    /// to acknowledge a write or to be the sources of a recovery.
+    pub(crate) fn sealing_among(self, live: usize) -> usize {
+        let majority = self.replication_factor as usize / 2 + 1;
+        let sufficient = live.max(majority).max(self.meeting_writes());
+        self.sealing().min(sufficient)
+    }
 }
 
 impl Layout {

@@ -245,12 +245,21 @@ impl Layout {
         }
         let mut at_risk = BTreeSet::<PartitionId>::new();
         let mut remaining = BTreeSet::new();
+        let mut dead_can_serve = false;
+        let mut sealing = |set: &ReplicaSet| {
+            let seals = set.quorums().sealing_among(live(set) as usize);
+            dead_can_serve |= seals < set.quorums().sealing();
+            seals as u32
+        };
         for (partition, assignment) in self.assignments_mut() {
             remaining.extend(assignment.target().nodes().filter(|n| dead.contains(n)));
             let (serving, quorums) = (live(&assignment.set), assignment.set.quorums());
+            if let Phase::Switched { former, seals } = &mut assignment.phase {
+                *seals = sealing(former).min(*seals);
+            }
             let (live, needed) = match &mut assignment.phase {
                 Phase::Settled => continue,
-                Phase::Copying { .. } => (serving, quorums.sealing() as u32),
+                Phase::Copying { .. } => (serving, sealing(&assignment.set)),
                 Phase::Switched { former, seals } if live(former) < *seals => {
                     (live(former), std::mem::replace(seals, live(former)))
                 }
@@ -270,6 +279,9 @@ impl Layout {
         self.accepts_loss |= change.accepts_loss;
         let mut warnings: Vec<Warning> = dead.into_iter().map(Warning::DeadNode).collect();
         warnings.extend(remaining.into_iter().map(Warning::DeadNodeRemains));
+        if dead_can_serve {
+            warnings.push(Warning::DeadNodesMustStayDown);
+        }
         if !at_risk.is_empty() {
             let partitions = at_risk.len() as u32;
             warnings.push(Warning::AcknowledgedWritesAtRisk { partitions });
@@ -290,7 +302,7 @@ impl Layout {
 
 impl Assignment {
     /// Returns the replicas that the partition has once its change is complete.
-    pub(super) fn target(&self) -> &ReplicaSet {
+    pub(crate) fn target(&self) -> &ReplicaSet {
         self.next().unwrap_or(&self.set)
     }
 

@@ -185,7 +185,8 @@ impl<R: Reports> Progress<'_, R> {
     /// Switches once every newcomer has its copy, and enough nodes of both replica sets report.
     fn switch(&self, next: &ReplicaSet) -> Step {
         let (current, mut set) = (&self.assignment.set, next.clone());
-        let seals = self.attainable(current, current.quorums().sealing());
+        let seals = current.quorums().sealing_among(self.live(current));
+        let seals = self.attainable(current, seals);
         let (mut waits, mut ready) = (Vec::new(), 0);
         for seat in &mut set.seats {
             match self.state(seat) {
@@ -264,11 +265,15 @@ impl<R: Reports> Progress<'_, R> {
 
     /// Returns `needed`, or the number of live nodes in `set` if the operator has accepted loss.
     fn attainable(&self, set: &ReplicaSet, needed: usize) -> usize {
-        let live = set.nodes().filter(|node| !self.layout.is_dead(*node));
-        match self.layout.accepts_loss {
-            true => needed.min(live.count()),
-            false => needed,
+        if self.layout.accepts_loss {
+            return needed.min(self.live(set));
         }
+        needed
+    }
+
+    fn live(&self, set: &ReplicaSet) -> usize {
+        let live = set.nodes().filter(|node| !self.layout.is_dead(*node));
+        live.count()
     }
 
     /// Returns the report about `seat`, unless it is about another epoch or an earlier seat.

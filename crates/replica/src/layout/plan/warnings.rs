@@ -42,6 +42,9 @@ pub enum Warning {
         /// The number of partitions with too few live replicas.
         partitions: u32,
     },
+    /// The dead nodes can be a read quorum. If they still run, they return old data at level
+    /// `Quorum` until they learn of the change.
+    DeadNodesMustStayDown,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -149,6 +152,10 @@ impl fmt::Display for Warning {
                 f,
                 "acknowledged writes may be lost in {partitions} of the partitions, because too \
                  few of their replicas are alive"
+            ),
+            Self::DeadNodesMustStayDown => f.write_str(
+                "the dead nodes can be a read quorum; make sure that they are stopped, or their \
+                 clients may read old data at level Quorum",
             ),
         }
     }

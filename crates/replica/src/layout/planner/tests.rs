@@ -282,6 +282,43 @@ fn dead_nodes_need_accepted_loss_below_the_sealing_quorum() {
     assert_eq!(refused, PlanError::NoLayoutMajority { live, replicas });
 }
 
+/// Returns a layout in which every node is a replica of the only partition.
+fn with_write_quorum(nodes: u32, write_quorum: u32) -> Layout {
+    Layout::first(&Config {
+        write_quorum,
+        read_quorum: nodes - write_quorum + 1,
+        ..Config::new(NodeId(1), nodes)
+    })
+}
+
+#[test]
+fn live_majority_that_has_every_write_needs_no_accepted_loss() {
+    for (nodes, write_quorum, dead) in [(3, 3, 1), (4, 4, 1), (5, 4, 2), (5, 5, 2)] {
+        let replace = |change: Change, node| change.replace(node, node + nodes).dead(node);
+        let change = (1..=dead).fold(Change::new(), replace);
+        let planned = plan(&with_write_quorum(nodes, write_quorum), change);
+        assert!(!planned.layout().accepts_loss);
+        assert!(planned.warnings().contains(&Warning::DeadNodesMustStayDown));
+    }
+}
+
+#[test]
+fn dead_replicas_that_could_be_the_sources_of_a_recovery_need_accepted_loss() {
+    let layout = first(3, 2, 4);
+    assert_eq!(layout.quorums().write, 2);
+    let refused = refusal(&layout, Change::new().dead(1));
+    assert!(matches!(refused, PlanError::WouldLoseWrites { .. }));
+}
+
+#[test]
+fn leaver_that_dies_after_the_switch_is_not_awaited_if_the_others_have_every_write() {
+    let running = plan(&with_write_quorum(3, 3), Change::new().replace(2, 4)).next;
+    let next = plan(&step(&running, |_| true), Change::new().dead(2)).next;
+    assert!(!next.accepts_loss);
+    let phase = &next.partitions[0].phase;
+    assert!(matches!(phase, Phase::Switched { seals: 2, .. }));
+}
+
 #[test]
 fn cancel_before_any_switch_restores_the_replicas_and_the_quorums() {
     let layout = first(4, 3, 8);

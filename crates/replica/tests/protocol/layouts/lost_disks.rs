@@ -3,7 +3,7 @@
 use replica::layout::Change;
 use replica::{Config, Level, NodeId, Request};
 
-use crate::layouts::world::{EVERYONE, NEWS, SYNC, World, put, to_abd};
+use crate::layouts::world::{EVERYONE, NEWS, REQUESTS, SYNC, World, put, to_abd};
 
 /// Prepares `change`, and then completes a write that only `holders` have.
 fn written(members: u32, change: &Change, holders: &str) -> World {
@@ -98,4 +98,43 @@ fn empty_replicas_that_can_recover_from_each_other_do_not_seal_an_epoch() {
         assert!(world.serves(name), "{name} has forgotten the switch");
     }
     assert!(!world.serves('A'), "the old epoch still answers reads");
+}
+
+/// Completes a write on all three replicas, and starts to replace B, which is declared dead.
+fn write_all_without_b() -> World {
+    let mut world = World::before_upgrade(Config {
+        write_quorum: 3,
+        read_quorum: 1,
+        ..Config::new(NodeId(1), 3)
+    });
+    world.upgrade();
+    let write = Request::new(put("value"), Level::Quorum);
+    world.complete("ABC", write).expect("all replicas serve");
+    world.prepare("ACD", &Change::new().replace(2, 4).dead(2));
+    world
+}
+
+#[test]
+fn dead_replica_of_a_write_all_partition_is_replaced_without_accepted_loss() {
+    let mut world = write_all_without_b();
+    world.kill('B');
+    world.finish("ACD");
+    world.assert_holds(Some("value"));
+    let write = Request::new(put("next"), Level::Quorum);
+    world
+        .complete("DAC", write)
+        .expect("the new replicas serve");
+    world.assert_holds(Some("next"));
+}
+
+#[test]
+fn isolated_replica_that_was_declared_dead_cannot_revive_a_write_all_epoch() {
+    let mut world = write_all_without_b();
+    world.finish("ACD");
+    world.wipe('A');
+    world.wipe('C');
+    let write = world.put('B', "old epoch", Level::Quorum);
+    world.pass(10_000, "ABC", SYNC | REQUESTS);
+    assert!(!world.serves('A') && !world.serves('C'));
+    assert!(!matches!(world.answer(write), Some(Ok(_))));
 }
