@@ -2,7 +2,9 @@
 //!
 //! A data loss or a plan is skipped unless every current, next and former replica set keeps one
 //! replica of each write quorum, and the sources of a recovery. During a change, each set must also
-//! keep `max(W, K - W + 1)` replicas. The layout's own partition and undecided plans count too.
+//! keep `max(W, K - W + 1)` replicas. In a shipped run, a majority can stand in for `W` if the
+//! other replicas are destroyed, and the change declares them dead. The layout's own partition and
+//! undecided plans count too.
 //!
 //! Only members are replaced by another machine. At layout 0, a failed commit of the layout also
 //! fails the other batches of that input.
@@ -13,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Player;
 use crate::api::{Config, NodeId, PartitionId, RequestId};
-use crate::layout::{ApplyError, Layout, Plan, Quorums};
+use crate::layout::{ApplyError, Plan, Quorums};
 use crate::protocol::State;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
@@ -239,11 +241,25 @@ impl<P: Simulated> Player<P> {
         let will_change = !pending.is_empty() || latest.members().any(|(node, _)| is_dead(node));
         let planned = pending.iter().map(|proposal| proposal.plan.layout());
         let layouts = planned.chain([&**latest]);
-        layouts.flat_map(Layout::assignments).all(|(partition, a)| {
-            let is_changing = will_change || latest.is_changing();
+        let is_gone =
+            |node| self.simulation.is_destroyed(node) || loss == Some((node, Loss::Machine));
+        let is_changing = will_change || latest.is_changing();
+        let mut assignments = layouts.flat_map(|it| it.assignments().map(move |a| (it, a)));
+        assignments.all(|(layout, (partition, a))| {
             a.other_set().into_iter().chain([&a.set]).all(|set| {
-                let lost = set.nodes().filter(|node| is_lost(*node, partition));
-                lost.count() <= tolerated(set.quorums(), is_changing)
+                let lost = || set.nodes().filter(|node| is_lost(*node, partition));
+                let is_written_off = |node| {
+                    let is_replaced = layout.is_dead(node) && !a.target().contains(node);
+                    is_gone(node) && (a.is_settled() || is_replaced)
+                };
+                let live = set.seats.len() - lost().count();
+                let can_seal = live
+                    >= set
+                        .quorums()
+                        .sealing_among(live)
+                        .max(set.seats.len() / 2 + 1);
+                lost().count() <= tolerated(set.quorums(), is_changing)
+                    || (self.schedule.shipped && can_seal && lost().all(is_written_off))
             })
         })
     }
