@@ -7,6 +7,7 @@ mod changes;
 pub(crate) mod documents;
 mod engine;
 mod error;
+mod horizon;
 mod identity;
 mod layouts;
 mod machine;
@@ -183,7 +184,7 @@ impl<V: Value> Node<V> {
 
     /// Makes this node reject writes with a timestamp at or below `horizon`, in a cluster with
     /// [caller-supplied timestamps](replica::ClockKind::Caller). Once all replicas have done so, they
-    /// remove the tombstones up to it.
+    /// remove the tombstones up to it. [`Builder::purge_tombstones_after`] does this periodically.
     ///
     /// # Errors
     /// Fails if the node is not running.

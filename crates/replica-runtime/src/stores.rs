@@ -20,9 +20,11 @@ mod sibling;
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::{Command, Floor, Level, Lww, LwwWrite, MultiValue};
+use replica::{Command, Floor, Level, Lww, LwwWrite, MultiValue, Policy as _, RequestError};
+use std::sync::Arc;
 
 use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
+use crate::system::unix_ms;
 
 /// The majority store: a last-writer-wins store of strings that keeps every key on every node. It
 /// uses Lamport clocks, and requests run at level `Quorum`.
@@ -38,6 +40,9 @@ pub struct Majority;
 ///
 /// For the read-optimised mode, [set](Builder::configure) `write_quorum` to K and `read_quorum`
 /// to 1. Requests then run at level `Quorum`, so one replica serves a read.
+///
+/// A caller without timestamps of its own can use [`Node::timestamp`]. The store keeps its
+/// tombstones unless you set [`Builder::purge_tombstones_after`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Timestamped;
@@ -121,8 +126,28 @@ impl Node<Majority> {
 impl Node<Timestamped> {
     /// Reads the value with the highest timestamp among the reachable nodes.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<String>> {
-        self.read_cell(key, |cell| text(cell.value()))
-            .level(self.level())
+        let engine = Arc::clone(&self.engine);
+        let read = self.read_cell(key, move |cell| {
+            let time = Lww::time_of(&cell).unwrap_or_default();
+            let _too_far_ahead = engine.clock.observe(time, unix_ms());
+            text(cell.value())
+        });
+        read.level(self.level())
+    }
+
+    /// Generates a timestamp from this node's [hybrid logical clock](crdt::HybridClock).
+    ///
+    /// No other node generates the same timestamp. It exceeds those that this node has generated or
+    /// [read](Self::get) since it started, even if the wall clock steps back. The clock ignores a
+    /// timestamp that is more than a minute ahead. Beyond that, the wall clocks decide the order.
+    ///
+    /// # Errors
+    /// Fails if the wall clock shows the year 2159 or later.
+    pub fn timestamp(&self) -> Result<u64, Error> {
+        let may_take_effect = false;
+        let time = self.engine.clock.tick(unix_ms());
+        let time = time.map_err(|_| RequestError::ClockExhausted { may_take_effect })?;
+        Ok(time.0)
     }
 
     /// Writes the value of a key. Succeeds once a write quorum of nodes holds this write or a newer

@@ -6,6 +6,7 @@ mod starting;
 use replica::{Config, NodeId, Storage};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
 use super::place::Place;
@@ -45,6 +46,7 @@ pub struct Builder {
     configure: Vec<Configure>,
     value_name: Option<String>,
     drops_unknown_fields: bool,
+    tombstone_age: Option<Duration>,
 }
 
 /// Where a node gets its invitation to a running cluster.
@@ -73,6 +75,7 @@ impl Builder {
             configure: Vec::new(),
             value_name: None,
             drops_unknown_fields: false,
+            tombstone_age: None,
         }
     }
 
@@ -233,6 +236,22 @@ impl Builder {
     /// hybrid logical clock by default.
     pub fn configure(mut self, change: impl FnOnce(&mut Config) + Send + 'static) -> Self {
         self.configure.push(Box::new(change));
+        self
+    }
+
+    /// Makes a store with caller-supplied timestamps purge the tombstones that are older than
+    /// `age`. Set it on every node. By default such a store keeps its tombstones, and other stores
+    /// purge theirs without a setting.
+    ///
+    /// The timestamps must come from [`Node::timestamp`](super::Node::timestamp) or another
+    /// [`HybridClock`](crdt::HybridClock). Smaller ones, such as Unix times, count as old at once.
+    ///
+    /// Deleted data never reappears, because a node first [rejects](super::Node::raise_horizon) all
+    /// writes up to the tombstone's timestamp, on any key. Choose an `age` above the longest delay
+    /// of a write plus the clock skew. A replica that is down delays the purge until it returns.
+    #[doc(alias = "gc", alias = "retention")]
+    pub const fn purge_tombstones_after(mut self, age: Duration) -> Self {
+        self.tombstone_age = Some(age);
         self
     }
 

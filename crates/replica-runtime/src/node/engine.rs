@@ -1,5 +1,6 @@
 //! The state that all handles of a node share, and the execution of one protocol request.
 
+use crdt::clock::SharedHybridClock;
 use replica::{Command, Config, Level, Outcome, Policy, Request, RequestError};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,6 +27,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Engine<P: Policy> {
     /// The builder's settings. Only the service knows the final number of partitions.
     pub(crate) config: Config,
+    /// Generates timestamps for the application, in a store that takes them from its callers.
+    pub(crate) clock: SharedHybridClock,
     pub(crate) drops_unknown_fields: bool,
     pub(crate) runtime: Handle,
     pub(crate) writers: Writers,

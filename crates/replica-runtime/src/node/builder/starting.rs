@@ -1,5 +1,7 @@
 //! Starts a node from its settings.
 
+use crdt::HybridClock;
+use crdt::clock::SharedHybridClock;
 use replica::liveness::{PhiAccrual, PhiConfig};
 use replica::{ClockKind, Config, Gossip, MAX_NODES, NodeId, Policy};
 use std::io;
@@ -18,7 +20,7 @@ use crate::node::identity::{Identity, without_paths};
 use crate::node::place::{Opened, Place};
 use crate::node::service::NodeService;
 use crate::node::writers::Writers;
-use crate::node::{Engine, Node, StartError, Value};
+use crate::node::{Engine, Node, StartError, Value, horizon};
 
 /// How far a hybrid timestamp may be ahead of a node's clock, in milliseconds.
 const DRIFT_BOUND_MS: u64 = 60_000;
@@ -66,7 +68,12 @@ impl Builder {
         let detector = PhiAccrual::new(PhiConfig::default())
             .ok()
             .filter(|_| self.transport.is_none());
+        let clock = HybridClock::new(self.node.0 as u16, DRIFT_BOUND_MS)
+            .map_err(|_| JoinError::InvalidId(self.node))?;
+        let is_timestamped = config.clock == ClockKind::Caller;
+        let tombstone_age = self.tombstone_age.filter(|_| is_timestamped);
         let engine = Engine {
+            clock: SharedHybridClock::new(clock),
             host: Host::new(self.node, peers, detector, home, service.clone()),
             writers: Writers::new(config.placement()),
             drops_unknown_fields: self.drops_unknown_fields,
@@ -85,6 +92,10 @@ impl Builder {
             // Releases the directory and the port before the caller tries again.
             node.shutdown().await;
             return Err(error);
+        }
+        if let Some(age) = tombstone_age {
+            let engine = Arc::downgrade(&node.engine);
+            tokio::spawn(horizon::purge_periodically(engine, age));
         }
         Ok(node)
     }

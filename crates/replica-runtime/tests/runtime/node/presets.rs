@@ -1,12 +1,13 @@
 //! The value types of the five stores, with their default settings.
 
+use crdt::{HybridClock, Timestamp};
 use replica_runtime::stores::{Causal, Gossip, Majority, Sibling, Timestamped};
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Error, Level, RequestError};
+use replica_runtime::{Error, Level, Node, RequestError};
 use std::time::Duration;
 
 use crate::node::{
-    TestResult, on_disk, patient, restart_all_but_node_3, text, until, until_reaches,
+    HOUR, TestResult, on_disk, patient, restart_all_but_node_3, text, until, until_reaches,
 };
 
 const MIB: usize = 1 << 20;
@@ -54,6 +55,75 @@ async fn timestamped_store_serves_every_key_while_a_majority_of_all_nodes_is_up(
     until(async || copies().sum::<usize>() == 3 * 12).await;
     cluster.node(4).delete([0], 8).await?;
     until(async || cluster.node(5).get([0]).await == Ok(None)).await;
+    cluster.shutdown().await;
+    Ok(())
+}
+
+/// Returns the timestamp of another generator, whose clock is `offset_ms` ahead of `now`.
+fn shifted(now: u64, offset_ms: i64) -> u64 {
+    let unix_ms = HybridClock::unix_ms(Timestamp(now)).saturating_add_signed(offset_ms);
+    let mut clock = HybridClock::new(99, 0).expect("a valid slot");
+    clock.tick(unix_ms).expect("before 2159").0
+}
+
+/// B9.
+#[tokio::test]
+async fn generated_timestamps_are_unique_and_exceed_what_the_node_has_read() -> TestResult {
+    let cluster = Cluster::<Timestamped>::start_with(2, patient).await;
+    let mut all = std::collections::BTreeSet::new();
+    let mut last = [0; 2];
+    for _ in 0..1_000 {
+        for (node, last) in cluster.nodes().zip(&mut last) {
+            let next = node.timestamp()?;
+            assert!(next > *last && all.insert(next));
+            *last = next;
+        }
+    }
+    for (offset_ms, is_followed) in [(59_000, true), (86_400_000, false)] {
+        let ahead = shifted(last[0], offset_ms);
+        cluster.node(1).delete("k", ahead).await?;
+        cluster.node(2).get("k").await?;
+        assert_eq!(cluster.node(2).timestamp()? > ahead, is_followed);
+    }
+    Ok(())
+}
+
+/// B10.
+#[tokio::test]
+async fn periodic_purge_waits_for_every_replica_and_restores_no_deleted_value() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let on_disk = on_disk(directory.path());
+    let mut cluster = Cluster::<Timestamped>::start_with(3, move |id, builder| {
+        let builder = on_disk(id, builder).replication_factor(3).partitions(1);
+        builder.purge_tombstones_after(Duration::from_millis(100))
+    })
+    .await;
+    let node = cluster.node(1).clone();
+    let written = node.timestamp()?;
+    node.put("k", "old", written).level(Level::All).await?;
+    cluster.stop(3).await;
+    node.delete("k", node.timestamp()?).await?;
+    let young = shifted(written, HOUR.as_millis() as i64);
+    node.delete("young", young).await?;
+    let is_rejected = async |node: &Node<Timestamped>| {
+        let late = node.put("k", "old", written).await;
+        matches!(
+            late,
+            Err(Error::Request(RequestError::TimestampBelowHorizon { .. }))
+        )
+    };
+    until(async || is_rejected(&node).await && is_rejected(cluster.node(2)).await).await;
+    assert_eq!(node.status().tombstones, 2, "node 3 still has the value");
+
+    cluster.restart(3).await;
+    let counts = |node: &Node<Timestamped>| (node.status().keys, node.status().tombstones);
+    until(async || cluster.nodes().all(|node| counts(node) == (0, 1))).await;
+    for node in cluster.nodes() {
+        assert!(is_rejected(node).await);
+        assert_eq!(node.get("k").level(Level::All).await?, None);
+    }
+    node.put("k", "new", node.timestamp()?).await?;
+    assert_eq!(node.get("k").await?, Some(text("new")));
     cluster.shutdown().await;
     Ok(())
 }
