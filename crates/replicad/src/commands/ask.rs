@@ -1,5 +1,6 @@
 //! Submits requests for a connection, at its level and with its session's causal dependencies.
 
+pub(super) mod absence;
 pub(super) mod records;
 pub(super) mod steps;
 
@@ -97,7 +98,7 @@ impl Asker {
     }
 
     /// Creates a probe for the record of `key` that honours the connection's session.
-    fn probe(&self, key: &[u8]) -> RecordProbe {
+    pub(super) fn probe(&self, key: &[u8]) -> RecordProbe {
         let floor = |guarantees| lock(guarantees).session.floor(Space::Types, key, false);
         RecordProbe::after(self.guarantees.as_ref().map(floor).unwrap_or_default())
     }
@@ -292,8 +293,13 @@ impl Asked {
 
     /// Awaits the values of a string.
     pub(super) async fn values(self) -> Result<Vec<Bytes>, Reply> {
+        Ok(self.values_and_seen().await?.0)
+    }
+
+    /// Awaits the values of a string, and the writes that the read observed.
+    pub(super) async fn values_and_seen(self) -> Result<(Vec<Bytes>, Floor), Reply> {
         match self.answer().await? {
-            StoreAnswer::Values { values, .. } => Ok(values),
+            StoreAnswer::Values { values, seen, .. } => Ok((values, seen)),
             other => Err(unexpected(&other)),
         }
     }

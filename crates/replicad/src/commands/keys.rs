@@ -8,6 +8,7 @@ use replica::Floor;
 use replica::policies::register::Step;
 use std::collections::BTreeSet;
 
+use super::ask::absence::Repeats;
 use super::ask::records::{Age, RecordRead, remove_hidden};
 use super::ask::{Ahead, Asked, Asker};
 use super::errors::{Writes, check_delete};
@@ -110,21 +111,28 @@ impl KeyRead {
         }
     }
 
-    pub(super) async fn found(self, asker: &Asker) -> Result<Found, Reply> {
-        let strings = self.strings.answer().await?;
-        let (record, types) = self.record.summary(asker, &self.key).await?;
-        let string = match &strings {
-            StoreAnswer::Values { values, .. } => !values.is_empty(),
-            _ => has_string(asker, &self.key).await?,
-        };
-        Ok(Found {
-            kinds: Kinds {
-                string,
-                ..record.kinds
-            },
-            strings: strings.seen().clone(),
-            types,
-        })
+    pub(super) async fn found(mut self, asker: &Asker) -> Result<Found, Reply> {
+        let mut repeats = Repeats::default();
+        loop {
+            let (key, strings) = (self.key, self.strings.answer().await?);
+            let is_snapshot = self.record.is_ruled_out();
+            let (record, types) = self.record.summary(asker, &key).await?;
+            let mut kinds = record.kinds;
+            kinds.string = match &strings {
+                StoreAnswer::Values { values, .. } => !values.is_empty(),
+                _ => has_string(asker, &key).await?,
+            };
+            let strings = strings.seen().clone();
+            let is_doubtful = kinds.is_empty() && !is_snapshot;
+            if !is_doubtful || !repeats.is_needed(asker, &key, strings.time).await? {
+                return Ok(Found {
+                    kinds,
+                    strings,
+                    types,
+                });
+            }
+            self = Self::start(asker, &key);
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use replica::policies::register::{Expiry, Step};
 use replica::{Level, RequestError};
 
+use super::ask::absence::Repeats;
 use super::ask::records::{Age, RecordRead};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_put, reply_too_large, request_error, siblings, wrong_type};
@@ -161,18 +162,25 @@ impl TextRead {
         }
     }
 
-    pub(super) async fn text(self) -> Result<Text, Reply> {
-        if let Some(text) = Text::of_values(self.strings.values().await?) {
-            return Ok(text);
-        }
-        let (asker, key) = (&self.asker, &self.key);
-        let record = self.record.unwrap_or_else(|| RecordRead::start(asker, key));
-        let (record, _) = record.summary(asker, key).await?;
-        match record.counter {
-            Some(_) if self.asker.level == Level::Linearizable => {
-                Err(request_error(&RequestError::WritesHaveNoOrder))
+    pub(super) async fn text(mut self) -> Result<Text, Reply> {
+        let mut repeats = Repeats::default();
+        loop {
+            let (values, seen) = self.strings.values_and_seen().await?;
+            if let Some(text) = Text::of_values(values) {
+                return Ok(text);
             }
-            _ => Ok(Text::of(record.kinds, record.counter)),
+            let (asker, key) = (&self.asker, &self.key);
+            let record = self.record.unwrap_or_else(|| RecordRead::start(asker, key));
+            let is_snapshot = record.is_ruled_out();
+            let (record, _) = record.summary(asker, key).await?;
+            if record.counter.is_some() && asker.level == Level::Linearizable {
+                return Err(request_error(&RequestError::WritesHaveNoOrder));
+            }
+            let is_doubtful = record.kinds.is_empty() && !is_snapshot;
+            if !is_doubtful || !repeats.is_needed(asker, key, seen.time).await? {
+                return Ok(Text::of(record.kinds, record.counter));
+            }
+            self = Self::start(asker, key);
         }
     }
 }

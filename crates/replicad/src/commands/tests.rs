@@ -14,6 +14,7 @@ mod rejections;
 mod retries;
 mod script;
 mod transactions;
+mod type_changes;
 mod types;
 
 use super::*;

@@ -43,6 +43,9 @@ pub(crate) struct Stepped<S: StringPolicy> {
     conflict: ConflictPolicy,
     limits: Limits,
     world: Mutex<World<S>>,
+    /// Stands for the other clients. It runs before each request, except its own.
+    #[cfg(test)]
+    pub(crate) interruption: Mutex<Option<Box<dyn FnMut() + Send>>>,
 }
 
 struct World<S: StringPolicy> {
@@ -100,6 +103,8 @@ impl<S: StringPolicy> Stepped<S> {
             conflict,
             limits,
             world: Mutex::new(world),
+            #[cfg(test)]
+            interruption: Mutex::default(),
         }
     }
 
@@ -108,6 +113,8 @@ impl<S: StringPolicy> Stepped<S> {
     }
 
     fn submit_with(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
+        #[cfg(test)]
+        self.interrupt();
         let (client, answer) = Client::of_operation(&mut request);
         self.world().submit(Job::Operation(request, probe), client);
         answer
@@ -131,6 +138,14 @@ impl<S: StringPolicy> Stepped<S> {
 
 #[cfg(test)]
 impl<S: StringPolicy> Stepped<S> {
+    fn interrupt(&self) {
+        if let Ok(mut interruption) = self.interruption.try_lock()
+            && let Some(run) = &mut *interruption
+        {
+            run();
+        }
+    }
+
     /// Sends all requests through `node`.
     pub(crate) fn through(self, node: NodeId) -> Self {
         self.world().front = node.0 as usize - 1;
@@ -267,6 +282,8 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
+        #[cfg(test)]
+        self.interrupt();
         let mut world = self.world();
         let node = world.nodes[world.front].strings.config().node;
         let (client, answer) = Client::of_steps(&mut request, node);

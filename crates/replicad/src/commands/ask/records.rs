@@ -81,6 +81,11 @@ impl RecordRead {
         }
     }
 
+    /// Returns whether each replica that replied for the string had no record at that instant.
+    pub(in crate::commands) fn is_ruled_out(&self) -> bool {
+        matches!(self, Self::Probed(probe) if probe.absence().is_some())
+    }
+
     /// Takes the record from the local replica if the reply to a whole read was dropped. See
     /// [`Asked::without_repeat`].
     pub(in crate::commands) fn without_repeat(self) -> Self {

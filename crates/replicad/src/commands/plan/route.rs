@@ -34,6 +34,7 @@ pub(super) struct Round {
     pub(super) records: Vec<RecordStep>,
     /// Whether the key starts as a counter, a set or a hash.
     pub(super) starts_as_record: bool,
+    starts_as_string: bool,
     /// Where the result of each operation comes from.
     slots: Vec<Slot>,
 }
@@ -129,6 +130,7 @@ impl Router {
             increment_creates: false,
             round: Round {
                 starts_as_record: !has_string && data_type.is_some(),
+                starts_as_string: has_string,
                 ..Round::default()
             },
         }
@@ -318,6 +320,24 @@ impl Round {
             && self.strings.is_empty()
             && self.records.iter().all(|it| *it == RecordStep::Describe);
         is_known.then(|| vec![Ok(RecordReply::Summary(record)); self.records.len()])
+    }
+
+    /// Returns whether a set or hash replaces the string, by steps that can be repeated. Increments
+    /// and conditional steps cannot.
+    pub(super) fn can_write_record_twice(&self) -> bool {
+        use RecordStep::{HashSet, SetAdd, SetDeadline};
+        let is_idempotent = |step: &RecordStep| match step {
+            HashSet(_) | SetAdd(_) => true,
+            SetDeadline { condition, .. } => *condition == DeadlineCondition::Always,
+            _ => false,
+        };
+        let mut writes = self
+            .records
+            .iter()
+            .filter(|it| it.mode() != replica::Mode::Read);
+        self.starts_as_string
+            && matches!(writes.next(), Some(HashSet(_) | SetAdd(_)))
+            && writes.all(is_idempotent)
     }
 
     /// Returns whether an increment found its string gone, so that the round changed no string.

@@ -8,8 +8,9 @@ use super::route::{Round, Router, Rules, of_string};
 use super::{Op, OpResult, Outcome, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
+use crate::commands::ask::absence::Repeats;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
-use crate::commands::ask::steps::Pending;
+use crate::commands::ask::steps::{Executed, Pending};
 use crate::commands::errors::{although, mismatch};
 use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
@@ -133,7 +134,7 @@ impl KeyRun {
         let results = match path {
             Path::Record => self.on_record(),
             Path::Overwrite => self.overwrite(),
-            Path::Read => self.read(),
+            Path::Read => self.read(Repeats::default()),
             Path::Survey => {
                 // A guess may miss, so the command keeps its place in the write queue meanwhile.
                 let guess = entry.is_first_write().then(|| self.steps_for_string());
@@ -192,22 +193,36 @@ impl KeyRun {
     }
 
     /// Runs the operations for both cases, a string and no string, and keeps the results that apply.
-    fn read(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
+    fn read(self, mut repeats: Repeats) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
         let mut as_string =
             Router::new(self.rules, true, &RecordSummary::default()).route(&self.ops);
         let mut as_record = Router::without_string(self.rules).route(&self.ops);
         as_string.strings.push(Step::Exists);
-        let strings = self.ask_strings(std::mem::take(&mut as_string.strings), None);
+        let kinds = self.asker.shared.backend.kinds(&self.key);
+        let probe = kinds.is_empty().then(|| self.asker.probe(&self.key));
+        let strings = self.ask_strings(std::mem::take(&mut as_string.strings), probe.clone());
         let mut steps = std::mem::take(&mut as_record.records);
-        let expects_string = self.asker.shared.backend.peek(Space::Strings, &self.key);
+        if steps
+            .last()
+            .is_some_and(|last| *last != RecordStep::Describe)
+        {
+            steps.push(RecordStep::Describe);
+        }
+        let expects_string = kinds.string;
         let early = (!expects_string).then(|| self.ask_records(std::mem::take(&mut steps)));
         Box::pin(async move {
-            let strings = strings.await?.results;
-            if strings.last().is_some_and(|exists| exists.applied) {
-                return Ok(as_string.results((&self.ops, self.rules), strings, Vec::new()));
+            let Executed { results, seen, .. } = strings.await?;
+            if results.last().is_some_and(|exists| exists.applied) {
+                return Ok(as_string.results((&self.ops, self.rules), results, Vec::new()));
             }
             let records = early.unwrap_or_else(|| self.ask_records(steps));
             let records = records.await?.results;
+            let is_absent =
+                matches!(records.last(), Some(Ok(RecordReply::Summary(it))) if it.kinds.is_empty());
+            let is_doubtful = is_absent && probe.is_none_or(|it| it.absence().is_none());
+            if is_doubtful && repeats.is_needed(&self.asker, &self.key, seen.time).await? {
+                return self.read(repeats).await;
+            }
             Ok(as_record.results((&self.ops, self.rules), Vec::new(), records))
         })
     }
@@ -326,13 +341,22 @@ impl KeyRun {
         Ok(round.results((ops, self.rules), strings, records))
     }
 
-    /// Executes the two lists of a round. The string changes first, so no record that is meant to
-    /// stay is ever hidden.
+    /// Executes the two lists of a round. The record changes last, because a concurrent command may
+    /// delete a record while a string hides it.
+    ///
+    /// A record that replaces a string is also written first, so that the key is never absent.
     async fn execute(
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let strings = self.ask_strings(round.strings.clone(), None).await?;
+        let mut first = None;
+        if round.can_write_record_twice() {
+            let records = self.ask_records(round.records.clone()).await?;
+            self.seen_records.join(&records.seen);
+            first = Some(records.results);
+        }
+        let strings = self.ask_strings(round.strings.clone(), None).await;
+        let strings = strings.map_err(|error| half_done(error, first.is_some()))?;
         self.seen_strings.join(&strings.seen);
         self.has_changed |= strings.took_effect;
         let deletes = |step: &Step| matches!(step, Step::Delete { .. });
@@ -348,13 +372,11 @@ impl KeyRun {
             return Ok((strings.results, vec![Ok(RecordReply::Flag(true))]));
         }
         let records = self.ask_records(round.records.clone()).await;
-        let records = records.map_err(|error| match strings.took_effect {
-            true => although(error, HALF_DONE),
-            false => error,
-        })?;
+        let records =
+            records.map_err(|error| half_done(error, strings.took_effect || first.is_some()))?;
         self.seen_records.join(&records.seen);
         self.has_changed |= records.took_effect;
-        Ok((strings.results, records.results))
+        Ok((strings.results, first.unwrap_or(records.results)))
     }
 
     fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {
@@ -369,6 +391,13 @@ impl KeyRun {
         let floor = self.seen_records.clone();
         self.asker.record_steps(&self.key, steps, floor)
     }
+}
+
+fn half_done(error: Reply, has_written: bool) -> Reply {
+    if has_written {
+        return although(error, HALF_DONE);
+    }
+    error
 }
 
 /// Returns the earliest Unix time at which a step that starts now removes its string.

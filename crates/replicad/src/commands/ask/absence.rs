@@ -1,0 +1,48 @@
+//! Confirms that a key is absent from both keyspaces at one time.
+//!
+//! A command that changes a key's type writes the new value before it deletes the old one. The
+//! reads of the two keyspaces can still miss both values, because they are not one snapshot.
+
+use bytes::Bytes;
+use crdt::Timestamp;
+use replica::policies::register::Step;
+use replica::{Floor, Level};
+
+use super::Asker;
+use super::records::RecordRead;
+use crate::model::store::has_string_steps;
+use crate::resp::reply::Reply;
+
+/// How often a command reads a key again. A key that is written and deleted without pause could
+/// otherwise delay the command for ever.
+const MAX_REPEATS: usize = 32;
+
+/// Counts the repeated reads of one key.
+#[derive(Default)]
+pub(in crate::commands) struct Repeats(usize);
+
+impl Repeats {
+    /// Returns whether a read that has found neither a string nor a record must start again.
+    /// `string` is the timestamp of the string's tombstone, or zero.
+    ///
+    /// The key is absent if it has no record between two reads that find the same tombstone.
+    pub(in crate::commands) async fn is_needed(
+        &mut self,
+        asker: &Asker,
+        key: &Bytes,
+        string: Timestamp,
+    ) -> Result<bool, Reply> {
+        self.0 += 1;
+        let has_steps = asker.is_upgraded && has_string_steps(asker.shared.backend.conflict());
+        if !has_steps || asker.level == Level::One || self.0 > MAX_REPEATS {
+            return Ok(false);
+        }
+        let (record, _) = RecordRead::start(asker, key).summary(asker, key).await?;
+        if record.kinds.has_record() {
+            return Ok(true);
+        }
+        let again = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
+        let again = again.await?;
+        Ok(again.seen.time != string || again.results.iter().any(|exists| exists.applied))
+    }
+}
