@@ -296,7 +296,7 @@ impl<P: Policy> Context<'_, P> {
             key.is_used = was_used || error.may_take_effect();
         }
         if let (Some(session), Ok(outcome)) = (&mut self.options.session, &result) {
-            let _checked_before_the_next_request = session.note(&key, outcome);
+            let _checked_before_the_next_request = session.note_per_key(&key, outcome);
         }
         result
     }

@@ -1,10 +1,18 @@
 //! Session guarantees, and the token that records what a session has observed.
 
-use crdt::{CausalContext, Lattice as _, Timestamp};
+mod keys;
+
+use crdt::{CausalContext, Lattice as _, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use crate::api::{Command, Floor, Level, Outcome, PartitionId, Placement, Request};
+
+/// The writer whose events in a session's dependencies stand for epochs. No node has this ID.
+///
+/// A token drops the writes that every replica has. A replica that was declared dead may lack
+/// those writes and still serve its old epoch, so the token names the epoch that began without it.
+pub(crate) const EPOCHS: ReplicaId = ReplicaId(1);
 
 /// The session guarantees that a [`Session`] enforces. All four are enabled by default.
 ///
@@ -64,7 +72,8 @@ impl Guarantees {
 /// known to be on every replica. The dots take a few ranges per affected partition: one range of
 /// consecutive dots for each incarnation of a replica, and one more for each gap in that sequence.
 /// [`Session::note`] automatically removes the writes that every replica has ([`Outcome::stable`]).
-/// [`prune`](Self::prune) removes writes explicitly.
+/// [`prune`](Self::prune) removes writes explicitly. [`Session::note_per_key`] also records the
+/// keys of up to 128 ranges.
 #[doc(alias = "session token", alias = "causal token")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Token {
@@ -72,7 +81,8 @@ pub struct Token {
     read: Timestamp,
     /// The latest time that was written, in any partition.
     written: Timestamp,
-    /// A partition in which the session depends on no write has no entry.
+    /// A partition in which the session depends on no write has no entry. The entries from
+    /// [`keys::FIRST`] on stand for keys.
     partitions: BTreeMap<PartitionId, Position>,
 }
 
@@ -146,6 +156,9 @@ impl Token {
         self.read = self.read.max(other.read);
         self.written = self.written.max(other.written);
         for (partition, theirs) in &other.partitions {
+            if *partition >= keys::FIRST && !self.has_room_for_keys() {
+                break;
+            }
             let mine = self.partitions.entry(*partition).or_default();
             mine.read.join(&theirs.read);
             mine.written.join(&theirs.written);
@@ -167,6 +180,14 @@ impl Token {
     ///
     /// The token keeps its timestamps, because the session's later writes must still exceed them.
     pub fn prune(&mut self, partition: PartitionId, events: &CausalContext) {
+        let keys = self.partitions.range(keys::of_partition(partition));
+        for entry in keys.map(|(entry, _)| *entry).collect::<Vec<_>>() {
+            self.prune_entry(entry, events);
+        }
+        self.prune_entry(partition, events);
+    }
+
+    fn prune_entry(&mut self, partition: PartitionId, events: &CausalContext) {
         let Some(position) = self.partitions.get_mut(&partition) else {
             return;
         };
@@ -182,16 +203,20 @@ impl Token {
 
     /// Returns the partitions in which this token depends on writes, in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
-        self.partitions.keys().copied()
+        self.partitions.range(..keys::FIRST).map(|(id, _)| *id)
     }
 
     /// Returns the size of this token, as the number of ranges of consecutive dots (write IDs) that
     /// it holds. [`Session::with_max_ranges`] sets the limit for this number.
     pub fn range_count(&self) -> usize {
-        let contexts = self.partitions.values();
-        contexts
-            .map(|position| position.read.range_count() + position.written.range_count())
-            .sum()
+        let positions = self.partitions.range(..keys::FIRST);
+        positions.map(|(_, position)| position.range_count()).sum()
+    }
+}
+
+impl Position {
+    fn range_count(&self) -> usize {
+        self.read.range_count() + self.written.range_count()
     }
 }
 
@@ -304,7 +329,8 @@ impl Session {
         }
     }
 
-    /// Returns the session's reads, its writes or both in the partition of `key`.
+    /// Returns the session's reads, its writes or both in the partition of `key`, except those that
+    /// are known to have changed other keys.
     fn seen_of(&self, key: &[u8], read: bool, written: bool) -> CausalContext {
         let mut context = CausalContext::default();
         let partition = self.placement.partition_of(key);
@@ -314,7 +340,7 @@ impl Session {
                 context.join(seen);
             }
         }
-        context
+        self.token.without_other_keys(context, partition, key)
     }
 
     /// Records the outcome of a request for `key` in the token, and prunes the writes that every

@@ -237,7 +237,7 @@ impl CausalSession {
         let mut request = self.session.request(command, self.level);
         request.timeout_ms = self.timeout_ms;
         let outcome = node.execute(request)?;
-        let _said_before_the_next = self.session.note(&key, &outcome);
+        let _said_before_the_next = self.session.note_per_key(&key, &outcome);
         Ok(outcome)
     }
 }

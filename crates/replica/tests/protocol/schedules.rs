@@ -23,6 +23,7 @@ mod reissuing;
 mod retries;
 mod returning;
 mod returns;
+mod session_keys;
 mod stable;
 mod timing;
 mod tombstones;

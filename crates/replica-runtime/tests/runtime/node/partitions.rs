@@ -44,7 +44,7 @@ async fn default_founder_keeps_the_single_partition_of_its_directory_or_its_peer
         reader.token_mut().join(writer.token());
         let read = node.get("k").level(Level::One).session(&mut reader);
         assert_eq!(read.await?, Some(text("v")), "{home}");
-        assert_eq!(reader.floor_of_reads(b"k"), reader.floor_of_reads(b"other"));
+        assert!(reader.token().partitions().all(|it| it.0 == 0), "{home}");
         assert_eq!(node.invite(4)?.terms.partitions, 1, "{home}");
         node.shutdown().await;
     }

@@ -169,6 +169,39 @@ async fn causal_store_takes_one_mebibyte_and_serves_without_a_quorum() -> TestRe
     Ok(())
 }
 
+/// C2, C4.
+#[tokio::test]
+async fn causal_session_reads_other_keys_after_one_of_its_writes_is_lost() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let on_disk = on_disk(directory.path());
+    let mut cluster =
+        Cluster::<Causal>::start_with(3, move |id, builder| on_disk(id, builder).partitions(1))
+            .await;
+    for key in 0..20 {
+        cluster.node(1).put([key], "v").level(Level::All).await?;
+    }
+    cluster.stop(1).await;
+    cluster.stop(2).await;
+    let mut session = cluster.node(3).session();
+    cluster.node(3).put("k", "v").session(&mut session).await?;
+    cluster.stop(3).await;
+    std::fs::remove_dir_all(directory.path().join("3"))?;
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    for key in 0..20 {
+        let read = cluster.node(1).get([key]).session(&mut session).await?;
+        assert_eq!(read, Some("v".into()));
+    }
+    let lost = cluster.node(1).get("k").session(&mut session).await;
+    assert!(
+        matches!(lost, Err(Error::Request(RequestError::SessionLost { .. }))),
+        "{lost:?}"
+    );
+    cluster.shutdown().await;
+    Ok(())
+}
+
 /// D1, D3.
 #[tokio::test]
 async fn sibling_store_keeps_its_clocks_across_restarts() -> TestResult {

@@ -18,6 +18,8 @@ pub(in crate::sim) struct Sessions {
     sessions: Vec<Client>,
     recorder: Recorder<Lww>,
     mixes: bool,
+    /// Whether sessions record their dependencies per key, as those of the runtime do.
+    is_per_key: bool,
     guarantees: Guarantees,
     /// The index of the first client of the liveness check.
     first_late: Option<usize>,
@@ -118,6 +120,7 @@ impl Workload<Lww> for Sessions {
 
     fn set_up(&mut self, schedule: &Schedule) {
         self.mixes = schedule.mixes;
+        self.is_per_key = schedule.shipped;
         if schedule.mixes {
             self.guarantees = chosen(schedule.seed);
         }
@@ -136,7 +139,11 @@ impl Workload<Lww> for Sessions {
             let client = &mut self.sessions[reply.kept.client];
             client.is_busy = false;
             if let Ok(outcome) = &reply.result {
-                let _bounded = client.session.note(&reply.kept.key, outcome);
+                let _bounded = if self.is_per_key {
+                    client.session.note_per_key(&reply.kept.key, outcome)
+                } else {
+                    client.session.note(&reply.kept.key, outcome)
+                };
             }
             // The reply to a retry has the write's dot, but the timestamp of the current value.
             let amend = |told| match reply.is_named {

@@ -1,17 +1,12 @@
 //! Session guarantees: checking a session's causal dependencies (its *floor*) against local state.
 
 use bytes::Bytes;
-use crdt::{CausalContext, DotRange, ReplicaId, Timestamp};
+use crdt::{CausalContext, DotRange, Timestamp};
 use std::sync::Arc;
 
 use super::Context;
+use crate::api::session::EPOCHS;
 use crate::api::{Floor, Met, Mode, Outcome, Policy, RequestError};
-
-/// The writer whose events in a session's dependencies stand for epochs. No node has this ID.
-///
-/// A token drops the writes that every replica has. A replica that was declared dead may lack
-/// those writes and still serve its old epoch, so the token names the epoch that began without it.
-const EPOCHS: ReplicaId = ReplicaId(1);
 
 /// Returns the events that stand for the epochs up to `last`.
 fn epochs(last: u64) -> CausalContext {
