@@ -268,8 +268,11 @@ test("without storage, close waits for a reachable node to confirm the edits", a
   const page = await newPage();
   await page.clock.install();
   await page.clock.pauseAt(Date.now() + 60_000);
-  await reload(page, name, { storage: undefined });
-  await page.evaluate(() => doc.splice("", 0, 0, "a") ?? client.close());
+  await page.evaluate(async (name) => {
+    const other = await app.connect({ storage: undefined });
+    (await other.document(app.RichText, name)).splice("", 0, 0, "a");
+    await other.close();
+  }, name);
   await hasText(await open(name), "a");
 });
 

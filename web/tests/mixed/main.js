@@ -2,7 +2,7 @@
 /* global NODE_URLS */
 
 import * as released from "released-client";
-import "../page/main.js";
+import { app } from "../page/main.js";
 
 const { connect } = app;
 app.connect = (options) =>

@@ -88,6 +88,26 @@ test("tabs of both packages share a database that has the current package's reco
   await gives(earlier, () => indexedDB.databases(), [{ name: "crdt-client/user", version: 1 }]);
 });
 
+test("a template whose numbers the released package misread is not applied again", async () => {
+  const name = newName();
+  const fill = () => doc.fillTemplate({ ops: [{ insert: "tea", attributes: { alpha: 10 / 11 } }] });
+  const earlier = await open(name, { released });
+  await earlier.evaluate(fill);
+  await earlier.evaluate(() => doc.stored());
+  const page = await open(name, { offline });
+  await page.evaluate(fill);
+  await page.evaluate(() => doc.savedLocally());
+  await gives(page, () => doc.value.ops[0].attributes.alpha, 10 / 11);
+  await page.evaluate(() => client.reconnect() ?? doc.refresh());
+  assert.deepEqual(await page.evaluate(() => doc.value), await earlier.evaluate(() => doc.value));
+  await append(page, "!");
+  await append(page, "?");
+  await gives(page, () => doc.undo() && doc.savedLocally().then(() => doc.text()), "tea!");
+  await hasText(earlier, "tea!");
+  await reload(page, name, { offline });
+  await gives(page, () => doc.text(), "tea!");
+});
+
 test("both packages sync through released nodes", async () => {
   await cluster.kill();
   for (const id of cluster.ids) rmSync(cluster.directoryOf(id), { recursive: true });

@@ -10,7 +10,7 @@ import { sharedText } from "crdt-client/codemirror";
 
 const TYPES = { notes: crdt.RichText, lists: crdt.Json, cards: crdt.documentType("Card") };
 
-window.app = {
+export const app = {
   ...crdt,
   cards,
   commands,
@@ -65,3 +65,5 @@ window.app = {
     return result(request);
   },
 };
+
+window.app = app;
