@@ -1,7 +1,9 @@
 //! Documents as the values of a cluster, and their use by server code.
 
 use crdt::document::Format;
-use crdt::document::cluster::internal::{Operation, ToDevice, check_name, object_id};
+use crdt::document::cluster::internal::{
+    Operation, Syncable as _, ToDevice, check_name, object_id,
+};
 use crdt::document::cluster::{DocumentType, SyncError};
 use crdt::view::View;
 use crdt::{Causal, Document, Edit, Shape as _};
@@ -137,7 +139,8 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     /// lacks. A document that is still empty has the type with which a sync server of this node
     /// serves its name. Also fails if no quorum replies.
     pub async fn read<R>(&self, read: impl FnOnce(&T) -> R) -> Result<R, Error> {
-        self.visit().await?.membership.read(read).await
+        let visit = self.visit().await?;
+        visit.membership.read::<T, R>(|state| read(state)).await
     }
 
     /// Reads and edits the document, and returns once a write quorum has stored the result.
@@ -183,9 +186,11 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     {
         let empty = Document::<T>::new_with_random(object_id(&self.name), random());
         let mut template = empty.with_format(Format::Compact);
-        let file = template.fill_template(plain).and_then(|()| template.save());
-        let file = file.map_err(SyncError::from)?;
+        template.fill_template(plain).map_err(SyncError::from)?;
         let mut visit = self.visit().await?;
+        let compare = |state: &Causal<T>| template.drop_repeated_template(state.context());
+        visit.membership.read(compare).await?;
+        let file = template.save().map_err(SyncError::from)?;
         let unlimited = Budget {
             document_bytes: usize::MAX,
             total_bytes: usize::MAX,

@@ -116,9 +116,9 @@ impl Client {
     /// closed.
     pub async fn forget(&self, name: impl Into<String>) -> Result<(), Error> {
         let name = name.into();
-        self.on_disk(|shared| {
+        self.on_disk(move |shared| {
             shared.check_running()?;
-            storage::forget(shared, name)
+            storage::forget(shared, &name)
         })
         .await
     }

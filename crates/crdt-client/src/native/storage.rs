@@ -77,16 +77,16 @@ pub(super) fn open<T: DocumentType + Send>(
     Ok(open)
 }
 
-pub(super) fn forget(shared: &Shared, name: String) -> Result<(), Error> {
+pub(super) fn forget(shared: &Shared, name: &str) -> Result<(), Error> {
     shared.input(|device| {
-        if device.is_in_use(&name) {
-            return Err(Error::InUse(name.clone()));
+        if device.is_in_use(name) {
+            return Err(Error::InUse(name.into()));
         }
-        device.remove(&name);
+        device.remove(name);
         Ok(())
     })?;
     let mut directory = shared.directory.iter();
-    directory.try_for_each(|it| it.files(&name).remove())
+    directory.try_for_each(|it| it.files(name).remove())
 }
 
 pub(super) fn unconfirmed(shared: &Shared) -> Result<BTreeSet<String>, Error> {

@@ -96,16 +96,13 @@ async fn replicas_are_equal_on_all_nodes_survive_a_restart_and_change_in_a_resto
 }
 
 #[tokio::test]
-async fn replicas_go_only_to_authorised_devices_and_again_when_they_change() -> TestResult {
+async fn replicas_go_to_a_device_without_documents_and_again_when_they_change() -> TestResult {
     let mut cluster = cluster(3).await;
     let before = agreed_replicas(&cluster).await;
     let server = server(cluster.node(1)).limits(|it| it.heartbeat = Duration::from_secs(1));
     let mut raw = connect(&Endpoint::start(server)).await;
-    raw.send(1, &open_request(NAME, "unknown")).await;
-    assert_eq!(raw.receive().await.1, ToDevice::Closed(SyncError::Denied));
-    assert_matches!(raw.receive_any().await.1, ToDevice::Ping { .. });
-    raw.send(2, &open_request(NAME, "read")).await;
     assert_matches!(raw.receive().await.1, ToDevice::Replicas(_));
+    raw.send(1, &open_request(NAME, "read")).await;
     // This node has no directory, so it gets a new incarnation.
     cluster.restart(3).await;
     let listening = async {
@@ -127,15 +124,16 @@ async fn connect(endpoint: &Endpoint) -> RawSocket {
     RawSocket::handshake(request).await.unwrap()
 }
 
-/// Returns the replicas that a node lists before it opens a device's first document.
+/// Returns the replicas that a node first lists.
 async fn replicas(node: &Node<Documents>) -> Replicas {
     let mut raw = connect(&serve(node)).await;
     raw.send(1, &open_request(NAME, "read")).await;
-    let (CONNECTION, ToDevice::Replicas(pairs)) = raw.receive().await else {
-        panic!("the node does not list its replicas first");
-    };
-    assert_matches!(raw.receive().await, (1, ToDevice::Opened { .. }));
-    pairs.into_iter().collect()
+    loop {
+        raw.send(CONNECTION, &ToNode::Pong).await;
+        if let (CONNECTION, ToDevice::Replicas(pairs)) = raw.receive_any().await {
+            return pairs.into_iter().collect();
+        }
+    }
 }
 
 /// Waits until all three nodes serve and list the same replicas.

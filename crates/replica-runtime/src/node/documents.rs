@@ -24,6 +24,7 @@ pub(crate) use state::{Application, Recipient};
 
 use super::notices::Notice;
 use super::{Engine, Subscription};
+use crate::host::NodeState;
 
 /// The number of partitions whose replicas a node lists for its devices.
 const LISTED_PARTITIONS: usize = 4;
@@ -44,6 +45,10 @@ impl<P: Policy> Engine<P> {
         let (Some(mailbox), Some(cluster)) = (self.service.mailbox(), self.host.cluster()) else {
             return replicas;
         };
+        // A restored node takes its new ID only just before it serves.
+        if self.host.state() != NodeState::Up {
+            return replicas;
+        }
         let machine = mailbox.read();
         for (id, partition) in machine.node.partitions().take(LISTED_PARTITIONS) {
             for (position, incarnation) in partition.view().currents() {

@@ -62,24 +62,32 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
 impl Writer {
     async fn run(&mut self) -> Result<(), axum::Error> {
         self.send(&self.output.heartbeat.clone()).await?;
-        let mut has_opened = false;
         let mut listed = Vec::new();
+        self.list_replicas(&mut listed).await?;
         loop {
             let batch = self.output.take().await;
-            has_opened |= batch.has_opened;
-            // After a restore, the list is current only once the node has read from a quorum.
-            if self.lists_replicas && has_opened && (batch.has_opened || batch.has_heartbeat) {
-                let replicas = self.server.node.engine.replicas();
-                if replicas != listed {
-                    listed.clone_from(&replicas);
-                    self.send(&ToDevice::Replicas(replicas)).await?;
-                }
+            if batch.has_heartbeat || (batch.has_opened && listed.is_empty()) {
+                self.list_replicas(&mut listed).await?;
             }
             self.write(batch.stream.into()).await?;
             if batch.is_last {
                 return self.sink.close().await;
             }
         }
+    }
+
+    /// Sends the replicas if they have changed. This needs no authorisation, because a device whose
+    /// documents are all closed must learn of a restore too. The list holds only hashes.
+    async fn list_replicas(&mut self, listed: &mut Vec<(u64, u64)>) -> Result<(), axum::Error> {
+        if !self.lists_replicas {
+            return Ok(());
+        }
+        let replicas = self.server.node.engine.replicas();
+        if replicas.is_empty() || replicas == *listed {
+            return Ok(());
+        }
+        listed.clone_from(&replicas);
+        self.send(&ToDevice::Replicas(replicas)).await
     }
 
     async fn send(&mut self, message: &ToDevice) -> Result<(), axum::Error> {

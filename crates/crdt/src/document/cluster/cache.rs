@@ -19,7 +19,7 @@ use super::presence::{Announcement, Entry, Presence};
 use super::store::{Operation, Reply, Request};
 use super::wire::{ToDevice, object_id};
 use super::{DocumentType, SyncError};
-use crate::causal::{Digest, Dot, Edit};
+use crate::causal::{Causal, Digest, Dot, Edit};
 
 /// Identifies a client of a [`Cache`]: either a connected device that has opened the document, or
 /// one read or edit by application code on the node. A device gets a new ID each time that it opens
@@ -173,7 +173,7 @@ impl Cache {
     }
 
     /// Returns the state for server code, unless `member` has been closed.
-    pub fn read<T: DocumentType + Send>(&mut self, member: Member) -> Option<&T> {
+    pub fn read<T: DocumentType + Send>(&mut self, member: Member) -> Option<&Causal<T>> {
         Some(&self.contents_for::<T>(member)?.state)
     }
 

@@ -192,7 +192,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         if link.error.as_ref().is_some_and(is_over) {
             link.error = None;
         }
-        if self.document.drop_repeated_template(theirs) {
+        if self.document.drop_repeated_template(theirs.context()) {
             link.renew();
             return false;
         }

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
 use super::wire::{decode_delta, encode_checked, encode_delta};
-use crate::causal::{Causal, Crdt, Digest, ReplicaId};
+use crate::causal::{Causal, CausalContext, Crdt, Digest, ReplicaId};
 use crate::codec::{EnvelopeError, Shape};
 use crate::document::handle::Renamed;
 use crate::document::{Chunk, Document, DocumentError, SavePoint, frame};
@@ -52,9 +52,9 @@ pub trait Syncable {
     /// Returns whether the copy has changes that are neither in `digest` nor in a template.
     fn has_edits_beyond(&self, digest: &Digest) -> bool;
 
-    /// Empties a copy that has nothing but a template, if a node with `digest` has that template
+    /// Empties a copy that has nothing but a template, if a node that has seen `known` has that template
     /// under the ID of an earlier release. Returns whether it did.
-    fn drop_repeated_template(&mut self, digest: &Digest) -> bool;
+    fn drop_repeated_template(&mut self, known: &CausalContext) -> bool;
 
     /// Returns the chunk that a storage lacks, like [`Document::changes_since`].
     fn unsaved(&self, saved: SavePoint, stored_len: u64) -> Result<Option<Chunk>, DocumentError>;
@@ -100,8 +100,8 @@ impl<T: DocumentType> Syncable for Document<T> {
         !beyond.context().is_empty()
     }
 
-    fn drop_repeated_template(&mut self, digest: &Digest) -> bool {
-        let knows = |id| digest.context().last_counter(id) > 0;
+    fn drop_repeated_template(&mut self, known: &CausalContext) -> bool {
+        let knows = |id| known.last_counter(id) > 0;
         let is_repeated = |it: &Renamed| knows(it.earlier) && !knows(it.current);
         let Some(renamed) = self.templates.renamed.iter().find(|it| is_repeated(it)) else {
             return false;
@@ -180,7 +180,7 @@ impl Syncable for SavedCopy {
         true
     }
 
-    fn drop_repeated_template(&mut self, _: &Digest) -> bool {
+    fn drop_repeated_template(&mut self, _: &CausalContext) -> bool {
         false
     }
 

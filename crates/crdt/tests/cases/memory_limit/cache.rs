@@ -113,7 +113,7 @@ fn overwrites_do_not_inflate_the_estimate_here_or_on_another_node() {
     other.open(Some(Digest::default()));
     for _ in 0..200 {
         let rows = vec![vec!["x".repeat(10_000)]];
-        node.send(&delta(&mut writer, |it| _ = it.rows().set(rows)))
+        node.send(&delta(&mut writer, |it| it.rows().set(rows)))
             .unwrap();
         other.chunks.clone_from(&node.chunks);
         other.cache.handle_key_changed();
@@ -148,8 +148,8 @@ fn change_far_beyond_the_size_limit_is_refused_before_it_is_joined() {
 #[test]
 fn digest_of_an_open_is_decoded_only_on_request_and_within_a_limit() {
     let holes = book(|it| {
-        (0..8_000).for_each(|n| _ = it.numbers().add(n));
-        (0..4_000).for_each(|n| _ = it.numbers().remove(&(2 * n)));
+        (0..8_000).for_each(|n| it.numbers().add(n));
+        (0..4_000).for_each(|n| it.numbers().remove(&(2 * n)));
     });
     for digest in [None, holes.summary()] {
         let open = Open {

@@ -28,7 +28,7 @@ fn set_data(book: &mut Edit<'_, Book>, item: fn(u32) -> Value) {
 
 const ORDINARY: &[(&str, Fill)] = &[
     ("pasted text", |book| {
-        book.text().push_str(&"green tea ".repeat(10_000))
+        book.text().push_str(&"green tea ".repeat(10_000));
     }),
     ("edited text", |book| {
         for step in 0..COUNT {
@@ -78,18 +78,18 @@ const ORDINARY: &[(&str, Fill)] = &[
         }
     }),
     ("set of strings", |book| {
-        (0..COUNT).for_each(|n| _ = book.tags().add(format!("tag {n}")))
+        (0..COUNT).for_each(|n| book.tags().add(format!("tag {n}")));
     }),
     ("set of numbers", |book| {
-        (0..COUNT).for_each(|n| _ = book.numbers().add(n))
+        (0..COUNT).for_each(|n| book.numbers().add(n));
     }),
     ("map", |book| {
-        (0..COUNT).for_each(|n| book.votes().update(n, |it| _ = it.set(true)))
+        (0..COUNT).for_each(|n| book.votes().update(n, |it| it.set(true)));
     }),
     ("merged values", |book| {
         for key in 0..COUNT / 4 {
             book.counts().update(key, |it| {
-                _ = it.update(|it| _ = it.increment(ReplicaId(1), key.into()))
+                _ = it.update(|it| _ = it.increment(ReplicaId(1), key.into()));
             });
         }
     }),
@@ -97,10 +97,10 @@ const ORDINARY: &[(&str, Fill)] = &[
 
 const CRAFTED: &[(&str, Fill)] = &[
     ("embed of objects", |book| {
-        embed_objects(book, COUNT as usize)
+        embed_objects(book, COUNT as usize);
     }),
     ("embed of numbers", |book| {
-        book.rich().insert_embed(0, "x", vec![0; 4_097]).unwrap()
+        book.rich().insert_embed(0, "x", vec![0; 4_097]).unwrap();
     }),
     ("embed of lists", |book| {
         book.rich()
@@ -113,35 +113,35 @@ const CRAFTED: &[(&str, Fill)] = &[
         book.rich().format(.., "header", value).unwrap();
     }),
     ("nested objects", |book| {
-        set_data(book, |_| json!({"": {"": {"": {"": {}}}}}))
+        set_data(book, |_| json!({"": {"": {"": {"": {}}}}}));
     }),
     ("nested arrays", |book| set_data(book, |_| json!([[[[]]]]))),
     ("empty arrays", |book| set_data(book, |_| json!([]))),
     ("empty rows", |book| {
-        _ = book.rows().set(vec![Vec::new(); 4_097])
+        book.rows().set(vec![Vec::new(); 4_097]);
     }),
     ("repeated strings", |book| {
-        _ = book.rows().set(vec![vec!["x".repeat(40)]; 513])
+        book.rows().set(vec![vec!["x".repeat(40)]; 513]);
     }),
     ("maps in a value", |book| {
         let map = BTreeMap::from([(String::new(), vec![0])]);
         let status = Status::Nested(vec![map; 513]);
-        book.cards().push(|card| _ = card.status().set(status));
+        book.cards().push(|card| card.status().set(status));
     }),
     ("empty structs", |book| {
-        (0..COUNT).for_each(|_| book.cards().push(|_| {}))
+        (0..COUNT).for_each(|_| book.cards().push(|_| {}));
     }),
     ("empty nodes", |book| {
-        (0..COUNT).for_each(|_| _ = book.outline().push(None, |_| {}))
+        (0..COUNT).for_each(|_| _ = book.outline().push(None, |_| {}));
     }),
     ("single characters", |book| {
-        (0..COUNT).for_each(|_| book.text().insert(0, "x").unwrap())
+        (0..COUNT).for_each(|_| book.text().insert(0, "x").unwrap());
     }),
     ("holes in a set", |book| {
-        (0..8 * COUNT).for_each(|n| _ = book.numbers().add(n));
+        (0..8 * COUNT).for_each(|n| book.numbers().add(n));
         (0..8 * COUNT)
             .filter(|n| n % 64 > 0)
-            .for_each(|n| _ = book.numbers().remove(&n));
+            .for_each(|n| book.numbers().remove(&n));
     }),
 ];
 

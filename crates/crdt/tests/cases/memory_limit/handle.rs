@@ -99,8 +99,8 @@ fn message_beyond_the_limit_is_refused_while_own_changes_still_leave() {
 fn digest_in_a_message_counts() {
     for format in [Format::Compact, Format::Compatible] {
         let mut peer = book(|it| {
-            (0..16_000).for_each(|n| _ = it.numbers().add(n));
-            (0..8_000).for_each(|n| _ = it.numbers().remove(&(2 * n)));
+            (0..16_000).for_each(|n| it.numbers().add(n));
+            (0..8_000).for_each(|n| it.numbers().remove(&(2 * n)));
         });
         peer = peer.with_format(format);
         // The copies differ only by a change of the limited handle, so it is sent no values.

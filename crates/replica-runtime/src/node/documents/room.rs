@@ -4,9 +4,9 @@
 //! Waiting for that lock blocks no thread, and its holder leaves the worker for costly work.
 
 use bytes::Bytes;
-use crdt::Edit;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Announcement, Entry, Member};
+use crdt::{Causal, Edit};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, mpsc};
@@ -55,7 +55,7 @@ impl Membership {
 
     pub(crate) async fn read<T: DocumentType + Send, R>(
         &self,
-        read: impl FnOnce(&T) -> R,
+        read: impl FnOnce(&Causal<T>) -> R,
     ) -> Result<R, Error> {
         let state = &mut *self.room.lock().await;
         state.linger_ticks = LINGER_TICKS;
