@@ -344,13 +344,28 @@ impl FromIterator<Dot> for CausalContext {
 impl FromIterator<DotRange> for CausalContext {
     /// Builds a context from `n` ranges in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = DotRange>>(iter: I) -> Self {
-        let mut ranges: Vec<DotRange> = iter.into_iter().collect();
+        let mut ranges = Vec::new();
+        for range in iter {
+            push_range(&mut ranges, range);
+        }
         sort_ranges(&mut ranges);
         let mut context = Self::default();
         for range in ranges {
             context.insert_range(range);
         }
         context
+    }
+}
+
+/// Extends the last range if possible, because many stores list each dot as a range of its own.
+fn push_range(ranges: &mut Vec<DotRange>, range: DotRange) {
+    let is_continued = |last: &&mut DotRange| {
+        let are_valid = (1..=last.last).contains(&last.first) && range.first <= range.last;
+        are_valid && last.replica == range.replica && last.last.checked_add(1) == Some(range.first)
+    };
+    match ranges.last_mut().filter(is_continued) {
+        Some(last) => last.last = range.last,
+        None => ranges.push(range),
     }
 }
 

@@ -12,9 +12,7 @@ use hashbrown::HashSet;
 
 use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
-use crate::causal::{
-    CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore, Edit, Knows, value_index,
-};
+use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotStore, Edit, Knows, value_index};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
@@ -285,19 +283,6 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
 
     fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.adds.iter().map(|(dot, _)| dot)
-    }
-
-    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-        let mut dots = self.dots().peekable();
-        core::iter::from_fn(move || {
-            let mut range = DotRange::from(dots.next()?);
-            while let Some(next) = dots.next_if(|dot| {
-                dot.replica == range.replica && dot.counter.checked_sub(1) == Some(range.last)
-            }) {
-                range.last = next.counter;
-            }
-            Some(range)
-        })
     }
 
     fn is_live(&self, dot: Dot) -> bool {
