@@ -74,9 +74,12 @@ async fn template_of_a_reader_is_no_error_but_an_edit_of_it_is() -> TestResult {
 #[test]
 fn template_with_a_whole_float_is_the_one_that_javascript_writes() -> TestResult {
     let mut document = Document::<Json>::new()?;
-    document.fill_template(&json!({"items": [1.0, 0.5]}))?;
-    document.fill_template(&json!({"items": [1, 0.5]}))?;
-    assert_eq!(document.to_json()?, json!({"items": [1, 0.5]}));
+    document.fill_template(&json!({"items": [1.0, 0.5, 1e18]}))?;
+    document.fill_template(&json!({"items": [1, 0.5, 10_u64.pow(18)]}))?;
+    assert_eq!(
+        document.to_json()?,
+        json!({"items": [1, 0.5, 10_u64.pow(18)]})
+    );
     Ok(())
 }
 

@@ -78,7 +78,7 @@ pub struct Document<T> {
 #[cfg(feature = "cluster")]
 #[derive(Debug, Default)]
 pub(super) struct Templates {
-    pub(super) digest: crate::Digest,
+    pub(super) digest: crate::causal::Digest,
     pub(super) renamed: Vec<Renamed>,
 }
 

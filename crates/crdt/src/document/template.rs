@@ -69,7 +69,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let template = self.template(json, writer)?;
         self.join(None, &template)?;
         #[cfg(feature = "cluster")]
-        crate::Lattice::join(&mut self.templates.digest, &template.digest());
+        crate::lattice::Lattice::join(&mut self.templates.digest, &template.digest());
         Ok(())
     }
 
@@ -107,8 +107,12 @@ fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
 
 /// Writes a number as JavaScript does.
 fn whole_as_integer(number: f64) -> Value {
-    let whole = number as i64;
-    if whole as f64 == number && whole.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS {
+    // Beyond 2^53, both languages pad the shortest digits with zeros.
+    let text = format!("{number}");
+    if let Ok(whole) = text.parse::<i64>() {
+        return whole.into();
+    }
+    if let Ok(whole) = text.parse::<u64>() {
         return whole.into();
     }
     number.into()
