@@ -98,9 +98,9 @@ export interface Status {
   /** Whether the token allowed only reading when a node last opened the document. Edits throw. */
   readonly readOnly: boolean;
   /** Whether edits from a time without write access wait for `uploadWithheld`. */
-  readonly withheld: boolean;
+  readonly withheld?: boolean;
   /** Whether the browser has promised not to evict the storage. See `requestPersistence`. */
-  readonly persistent: boolean;
+  readonly persistent?: boolean;
   /** The reason why the document does not sync. */
   readonly error: CrdtError | null;
   /** The reason why this device does not keep the document. */
