@@ -322,3 +322,17 @@ fn open_with_malformed_digest(token: &str, digest_bytes: usize) -> Vec<u8> {
     let digest = Bytes::from(vec![0xff; digest_bytes]);
     frame(1, &(OPEN, token, NAME, shape, digest))
 }
+
+#[tokio::test]
+async fn long_change_of_a_reader_takes_no_buffer() {
+    let cluster = cluster(1).await;
+    let node = cluster.node(1);
+    let endpoint = Endpoint::start(server(node).limits(|it| it.total_buffer_bytes = 1 << 20));
+    let mut reader = RawSocket::open_with(&endpoint, &open_request(NAME, "read")).await;
+    let stream = frame(1, &ToNode::Change(1, vec![0; 1 << 20].into()));
+    reader.send_bytes(&stream[..MAX_FRAME_BYTES]).await;
+    let mut writer = RawSocket::open(&endpoint).await;
+    let reply = writer.change(1, 1, delta(1, &letters(100_000))).await;
+    assert_eq!(reply, ToDevice::Stored(1));
+    assert!(status(node).refusals.is_empty());
+}

@@ -228,3 +228,28 @@ async fn status_does_not_count_deleted_documents_as_keys() -> TestResult {
     assert_eq!(node.status().keys, 10);
     Ok(())
 }
+
+#[tokio::test]
+async fn server_code_edits_a_large_document_from_a_thread_outside_the_runtime() -> TestResult {
+    let cluster = cluster(1).await;
+    let note = cluster.node(1).document::<Note>("large");
+    let thread = std::thread::spawn(move || {
+        let edit = async {
+            let template = serde_json::json!({"body": letters(400_000)});
+            note.fill_template(&template).await?;
+            note.change(|it| it.body().push_str("!")).await
+        };
+        let mut edit = std::pin::pin!(edit);
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        loop {
+            if let std::task::Poll::Ready(result) = edit.as_mut().poll(&mut context) {
+                return result;
+            }
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+    });
+    until(|| thread.is_finished()).await;
+    thread.join().unwrap()?;
+    assert!(read(cluster.node(1), "large").await?.ends_with('!'));
+    Ok(())
+}

@@ -59,8 +59,9 @@ pub struct Limits {
     /// may wait to be sent to all devices. The default of a server is 64 MiB, and at least the
     /// default of `document_memory_bytes`.
     ///
-    /// Beyond it, further long messages wait. The server disconnects the devices that have been
-    /// sending one for three heartbeat intervals, and those with more than 32 KiB of output.
+    /// Beyond it, further long messages wait. The server disconnects the devices that send one at
+    /// less than 32 KiB a second or for three heartbeat intervals, and slow devices with more than
+    /// 32 KiB of output. Output beyond twice the limit disconnects any such device.
     pub total_buffer_bytes: usize,
 }
 

@@ -18,6 +18,9 @@ use crate::system::{lock, milliseconds};
 /// The output that a connection may have even if the node's buffers are full.
 const OWN_BYTES: usize = MAX_FRAME_BYTES;
 
+/// A device that takes longer than this to read a batch is slow.
+const SLOW_WRITE: Duration = Duration::from_secs(1);
+
 /// The longest silence towards a device that waits for a reply. Devices leave after 2.5 seconds.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -53,6 +56,7 @@ struct Queue {
     queued: Share,
     /// The size of the batch that is being written.
     taken: Share,
+    taken_at: Instant,
     /// The time of the last message, or of the first request after it.
     silent_since: Instant,
 }
@@ -74,6 +78,7 @@ impl Output {
                 presence: BTreeMap::new(),
                 queued: Share::new(&server.output_bytes, 0),
                 taken: Share::new(&server.output_bytes, 0),
+                taken_at: Instant::now(),
                 silent_since: Instant::now(),
             }),
             is_filled: Notify::new(),
@@ -104,6 +109,7 @@ impl Output {
         let queue = &mut *lock(&self.queue);
         let batch = queue.take();
         queue.taken.set(batch.stream.len());
+        queue.taken_at = Instant::now();
         queue.batch.is_last = batch.is_last;
         batch
     }
@@ -142,7 +148,10 @@ impl Output {
         if let ToDevice::Opened { delta, .. } | ToDevice::Change(delta) = message {
             own += delta.len();
         }
-        if own > OWN_BYTES && queue.queued.total() > self.total_limit {
+        // Slow devices go first. They could otherwise fill the buffers just enough to harm others.
+        let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() > SLOW_WRITE;
+        let shares = if is_slow { 1 } else { 2 };
+        if own > OWN_BYTES && queue.queued.total() > self.total_limit.saturating_mul(shares) {
             let limit = self.total_limit;
             return Err(self.resources.exhausted("total_buffer_bytes", limit));
         }

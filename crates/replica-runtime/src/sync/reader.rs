@@ -9,6 +9,7 @@ use futures_util::stream::SplitStream;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::{self, Instant};
 
 use super::limits::Rate;
@@ -19,6 +20,9 @@ const MIN_FRAME_BYTES: usize = 64;
 
 /// The messages that opening a document counts for, because it reads and sends the document.
 const OPEN_MESSAGES: usize = 5;
+
+/// The longest time for each frame of a long message, while others wait for its buffer.
+const FRAME_TIME: Duration = Duration::from_secs(1);
 
 struct Reader<'a> {
     session: &'a Session<'a>,
@@ -56,6 +60,10 @@ pub(super) async fn read(
         let frame = tokio::select! {
             biased;
             frame = frames.next() => frame,
+            () = pause(reader.long.is_some()) => {
+                reader.check_pace()?;
+                continue;
+            }
             () = waiting => return Err(SyncError::unavailable("the device was silent")),
         };
         let frame = match frame.transpose().map_err(SyncError::unavailable)? {
@@ -71,6 +79,15 @@ pub(super) async fn read(
         reader.handle(&frame).await?;
         silence.as_mut().reset(Instant::now() + limits.timeout());
     }
+}
+
+/// Waits for the time of one frame while a long message arrives, and otherwise for ever.
+async fn pause(is_long: bool) {
+    if !is_long {
+        std::future::pending::<()>().await;
+    }
+    // The box keeps the future of an idle connection small.
+    Box::pin(time::sleep(FRAME_TIME)).await;
 }
 
 impl Reader<'_> {
@@ -94,16 +111,25 @@ impl Reader<'_> {
         if !is_counted {
             self.messages.take(1).await;
         }
-        if let Some((_, started)) = &self.long {
-            // A semaphore has no permits while anything waits for it.
-            let is_wanted = server.input_bytes.available_permits() == 0;
-            if is_wanted && started.elapsed() > server.limits.timeout() {
-                let limit = server.limits.total_buffer_bytes;
-                return Err(server.resources().exhausted("total_buffer_bytes", limit));
-            }
+        if self.long.is_some() {
+            self.check_pace()?;
         } else if self.decoder.buffered_bytes() >= MAX_FRAME_BYTES {
             // The box keeps the future of an idle connection small.
             Box::pin(self.start_long_message()).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a slow long message if others wait for its buffer.
+    fn check_pace(&self) -> Result<(), SyncError> {
+        let server = self.session.server;
+        let frames = self.decoder.buffered_bytes() / MAX_FRAME_BYTES;
+        let allowed = (FRAME_TIME * (2 + frames as u32)).min(server.limits.timeout());
+        let is_slow = (self.long.as_ref()).is_some_and(|(_, started)| started.elapsed() > allowed);
+        // A semaphore has no permits while anything waits for it.
+        if is_slow && server.input_bytes.available_permits() == 0 {
+            let limit = server.limits.total_buffer_bytes;
+            return Err(server.resources().exhausted("total_buffer_bytes", limit));
         }
         Ok(())
     }
@@ -114,16 +140,21 @@ impl Reader<'_> {
         let (missing_bytes, open) = self.decoder.peek_request();
         let size = self.decoder.buffered_bytes() + missing_bytes;
         let mut advance = Advance::default();
-        if let Some((channel, open)) = open {
+        let is_accepted = if let Some((channel, open)) = open {
             self.messages.take(OPEN_MESSAGES).await;
             advance.grant = self.session.grant(channel, &open).await;
-            if advance.grant.is_none() {
-                self.decoder = Decoder::default();
-                self.refused_bytes = missing_bytes;
-                return Ok(());
+            advance.grant.is_some()
+        } else {
+            if !self.session.was_authorised() {
+                SyncError::check_limit("unauthorised message", size, MAX_FRAME_BYTES)?;
             }
-        } else if !self.session.was_authorised() {
-            SyncError::check_limit("unauthorised message", size, MAX_FRAME_BYTES)?;
+            // A device sends a long change only on a channel with write access.
+            self.session.can_write()
+        };
+        if !is_accepted {
+            self.decoder = Decoder::default();
+            self.refused_bytes = missing_bytes;
+            return Ok(());
         }
         let size = size.min(server.input_limit());
         let buffer = Arc::clone(&server.input_bytes).acquire_many_owned(size as u32);

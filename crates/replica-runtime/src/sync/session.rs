@@ -89,6 +89,11 @@ impl<'a> Session<'a> {
         lock(&self.unauthorised).own() == 0
     }
 
+    pub(super) fn can_write(&self) -> bool {
+        let channels = lock(&self.channels);
+        channels.values().any(|it| it.access == Access::Write)
+    }
+
     /// Handles a message. An error ends the connection.
     pub(super) async fn handle(
         &self,

@@ -46,16 +46,17 @@ impl Cost {
         Self::of(bytes, DOCUMENT_BYTES)
     }
 
-    /// Runs `work`. Once started, the work completes even if the future is dropped.
+    /// Runs `work`. The caller may be outside the node's `runtime`. Once started, the work completes even if the future is dropped.
     pub(super) async fn run<R: Send + 'static>(
         self,
+        runtime: &Handle,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> R {
         let task = match self {
             Self::Small => return work(),
-            Self::Medium => tokio::task::spawn_blocking(work),
+            Self::Medium => runtime.spawn_blocking(work),
             Self::Large => {
-                let runtime = Handle::current();
+                let runtime = runtime.clone();
                 BACKGROUND.spawn_blocking(move || {
                     let _entered = runtime.enter();
                     work()

@@ -139,6 +139,8 @@ impl Registry {
         let room = Arc::new(Room {
             state: Arc::new(state.into()),
             resources: Arc::clone(&self.resources),
+            runtime: engine.runtime.clone(),
+            turn: Default::default(),
             has_input: Notify::new(),
             movements,
             announcements,

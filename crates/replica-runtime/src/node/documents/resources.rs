@@ -16,10 +16,13 @@ pub(crate) struct Resources {
     /// The memory of the open documents.
     pub(crate) memory: Arc<AtomicUsize>,
     pub(crate) refusals: Mutex<BTreeMap<String, u64>>,
-    /// Lets large inputs be decoded in the order of arrival, which bounds their transient memory.
-    decoders: Arc<Semaphore>,
+    /// These bound the transient memory of decoding: that of medium changes, of large ones, and of
+    /// stored documents. Each kind has its own queue, so that none waits for a costlier one.
+    medium_changes: Arc<Semaphore>,
+    large_changes: Arc<Semaphore>,
+    pub(super) loads: Arc<Semaphore>,
     /// Lets devices catch up with large documents in the order of arrival. A holder may wait for a
-    /// decoder, so the two cannot be one semaphore.
+    /// load, so the two cannot be one semaphore.
     pub(super) catch_ups: Arc<Semaphore>,
 }
 
@@ -43,7 +46,9 @@ impl Default for Resources {
             connections: Arc::default(),
             memory: Arc::default(),
             refusals: Mutex::default(),
-            decoders: Arc::new(Semaphore::new(threads)),
+            medium_changes: Arc::new(Semaphore::new(threads + 1)),
+            large_changes: Arc::new(Semaphore::new(threads)),
+            loads: Arc::new(Semaphore::new(threads)),
             catch_ups: Arc::new(Semaphore::new(threads)),
         }
     }
@@ -62,12 +67,14 @@ impl Resources {
         ))
     }
 
-    /// Waits until an input of this cost may be decoded.
+    /// Waits until a change of this cost may be decoded.
     pub(super) async fn decoder(&self, cost: Cost) -> Option<OwnedSemaphorePermit> {
-        if cost < Cost::Large {
-            return None;
-        }
-        Arc::clone(&self.decoders).acquire_owned().await.ok()
+        let queue = match cost {
+            Cost::Small => return None,
+            Cost::Medium => &self.medium_changes,
+            Cost::Large => &self.large_changes,
+        };
+        Arc::clone(queue).acquire_owned().await.ok()
     }
 }
 

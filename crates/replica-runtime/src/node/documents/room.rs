@@ -9,6 +9,7 @@ use crdt::document::cluster::internal::{Announcement, Entry, Member};
 use crdt::{Causal, Edit};
 use std::convert::Infallible;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, mpsc};
 
 use super::cost::Cost;
@@ -29,6 +30,9 @@ pub(crate) struct Membership {
 pub(super) struct Room {
     pub(super) state: Arc<Mutex<State>>,
     pub(super) resources: Arc<Resources>,
+    pub(super) runtime: Handle,
+    /// Held by the one change that may take a decoder, and then wait for `state`.
+    pub(super) turn: Mutex<()>,
     pub(super) has_input: Notify,
     pub(super) movements: mpsc::UnboundedSender<(Member, Movement)>,
     pub(super) announcements: mpsc::Sender<Announcement>,
@@ -73,7 +77,7 @@ impl Membership {
             // `change` cannot move to another thread, but the copying of the document for it can.
             let copy =
                 move || edit::<T, _, Infallible>(&mut state, member, |_| Ok(())).map(|_| state);
-            state = Cost::Medium.run(copy).await?;
+            state = Cost::Medium.run(&self.room.runtime, copy).await?;
         }
         self.room.has_input.notify_one();
         edit(&mut state, member, change)
@@ -85,6 +89,10 @@ impl Membership {
         let room = Arc::clone(&self.room);
         let cost = Cost::of_input(bytes.len());
         // The decoder comes first, so that keystrokes in this document do not wait for one.
+        let _turn = match cost {
+            Cost::Small => None,
+            _ => Some(self.room.turn.lock().await),
+        };
         let decoder = room.resources.decoder(cost).await;
         let mut state = room.lock().await;
         // A small change can cost a whole pass.
@@ -94,7 +102,7 @@ impl Membership {
             drop((state, decoder));
             room.has_input.notify_one();
         };
-        cost.run(change).await;
+        cost.run(&self.room.runtime, change).await;
     }
 
     /// Sets the member's presence, whose size the caller has checked.

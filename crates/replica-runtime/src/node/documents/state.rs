@@ -54,7 +54,7 @@ pub(super) struct State {
     waiting: BTreeMap<Member, Application>,
     /// The devices that wait for the cache's read.
     opening: BTreeMap<Member, Opening>,
-    /// The members whose latest change was not allowed to grow the document, with their budgets.
+    /// The members with a change that was not allowed to grow the document, with their budgets.
     starved: BTreeMap<Member, Budget>,
     memory: Share,
     /// The size of the largest digest since no device was waiting or opening.
@@ -202,9 +202,8 @@ impl State {
     pub(super) fn change(&mut self, member: Member, budget: Budget, number: u64, bytes: &[u8]) {
         let started = Instant::now();
         let mut limit = budget.document_bytes;
-        if budget.allows_growth(Cost::of_input(bytes.len()), &self.memory) {
-            self.starved.remove(&member);
-        } else if self.recipients.contains_key(&member) {
+        let may_grow = budget.allows_growth(Cost::of_input(bytes.len()), &self.memory);
+        if !may_grow && self.recipients.contains_key(&member) {
             // The memory can include a second copy, and the limit is that of one.
             limit = limit.min(self.cache.memory_bytes() / 2);
             self.starved.insert(member, budget);

@@ -29,6 +29,8 @@ pub(super) struct Task {
     engine: Weak<Engine<Chunks>>,
     changes: Subscription,
     request: Option<BoxFuture<'static, Result<Reply, Error>>>,
+    /// Whether the request reads the whole document.
+    is_loading: bool,
     /// The room's place in the queue for catch-ups. However many devices wait, it has only one.
     catch_up: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
 }
@@ -56,6 +58,7 @@ impl Task {
             engine: Arc::downgrade(engine),
             changes: engine.subscribe_to_key(key(name)),
             request: None,
+            is_loading: false,
             catch_up: None,
         }
     }
@@ -88,7 +91,11 @@ impl Task {
         match &event {
             Event::Replied(Ok(reply)) => {
                 cost = Cost::of_input(reply.chunks.iter().map(Bytes::len).sum());
-                decoder = self.room.resources.decoder(cost).await;
+                // The members of a loaded document do not wait for other documents.
+                if self.is_loading && cost == Cost::Large {
+                    let loads = Arc::clone(&self.room.resources.loads);
+                    decoder = loads.acquire_owned().await.ok();
+                }
                 let compaction = reply.to_compact.iter().map(|(_, chunk)| chunk.len());
                 cost = cost.max(Cost::of_input(compaction.sum()));
             }
@@ -97,11 +104,12 @@ impl Task {
         }
         let mut state = self.room.lock().await;
         let cost = cost.max(state.step_cost());
+        let runtime = self.room.runtime.clone();
         let step = move || {
             let _decoder = decoder;
             self.step(&mut state, event).then_some(self)
         };
-        cost.run(step).await
+        cost.run(&runtime, step).await
     }
 
     /// Handles an event and the cache's outputs. Returns `false` once the room is freed.
@@ -128,6 +136,7 @@ impl Task {
                     if kind == Request::Write {
                         state.write_bytes = 0;
                     }
+                    self.is_loading = operation.known.is_empty();
                     self.request =
                         Some(execute(&engine, &state.name, kind, operation).into_future());
                 }
