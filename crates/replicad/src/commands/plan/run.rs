@@ -341,22 +341,16 @@ impl KeyRun {
         Ok(round.results((ops, self.rules), strings, records))
     }
 
-    /// Executes the two lists of a round. The record changes last, because a concurrent command may
-    /// delete a record while a string hides it.
-    ///
-    /// A record that replaces a string is also written first, so that the key is never absent.
+    /// Executes the two lists of a round. The string changes first if it can, because a concurrent
+    /// command may delete a record while a string hides it.
     async fn execute(
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let mut first = None;
-        if round.can_write_record_twice() {
-            let records = self.ask_records(round.records.clone()).await?;
-            self.seen_records.join(&records.seen);
-            first = Some(records.results);
+        if round.can_write_record_twice() && self.rules.has_string_steps() {
+            return self.replace_string(round).await;
         }
-        let strings = self.ask_strings(round.strings.clone(), None).await;
-        let strings = strings.map_err(|error| half_done(error, first.is_some()))?;
+        let strings = self.ask_strings(round.strings.clone(), None).await?;
         self.seen_strings.join(&strings.seen);
         self.has_changed |= strings.took_effect;
         let deletes = |step: &Step| matches!(step, Step::Delete { .. });
@@ -372,11 +366,53 @@ impl KeyRun {
             return Ok((strings.results, vec![Ok(RecordReply::Flag(true))]));
         }
         let records = self.ask_records(round.records.clone()).await;
-        let records =
-            records.map_err(|error| half_done(error, strings.took_effect || first.is_some()))?;
+        let records = records.map_err(|error| half_done(error, strings.took_effect))?;
         self.seen_records.join(&records.seen);
         self.has_changed |= records.took_effect;
-        Ok((strings.results, first.unwrap_or(records.results)))
+        Ok((strings.results, records.results))
+    }
+
+    /// Writes a set or hash, and then deletes the string that hides it, so that the key is never
+    /// absent.
+    ///
+    /// A client that changes the string in between deletes the hidden record. Only then is the
+    /// record written again: any other repeat could undo a later write to the record.
+    async fn replace_string(
+        &mut self,
+        round: &Round,
+    ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
+        let mut steps = vec![Step::Get, Step::Exists];
+        // A value that is too large for a reply must not fail the transaction.
+        let before = self.ask_strings(steps.clone(), None).await;
+        let before = before.map(|it| it.results).unwrap_or_default();
+        steps.truncate(before.len());
+        steps.extend_from_slice(&round.strings);
+        let records = self.ask_records(round.records.clone()).await?;
+        self.seen_records.join(&records.seen);
+        self.has_changed |= records.took_effect;
+
+        let failed = |error: Reply| although(error, HALF_DONE);
+        let strings = self.ask_strings(steps, None).await.map_err(failed)?;
+        self.seen_strings.join(&strings.seen);
+        self.has_changed |= strings.took_effect;
+        let mut pairs = before.iter().zip(&strings.results);
+        if pairs.any(|(old, new)| old.value != new.value || old.deadline_ms != new.deadline_ms) {
+            self.restore_record(round).await.map_err(failed)?;
+        }
+        let strings = strings.results.into_iter().skip(before.len());
+        Ok((strings.collect(), records.results))
+    }
+
+    /// Executes the record's steps again if the record is gone.
+    async fn restore_record(&mut self, round: &Round) -> Result<(), Reply> {
+        let read = RecordRead::after(&self.asker, &self.key, self.seen_records.clone());
+        let (record, seen) = read.summary(&self.asker, &self.key).await?;
+        self.seen_records.join(&seen);
+        if !record.kinds.has_record() {
+            let records = self.ask_records(round.records.clone()).await?;
+            self.seen_records.join(&records.seen);
+        }
+        Ok(())
     }
 
     fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {

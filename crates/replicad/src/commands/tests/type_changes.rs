@@ -90,6 +90,38 @@ fn write_that_deletes_the_hidden_hash_of_a_running_transaction_does_not_lose_bot
 }
 
 #[test]
+fn transaction_does_not_undo_a_write_to_its_new_hash() {
+    let transaction = ["DEL k", "HSET k f v g v", "EXPIRE k 9"];
+    for (write, check) in [
+        ("HDEL k f", "HGET k f => nil"),
+        ("HDEL k f g", "EXISTS k => 0"),
+        ("DEL k", "EXISTS k => 0"),
+        ("HSET k f 7", "HINCRBY k f 1 => 8"),
+        ("PERSIST k", "TTL k => -1"),
+    ] {
+        for mut c in Real::both_kinds() {
+            c.script("SET k v => OK");
+            // The write runs as soon as the hash is visible.
+            let (done, has_run) = std::sync::mpsc::channel();
+            let mut done = Some(done);
+            c.interrupt(move |other, _| {
+                if text(&other.run("TYPE k")) == "hash"
+                    && let Some(done) = done.take()
+                {
+                    other.run(write);
+                    done.send(()).expect("the test waits");
+                }
+            });
+            c.transaction(&transaction);
+            c.run("EXISTS k");
+            c.stop_interrupting();
+            assert_eq!(has_run.try_recv(), Ok(()), "{write}");
+            c.script(check);
+        }
+    }
+}
+
+#[test]
 fn read_of_an_absent_key_makes_no_further_requests_if_the_probe_finds_no_record() {
     for (read, requests) in [("EXISTS k", 1), ("GET k", 1), ("HGET k f", 2)] {
         for mut c in Real::both_kinds() {
