@@ -22,6 +22,12 @@ const MAX_REPEATS: usize = 32;
 pub(in crate::commands) struct Repeats(usize);
 
 impl Repeats {
+    /// Counts a repeat, and returns whether it is within the limit.
+    pub(in crate::commands) const fn try_add(&mut self) -> bool {
+        self.0 += 1;
+        self.0 <= MAX_REPEATS
+    }
+
     /// Returns whether a read that has found neither a string nor a record must start again.
     /// `string` is the timestamp of the string's tombstone, or zero.
     ///
@@ -32,9 +38,8 @@ impl Repeats {
         key: &Bytes,
         string: Timestamp,
     ) -> Result<bool, Reply> {
-        self.0 += 1;
         let has_steps = asker.is_upgraded && has_string_steps(asker.shared.backend.conflict());
-        if !has_steps || asker.level == Level::One || self.0 > MAX_REPEATS {
+        if !has_steps || asker.level == Level::One || !self.try_add() {
             return Ok(false);
         }
         let (record, _) = RecordRead::start(asker, key).summary(asker, key).await?;

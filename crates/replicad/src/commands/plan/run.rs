@@ -1,7 +1,7 @@
 //! Executes the operations on one key.
 
 use bytes::Bytes;
-use replica::policies::register::{Condition, Expiry, Step, StepResult};
+use replica::policies::register::{Condition, DeadlineCondition, Expiry, Step, StepResult};
 use replica::{Floor, Level};
 
 use super::route::{Round, Router, Rules, of_string};
@@ -279,9 +279,10 @@ impl KeyRun {
     /// on the result of an earlier one.
     async fn rounds(mut self, mut first: Option<Survey>, mut entry: Entry) -> Vec<OpResult> {
         let mut results = Vec::with_capacity(self.ops.len());
+        let mut repeats = Repeats::default();
         while !self.ops.is_empty() {
             let survey = first.take().unwrap_or_else(|| self.survey());
-            match self.round(survey, &mut entry).await {
+            match self.round(survey, &mut entry, &mut repeats).await {
                 Ok(done) => {
                     self.ops.drain(..done.len());
                     results.extend(done);
@@ -308,10 +309,17 @@ impl KeyRun {
         }
     }
 
-    /// Executes the operations that the survey allows to route, and returns their results.
-    async fn round(&mut self, survey: Survey, entry: &mut Entry) -> Result<Vec<OpResult>, Reply> {
+    /// Executes the operations that the survey allows to route, and returns their results. Returns
+    /// none if the key must be surveyed again.
+    async fn round(
+        &mut self,
+        survey: Survey,
+        entry: &mut Entry,
+        repeats: &mut Repeats,
+    ) -> Result<Vec<OpResult>, Reply> {
         let string = survey.string.await?;
         let has_string = string.results.iter().any(|exists| exists.applied);
+        let is_snapshot = survey.record.is_ruled_out();
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
@@ -321,7 +329,12 @@ impl KeyRun {
         }
         let needs_key = |step: &Step| step.is_read() || matches!(step, Step::SetDeadline { .. });
         let is_absent = !has_string && record.kinds.is_empty();
-        if is_absent && self.ops.iter().all(|op| op.step().is_some_and(needs_key)) {
+        let all_need_key = self.ops.iter().all(|op| op.step().is_some_and(needs_key));
+        if is_absent && all_need_key {
+            let time = string.seen.time;
+            if !is_snapshot && repeats.is_needed(&self.asker, &self.key, time).await? {
+                return Ok(Vec::new());
+            }
             return Ok(self.ops.iter().map(|_| Ok(Outcome::default())).collect());
         }
         let round = Router::new(self.rules, has_string, &record).route(&self.ops);
@@ -338,7 +351,12 @@ impl KeyRun {
             return Ok(Vec::new());
         }
         let ops = &self.ops[..round.op_count()];
-        Ok(round.results((ops, self.rules), strings, records))
+        let results = round.results((ops, self.rules), strings, records);
+        // The key may have moved to the other keyspace since the survey.
+        if all_need_key && has_missed_key(ops, &results) && repeats.try_add() {
+            return Ok(Vec::new());
+        }
+        Ok(results)
     }
 
     /// Executes the two lists of a round. The string changes first if it can, because a concurrent
@@ -427,6 +445,18 @@ impl KeyRun {
         let floor = self.seen_records.clone();
         self.asker.record_steps(&self.key, steps, floor)
     }
+}
+
+/// Returns whether no operation applied, although one of them applies to any key that exists.
+fn has_missed_key(ops: &[Op], results: &[OpResult]) -> bool {
+    let always_applies = |step: &Step| match step {
+        Step::SetDeadline { expiry, condition } => {
+            *condition == DeadlineCondition::Always && *expiry != Expiry::Never
+        }
+        _ => matches!(step, Step::Get | Step::Exists),
+    };
+    let is_miss = |result: &OpResult| matches!(result, Ok(it) if !it.applied && it.value.is_none());
+    ops.iter().filter_map(Op::step).any(always_applies) && results.iter().all(is_miss)
 }
 
 fn half_done(error: Reply, has_written: bool) -> Reply {

@@ -50,6 +50,8 @@ fn read_finds_a_key_whose_type_changes_between_its_requests() {
         ("GET k", "nil"),
         ("HGET k f", "nil"),
         ("TTL k", "-2"),
+        ("EXPIRE k 9", "0"),
+        ("GETEX k EX 9", "nil"),
     ];
     for mut c in Real::both_kinds() {
         for (read, absent) in reads {
