@@ -246,20 +246,22 @@ impl Layout {
         let mut at_risk = BTreeSet::<PartitionId>::new();
         let mut remaining = BTreeSet::new();
         let mut dead_can_serve = false;
-        let mut sealing = |set: &ReplicaSet| {
-            let seals = set.quorums().sealing_among(live(set) as usize);
-            dead_can_serve |= seals < set.quorums().sealing();
-            seals as u32
+        let mut sealing = |set: &ReplicaSet, usual: u32| {
+            let seals = set.quorums().sealing_among(live(set) as usize) as u32;
+            dead_can_serve |= seals < usual;
+            seals.min(usual)
         };
         for (partition, assignment) in self.assignments_mut() {
             remaining.extend(assignment.target().nodes().filter(|n| dead.contains(n)));
             let (serving, quorums) = (live(&assignment.set), assignment.set.quorums());
             if let Phase::Switched { former, seals } = &mut assignment.phase {
-                *seals = sealing(former).min(*seals);
+                *seals = sealing(former, *seals);
             }
             let (live, needed) = match &mut assignment.phase {
                 Phase::Settled => continue,
-                Phase::Copying { .. } => (serving, sealing(&assignment.set)),
+                Phase::Copying { .. } => {
+                    (serving, sealing(&assignment.set, quorums.sealing() as u32))
+                }
                 Phase::Switched { former, seals } if live(former) < *seals => {
                     (live(former), std::mem::replace(seals, live(former)))
                 }
@@ -279,7 +281,8 @@ impl Layout {
         self.accepts_loss |= change.accepts_loss;
         let mut warnings: Vec<Warning> = dead.into_iter().map(Warning::DeadNode).collect();
         warnings.extend(remaining.into_iter().map(Warning::DeadNodeRemains));
-        if dead_can_serve {
+        // Versions up to 0.1.2 cannot decode this warning, and get such plans by accepting loss.
+        if dead_can_serve && !change.accepts_loss {
             warnings.push(Warning::DeadNodesMustStayDown);
         }
         if !at_risk.is_empty() {

@@ -303,6 +303,13 @@ fn live_majority_that_has_every_write_needs_no_accepted_loss() {
 }
 
 #[test]
+fn plan_that_accepts_loss_has_no_warning_that_released_versions_cannot_decode() {
+    let change = Change::new().replace(2, 4).dead(2).accept_loss();
+    let planned = plan(&with_write_quorum(3, 3), change);
+    assert!(!planned.warnings().contains(&Warning::DeadNodesMustStayDown));
+}
+
+#[test]
 fn dead_replicas_that_could_be_the_sources_of_a_recovery_need_accepted_loss() {
     let layout = first(3, 2, 4);
     assert_eq!(layout.quorums().write, 2);
