@@ -5,6 +5,7 @@
 //! later request invalidates it. Without the entry, the dots count for the whole partition.
 
 use crdt::{CausalContext, Cell, Lattice as _};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::RangeInclusive;
 use twox_hash::XxHash3_64;
 
@@ -20,7 +21,7 @@ const HASHES: u32 = FIRST.0 / MAX_PARTITIONS;
 /// Separates the hash from the one that chooses the partition.
 const SEED: u64 = 0x6b65_7973;
 
-/// The number of ranges of dots from which a token records no further keys. They take about 3 KB.
+/// The number of ranges of dots whose keys a token records. They take about 3 KB.
 const MAX_RANGES: usize = 128;
 
 /// Returns the IDs of the entries of all keys in `partition`.
@@ -38,6 +39,21 @@ impl Token {
     pub(super) fn has_room_for_keys(&self) -> bool {
         let entries = self.partitions.range(FIRST..);
         entries.map(|(_, it)| it.range_count()).sum::<usize>() < MAX_RANGES
+    }
+
+    /// Drops entries until one for a key in `partition` fits.
+    ///
+    /// The entries of other partitions go first. Only a reply from its own partition prunes an
+    /// entry, so their writes may long be stable.
+    fn make_room_for_key(&mut self, partition: PartitionId) {
+        let last = *of_partition(partition).end();
+        while !self.has_room_for_keys() {
+            let later = self.partitions.range((Excluded(last), Unbounded));
+            let Some((&entry, _)) = later.chain(self.partitions.range(FIRST..)).next() else {
+                return;
+            };
+            self.partitions.remove(&entry);
+        }
     }
 
     /// Removes from `context` the writes that are known to have changed other keys than `key`.
@@ -61,8 +77,8 @@ impl Session {
     /// on a last-writer-wins value. If that write is lost, the session can still use other keys.
     ///
     /// The outcome counts for the whole partition of `key` if it has another policy, finds no
-    /// value, or comes from [`Command::Execute`](crate::Command::Execute). It also does so while
-    /// the token has the keys of 128 ranges of writes that some replica may lack.
+    /// value, or comes from [`Command::Execute`](crate::Command::Execute). The token keeps the keys
+    /// of 128 ranges of writes. A write whose key makes room for another counts for its partition.
     ///
     /// # Errors
     /// Fails if the token now exceeds its size limit. The outcome is recorded anyway, and the
@@ -73,8 +89,7 @@ impl Session {
         outcome: &Outcome<C>,
     ) -> Result<(), TokenTooLarge> {
         // Single dots take more ranges than a whole causal context.
-        let has_room =
-            self.token.has_room_for_keys() && self.token.range_count() < self.max_ranges / 2;
+        let has_room = self.token.range_count() < self.max_ranges / 2;
         if !C::PROVES_ITSELF || !has_room {
             return self.note(key, outcome);
         }
@@ -99,7 +114,9 @@ impl Session {
             seen.context = epochs.collect::<CausalContext>().joined(&dots);
         }
         if !outcome.stable().includes(&dots) {
-            let entry = of_key(self.placement.partition_of(key), key);
+            let partition = self.placement.partition_of(key);
+            self.token.make_room_for_key(partition);
+            let entry = of_key(partition, key);
             let position = self.token.partitions.entry(entry).or_default();
             position.written.join(&dots);
         }

@@ -114,3 +114,16 @@ fn token_with_too_many_keys_stays_small_and_keeps_every_dependency() {
         assert!(floor.context.contains(bench.live(C, key).expect("written")));
     }
 }
+
+#[test]
+fn full_token_records_the_key_of_a_new_write() {
+    let (mut bench, mut session) = (Bench::new(3, |_| ()), resume(Token::default()));
+    for key in 0..200 {
+        let put = Command::put(key.to_string().into(), "v".into());
+        run(&mut bench, &mut session, C, put);
+    }
+    run(&mut bench, &mut session, C, put("last", "v"));
+    let dot = bench.live(C, "last").expect("written");
+    assert!(session.floor_of_reads(b"last").context.contains(dot));
+    assert!(!session.floor_of_reads(b"other").context.contains(dot));
+}
