@@ -365,7 +365,8 @@ impl KeyRun {
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        if round.can_write_record_twice() && self.rules.has_string_steps() {
+        let can_compare = self.rules.has_string_steps() && self.rules.level != Level::One;
+        if can_compare && round.can_write_record_twice() {
             return self.replace_string(round).await;
         }
         let strings = self.ask_strings(round.strings.clone(), None).await?;
@@ -399,7 +400,7 @@ impl KeyRun {
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let mut steps = vec![Step::Get, Step::Exists];
+        let mut steps = vec![Step::Get];
         // A value that is too large for a reply must not fail the transaction.
         let before = self.ask_strings(steps.clone(), None).await;
         let before = before.map(|it| it.results).unwrap_or_default();
