@@ -115,7 +115,7 @@ impl KeyRead {
         let mut repeats = Repeats::default();
         loop {
             let (key, strings) = (self.key, self.strings.answer().await?);
-            let is_snapshot = self.record.is_ruled_out();
+            let is_ruled_out = self.record.is_ruled_out();
             let (record, types) = self.record.summary(asker, &key).await?;
             let mut kinds = record.kinds;
             kinds.string = match &strings {
@@ -123,8 +123,11 @@ impl KeyRead {
                 _ => has_string(asker, &key).await?,
             };
             let strings = strings.seen().clone();
-            let is_doubtful = kinds.is_empty() && !is_snapshot;
-            if !is_doubtful || !repeats.is_needed(asker, &key, strings.time).await? {
+            let must_repeat = kinds.is_empty()
+                && repeats
+                    .is_needed(asker, &key, strings.time, is_ruled_out)
+                    .await?;
+            if !must_repeat {
                 return Ok(Found {
                     kinds,
                     strings,

@@ -171,13 +171,16 @@ impl TextRead {
             }
             let (asker, key) = (&self.asker, &self.key);
             let record = self.record.unwrap_or_else(|| RecordRead::start(asker, key));
-            let is_snapshot = record.is_ruled_out();
+            let is_ruled_out = record.is_ruled_out();
             let (record, _) = record.summary(asker, key).await?;
             if record.counter.is_some() && asker.level == Level::Linearizable {
                 return Err(request_error(&RequestError::WritesHaveNoOrder));
             }
-            let is_doubtful = record.kinds.is_empty() && !is_snapshot;
-            if !is_doubtful || !repeats.is_needed(asker, key, seen.time).await? {
+            let must_repeat = record.kinds.is_empty()
+                && repeats
+                    .is_needed(asker, key, seen.time, is_ruled_out)
+                    .await?;
+            if !must_repeat {
                 return Ok(Text::of(record.kinds, record.counter));
             }
             self = Self::start(asker, key);

@@ -31,13 +31,19 @@ impl Repeats {
     /// Returns whether a read that has found neither a string nor a record must start again.
     /// `string` is the timestamp of the string's tombstone, or zero.
     ///
-    /// The key is absent if it has no record between two reads that find the same tombstone.
+    /// The key is absent if it has no record between two reads that find the same tombstone. A
+    /// probe that has ruled out the record suffices only without a tombstone, which may be newer
+    /// than a peer's reply.
     pub(in crate::commands) async fn is_needed(
         &mut self,
         asker: &Asker,
         key: &Bytes,
         string: Timestamp,
+        is_ruled_out: bool,
     ) -> Result<bool, Reply> {
+        if is_ruled_out && string == Timestamp::default() {
+            return Ok(false);
+        }
         let has_steps = asker.is_upgraded && has_string_steps(asker.shared.backend.conflict());
         if !has_steps || asker.level == Level::One || !self.try_add() {
             return Ok(false);

@@ -219,8 +219,13 @@ impl KeyRun {
             let records = records.await?.results;
             let is_absent =
                 matches!(records.last(), Some(Ok(RecordReply::Summary(it))) if it.kinds.is_empty());
-            let is_doubtful = is_absent && probe.is_none_or(|it| it.absence().is_none());
-            if is_doubtful && repeats.is_needed(&self.asker, &self.key, seen.time).await? {
+            let is_ruled_out = probe.is_some_and(|it| it.absence().is_some());
+            let (asker, key) = (&self.asker, &self.key);
+            if is_absent
+                && repeats
+                    .is_needed(asker, key, seen.time, is_ruled_out)
+                    .await?
+            {
                 return self.read(repeats).await;
             }
             Ok(as_record.results((&self.ops, self.rules), Vec::new(), records))
@@ -319,7 +324,7 @@ impl KeyRun {
     ) -> Result<Vec<OpResult>, Reply> {
         let string = survey.string.await?;
         let has_string = string.results.iter().any(|exists| exists.applied);
-        let is_snapshot = survey.record.is_ruled_out();
+        let is_ruled_out = survey.record.is_ruled_out();
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
@@ -331,8 +336,8 @@ impl KeyRun {
         let is_absent = !has_string && record.kinds.is_empty();
         let all_need_key = self.ops.iter().all(|op| op.step().is_some_and(needs_key));
         if is_absent && all_need_key {
-            let time = string.seen.time;
-            if !is_snapshot && repeats.is_needed(&self.asker, &self.key, time).await? {
+            let (asker, key, time) = (&self.asker, &self.key, string.seen.time);
+            if repeats.is_needed(asker, key, time, is_ruled_out).await? {
                 return Ok(Vec::new());
             }
             return Ok(self.ops.iter().map(|_| Ok(Outcome::default())).collect());

@@ -127,10 +127,25 @@ fn transaction_does_not_undo_a_write_to_its_new_hash() {
 fn read_of_an_absent_key_makes_no_further_requests_if_the_probe_finds_no_record() {
     for (read, requests) in [("EXISTS k", 1), ("GET k", 1), ("HGET k f", 2)] {
         for mut c in Real::both_kinds() {
-            c.script("SET k v => OK; DEL k => 1");
             c.interrupt(move |_, request| assert!(request < requests, "{read}"));
             c.run(read);
             c.stop_interrupting();
         }
+    }
+}
+
+/// A peer may have replied before the transaction that wrote the tombstone and a record.
+#[test]
+fn read_that_finds_a_tombstone_does_not_rely_on_the_probe() {
+    for (read, absent) in [("EXISTS k", "0"), ("GET k", "nil"), ("EXPIRE k 9", "0")] {
+        let mut c = Real::replica();
+        c.script("SET k v => OK; DEL k => 1");
+        c.interrupt(|other, request| {
+            if request == 1 {
+                other.script("HSET k f v => 1");
+            }
+        });
+        assert_ne!(text(&c.run(read)), absent, "{read}");
+        c.stop_interrupting();
     }
 }
