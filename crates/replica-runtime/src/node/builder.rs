@@ -248,7 +248,9 @@ impl Builder {
     ///
     /// Deleted data never reappears, because a node first [rejects](super::Node::raise_horizon) all
     /// writes up to the tombstone's timestamp, on any key. Choose an `age` above the longest delay
-    /// of a write plus the clock skew. A replica that is down delays the purge until it returns.
+    /// of a write plus the clock skew. That delay includes the time that a stand-in takes to hand
+    /// its hints to a reachable replica. The purge pauses while any member is unreachable, and then
+    /// for `age` or a minute, whichever is shorter.
     #[doc(alias = "gc", alias = "retention")]
     pub const fn purge_tombstones_after(mut self, age: Duration) -> Self {
         self.tombstone_age = Some(age);

@@ -4,7 +4,7 @@
 //! of them reject the writes below it, so no clock can make deleted data reappear.
 
 use crdt::{Cell as _, HybridClock, Timestamp};
-use replica::Policy;
+use replica::{NodeId, Policy};
 use std::sync::Weak;
 use std::time::Duration;
 use tokio::time;
@@ -20,11 +20,21 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Lets the tombstones that are older than `age` be purged, until the node's last handle is
 /// dropped.
 pub(super) async fn purge_periodically<P: Policy>(engine: Weak<Engine<P>>, age: Duration) {
+    let mut reached_all = false;
     loop {
         time::sleep(age.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
         let Some(engine) = engine.upgrade() else {
             return;
         };
+        // An unreachable member may hold an acknowledged write as a hint, which the watermark would
+        // reject. It gets one pause to hand the write over.
+        let host = &engine.host;
+        let responds = |&peer: &NodeId| host.is_reachable(peer) && !host.is_suspected(peer);
+        let had_time = reached_all;
+        reached_all = host.current_peers().iter().all(responds);
+        if !reached_all || !had_time {
+            continue;
+        }
         let Ok(mailbox) = engine.mailbox() else {
             continue;
         };

@@ -102,6 +102,8 @@ async fn periodic_purge_waits_for_every_replica_and_restores_no_deleted_value() 
     let written = node.timestamp()?;
     node.put("k", "old", written).level(Level::All).await?;
     cluster.stop(3).await;
+    until_reaches(&node, 1).await;
+    until_reaches(cluster.node(2), 1).await;
     node.delete("k", node.timestamp()?).await?;
     let young = shifted(written, HOUR.as_millis() as i64);
     node.delete("young", young).await?;
@@ -112,7 +114,9 @@ async fn periodic_purge_waits_for_every_replica_and_restores_no_deleted_value() 
             Err(Error::Request(RequestError::TimestampBelowHorizon { .. }))
         )
     };
-    until(async || is_rejected(&node).await && is_rejected(cluster.node(2)).await).await;
+    // Node 3 could hold a hint. Several rounds pass, and none raises the horizon.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert!(!is_rejected(&node).await && !is_rejected(cluster.node(2)).await);
     assert_eq!(node.status().tombstones, 2, "node 3 still has the value");
 
     cluster.restart(3).await;
