@@ -251,6 +251,10 @@ impl Builder {
     /// of a write plus the clock skew. That delay includes the time that a stand-in takes to hand
     /// its hints to a reachable replica. The purge pauses while any member is unreachable, and then
     /// for `age` or a minute, whichever is shorter.
+    ///
+    /// The nodes of such a store do not compare their clocks. If a node's clock is ahead for longer
+    /// than `age` and a delete takes its timestamp, that node rejects writes up to that time, even
+    /// after the clock is corrected.
     #[doc(alias = "gc", alias = "retention")]
     pub const fn purge_tombstones_after(mut self, age: Duration) -> Self {
         self.tombstone_age = Some(age);
