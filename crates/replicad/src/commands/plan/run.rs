@@ -370,8 +370,8 @@ impl KeyRun {
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let can_compare = self.rules.has_string_steps() && self.rules.level != Level::One;
-        if can_compare && round.can_write_record_twice() {
+        let can_confirm = self.rules.has_string_steps() && self.rules.level != Level::One;
+        if can_confirm && round.can_write_record_twice() {
             return self.replace_string(round).await;
         }
         let strings = self.ask_strings(round.strings.clone(), None).await?;
@@ -399,32 +399,24 @@ impl KeyRun {
     /// Writes a set or hash, and then deletes the string that hides it, so that the key is never
     /// absent.
     ///
-    /// A client that changes the string in between deletes the hidden record. Only then is the
-    /// record written again: any other repeat could undo a later write to the record.
+    /// Another client's command can delete the hidden record, so the record is written again if it
+    /// is gone. That orders a concurrent `DEL` before this transaction. Repeating the steps on an
+    /// existing record would undo later writes to it.
     async fn replace_string(
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let mut steps = vec![Step::Get];
-        // A value that is too large for a reply must not fail the transaction.
-        let before = self.ask_strings(steps.clone(), None).await;
-        let before = before.map(|it| it.results).unwrap_or_default();
-        steps.truncate(before.len());
-        steps.extend_from_slice(&round.strings);
         let records = self.ask_records(round.records.clone()).await?;
         self.seen_records.join(&records.seen);
         self.has_changed |= records.took_effect;
 
         let failed = |error: Reply| although(error, HALF_DONE);
-        let strings = self.ask_strings(steps, None).await.map_err(failed)?;
+        let strings = self.ask_strings(round.strings.clone(), None);
+        let strings = strings.await.map_err(failed)?;
         self.seen_strings.join(&strings.seen);
         self.has_changed |= strings.took_effect;
-        let mut pairs = before.iter().zip(&strings.results);
-        if pairs.any(|(old, new)| old.value != new.value || old.deadline_ms != new.deadline_ms) {
-            self.restore_record(round).await.map_err(failed)?;
-        }
-        let strings = strings.results.into_iter().skip(before.len());
-        Ok((strings.collect(), records.results))
+        self.restore_record(round).await.map_err(failed)?;
+        Ok((strings.results, records.results))
     }
 
     /// Executes the record's steps again if the record is gone.

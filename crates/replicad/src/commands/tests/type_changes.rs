@@ -74,7 +74,13 @@ fn read_finds_a_key_whose_type_changes_between_its_requests() {
 
 #[test]
 fn write_that_deletes_the_hidden_hash_of_a_running_transaction_does_not_lose_both_values() {
-    for write in ["SET k w", "SET k w EX 9", "EXPIRE k 9", "SET k w XX"] {
+    for write in [
+        "SET k v",
+        "SET k w",
+        "SET k w EX 9",
+        "EXPIRE k 9",
+        "SET k w XX",
+    ] {
         for mut c in Real::both_kinds() {
             for at in 0..6 {
                 c.script("SET k v => OK");
@@ -96,8 +102,6 @@ fn transaction_does_not_undo_a_write_to_its_new_hash() {
     let transaction = ["DEL k", "HSET k f v g v", "EXPIRE k 9"];
     for (write, check) in [
         ("HDEL k f", "HGET k f => nil"),
-        ("HDEL k f g", "EXISTS k => 0"),
-        ("DEL k", "EXISTS k => 0"),
         ("HSET k f 7", "HINCRBY k f 1 => 8"),
         ("PERSIST k", "TTL k => -1"),
     ] {
@@ -119,6 +123,27 @@ fn transaction_does_not_undo_a_write_to_its_new_hash() {
             c.stop_interrupting();
             assert_eq!(has_run.try_recv(), Ok(()), "{write}");
             c.script(check);
+        }
+    }
+}
+
+#[test]
+fn deletion_during_the_transaction_leaves_the_whole_hash_or_nothing() {
+    for mut c in Real::both_kinds() {
+        for at in 0..6 {
+            c.script("SET k v => OK");
+            c.interrupt(move |other, request| {
+                if request == at {
+                    other.run("DEL k");
+                }
+            });
+            c.transaction(&["DEL k", "HSET k f v g v"]);
+            c.stop_interrupting();
+            let fields = text(&c.run("HLEN k"));
+            assert!(
+                fields == "2" || fields == "0",
+                "{fields} after request {at}"
+            );
         }
     }
 }
