@@ -25,7 +25,7 @@ pub struct ClientBuilder {
     token: Token,
     directory: Option<PathBuf>,
     #[cfg(feature = "tls")]
-    tls: Option<Arc<crate::rustls::ClientConfig>>,
+    tls: Option<Arc<tokio_rustls::rustls::ClientConfig>>,
 }
 
 impl Client {
@@ -57,7 +57,7 @@ impl ClientBuilder {
     /// system. It finds none on Android and iOS, so pass settings with your roots or with a
     /// platform verifier there.
     #[cfg(feature = "tls")]
-    pub fn tls(mut self, config: impl Into<Arc<crate::rustls::ClientConfig>>) -> Self {
+    pub fn tls(mut self, config: impl Into<Arc<tokio_rustls::rustls::ClientConfig>>) -> Self {
         self.tls = Some(config.into());
         self
     }

@@ -8,7 +8,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 
 #[cfg(feature = "tls")]
-use {crate::rustls::ClientConfig, std::io, std::sync::Arc, tokio_tungstenite::Connector};
+use {std::io, std::sync::Arc, tokio_rustls::rustls::ClientConfig, tokio_tungstenite::Connector};
 
 use super::Error;
 
@@ -127,8 +127,8 @@ async fn exchange(
 /// Names the cryptography, because the library's default panics in a program with two providers.
 #[cfg(feature = "tls")]
 fn system_tls() -> Option<Arc<ClientConfig>> {
-    use crate::rustls::{RootCertStore, crypto::ring};
     use std::sync::LazyLock;
+    use tokio_rustls::rustls::{RootCertStore, crypto::ring};
 
     static CONFIG: LazyLock<Option<Arc<ClientConfig>>> = LazyLock::new(|| {
         let mut roots = RootCertStore::empty();
