@@ -21,7 +21,7 @@ fn document_delta_comes_back_unchanged() {
         {"insert": {"image": "a"}},
         {"insert": "\u{fffc}"},
         {"insert": "a\r\n\n", "attributes": {"code-block": "plain"}},
-        {"insert": "b", "attributes": {"": false, "own": {"a": [0.1, 1.0, null, u64::MAX, -1]}}},
+        {"insert": "b", "attributes": {"": false, "own": {"a": [0.1, 1, null, u64::MAX, -1]}}},
     ]);
     for delta in [article(), unusual, json!([])] {
         let ([mut a, _], [_, mut b]) = (copies(delta.clone()), copies(json!({"ops": delta})));
