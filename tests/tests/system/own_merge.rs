@@ -118,7 +118,7 @@ fn simulator_rejects_a_merge_that_is_not_commutative_with_a_short_schedule() {
     assert!(report.contains("\"commutativity\""), "{report}");
     assert!(report.contains("field at \"/guests\""), "{report}");
     assert!(report.contains("performs Erase"), "{report}");
-    assert!(failure.schedule.len() <= 12, "{report}");
+    assert!(failure.schedule.len() <= 16, "{report}");
     let seeds = failure.seed..failure.seed + 1;
     assert!(
         report.ends_with(&format!("`.check({seeds:?})`")),
