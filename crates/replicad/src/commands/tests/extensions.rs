@@ -210,6 +210,8 @@ fn a_session_asks_for_what_it_has_seen() {
         c.expect("R.SESSION", &Reply::Simple("OFF"));
         c.node.state().seen = seen(3);
         c.run("SET k v");
+        // The read of an absent key would end with a request for its string.
+        c.run("SADD k2 m");
         c.expect("R.SESSION ON", &Reply::OK);
         c.run("GET k");
         assert!(last(&c).floor.is_bottom(), "a session begins with nothing");
