@@ -76,8 +76,8 @@ async fn replicas_are_equal_on_all_nodes_survive_a_restart_and_change_in_a_resto
     assert_eq!(agreed_replicas(&cluster).await, original);
 
     restart(&mut cluster, |id| copy(&saved("copy", id), &directory(id))).await?;
-    assert_mostly_changed(&original, &replicas(cluster.node(1)).await);
     let copied = agreed_replicas(&cluster).await;
+    assert_mostly_changed(&original, &copied);
 
     restart(&mut cluster, |id| {
         fs::remove_dir_all(directory(id))?;
@@ -88,7 +88,7 @@ async fn replicas_are_equal_on_all_nodes_survive_a_restart_and_change_in_a_resto
     for node in cluster.nodes() {
         node.accept_data_loss().bounded().await?;
     }
-    let restored = replicas(cluster.node(1)).await;
+    let restored = agreed_replicas(&cluster).await;
     assert_mostly_changed(&original, &restored);
     assert_mostly_changed(&copied, &restored);
     cluster.shutdown().await;
@@ -124,14 +124,17 @@ async fn connect(endpoint: &Endpoint) -> RawSocket {
     RawSocket::handshake(request).await.unwrap()
 }
 
-/// Returns the replicas that a node first lists.
+/// Returns the replicas that a node has listed when it opens a device's first document.
 async fn replicas(node: &Node<Documents>) -> Replicas {
     let mut raw = connect(&serve(node)).await;
     raw.send(1, &open_request(NAME, "read")).await;
+    let mut latest = None;
     loop {
         raw.send(CONNECTION, &ToNode::Pong).await;
-        if let (CONNECTION, ToDevice::Replicas(pairs)) = raw.receive_any().await {
-            return pairs.into_iter().collect();
+        match raw.receive_any().bounded().await.1 {
+            ToDevice::Replicas(pairs) => latest = Some(pairs),
+            ToDevice::Opened { .. } => return latest.unwrap_or_default().into_iter().collect(),
+            _ => {}
         }
     }
 }
@@ -146,7 +149,7 @@ async fn agreed_replicas(cluster: &Cluster<Documents>) -> Replicas {
                 lists.push(replicas(node).await);
             }
             lists.dedup();
-            if lists.len() == 1 && lists[0].len() % 3 == 0 {
+            if lists.len() == 1 && !lists[0].is_empty() && lists[0].len() % 3 == 0 {
                 return lists.remove(0);
             }
         }

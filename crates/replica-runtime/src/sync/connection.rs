@@ -66,7 +66,8 @@ impl Writer {
         self.list_replicas(&mut listed).await?;
         loop {
             let batch = self.output.take().await;
-            if batch.has_heartbeat || (batch.has_opened && listed.is_empty()) {
+            // After a restore, a node learns the IDs of its peers by its first read from a quorum.
+            if batch.has_heartbeat || batch.has_opened {
                 self.list_replicas(&mut listed).await?;
             }
             self.write(batch.stream.into()).await?;
