@@ -128,7 +128,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::Deref;
 
-use self::search::live_ranges;
+use self::search::joined_ranges;
 use crate::lattice::{Difference, Lattice};
 
 /// The state of a causal CRDT: a dot store `S` with the live events, and a causal context with the
@@ -216,10 +216,7 @@ impl<S: DotStore> Causal<S> {
     /// A peer passes the digest to [`delta_since`](Self::delta_since) to compute exactly the
     /// changes that this state lacks.
     pub fn digest(&self) -> Digest {
-        Digest::new(
-            live_ranges(&self.store, None).collect(),
-            self.context.clone(),
-        )
+        Digest::new(joined_ranges(&self.store).collect(), self.context.clone())
     }
 
     /// Returns the changes that a peer lacks, given the peer's `digest`.
@@ -303,7 +300,7 @@ impl<S: DotStore> Difference for Causal<S> {
         if self.is_known_equal(other) {
             return Self::default();
         }
-        let live = live_ranges(&self.store, None).collect();
+        let live = joined_ranges(&self.store).collect();
         let store = match other.context.intersects(&live) {
             true => self.store.unknown_to(&other.context),
             false => self.store.clone(),
@@ -370,7 +367,7 @@ mod wire {
     impl<'de, S: DotStore + Deserialize<'de>> Deserialize<'de> for Causal<S> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let Wire { store, context } = Wire::<S>::deserialize(deserializer)?;
-            let live = super::live_ranges(&store, None);
+            let live = super::joined_ranges(&store);
             if live.as_slice().iter().any(|run| run.first == 0) {
                 return Err(D::Error::custom(InvalidBytes::ZeroCounter));
             }

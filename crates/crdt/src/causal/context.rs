@@ -358,7 +358,7 @@ impl FromIterator<DotRange> for CausalContext {
 }
 
 /// Extends the last range if possible, because many stores list each dot as a range of its own.
-fn push_range(ranges: &mut Vec<DotRange>, range: DotRange) {
+pub(super) fn push_range(ranges: &mut Vec<DotRange>, range: DotRange) {
     let is_continued = |last: &&mut DotRange| {
         let are_valid = (1..=last.last).contains(&last.first) && range.first <= range.last;
         are_valid && last.replica == range.replica && last.last.checked_add(1) == Some(range.first)

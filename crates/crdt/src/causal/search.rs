@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::causal::context::push_range;
 use crate::causal::{CausalContext, DotRange, DotStore, Knows as _};
 
 /// The progress of [`DotStore::search_dots`].
@@ -14,6 +15,8 @@ pub struct Search {
     pub(crate) visits: usize,
     /// Whether the first hit ends the search.
     wants_any: bool,
+    /// Whether adjacent ranges become one, which saves memory but loses the store's grouping.
+    joins_ranges: bool,
 }
 
 impl Search {
@@ -43,7 +46,11 @@ impl Search {
                 }
                 // Most values then need one allocation.
                 self.found.reserve(if self.hits == 1 { 16 } else { 1 });
-                self.found.push(range);
+                if self.joins_ranges {
+                    push_range(&mut self.found, range);
+                } else {
+                    self.found.push(range);
+                }
             }
         }
     }
@@ -57,6 +64,16 @@ pub(crate) fn live_ranges(
 ) -> alloc::vec::IntoIter<DotRange> {
     let mut search = Search::default();
     store.search_dots(among, &mut search);
+    search.found.into_iter()
+}
+
+/// Returns all live dots of `store`, in fewer ranges than [`live_ranges`].
+pub(crate) fn joined_ranges(store: &impl DotStore) -> alloc::vec::IntoIter<DotRange> {
+    let mut search = Search {
+        joins_ranges: true,
+        ..Search::default()
+    };
+    store.search_dots(None, &mut search);
     search.found.into_iter()
 }
 
