@@ -139,7 +139,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if a document could not be saved. [`Error::Dropped`] if the client has no directory,
-    /// and the cluster has not confirmed all edits.
+    /// and has edits that the cluster has neither confirmed nor refused.
     pub async fn close(self) -> Result<(), Error> {
         self.stop().await;
         lock(&self.shared.failure).clone().map_or(Ok(()), Err)

@@ -210,6 +210,10 @@ async fn closing_without_a_directory_sends_the_last_edit_or_reports_it() -> Test
         // A busy machine can take longer than the client waits.
         Err(error) => assert_matches!(error, Error::Dropped(_)),
     }
+    let reader = client(&network.url, "read").await;
+    let refused = store(&open(&reader, NAME).await?, "?").await;
+    assert_eq!(refused, Err(SyncError::ReadOnly));
+    reader.close().bounded().await?;
     network.cut();
     let offline = client(&network.url, "write").await;
     push(&offline.document(NAME).await?, "?");
