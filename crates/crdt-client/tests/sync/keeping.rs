@@ -285,3 +285,22 @@ async fn only_the_owner_can_read_new_files_and_those_of_the_last_release() -> Te
     }
     Ok(())
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn closed_document_whose_last_save_failed_is_saved_once_the_disk_works() -> TestResult {
+    let (cluster, laptop, bin) = (cluster(1).await, Laptop::new(), tempfile::tempdir()?);
+    let client = laptop.start().await?;
+    let note = client.document(NAME).await?;
+    push(&note, "!");
+    note.saved_locally().bounded().await?;
+    let moved = bin.path().join("moved");
+    fs::rename(&laptop.directory, &moved)?;
+    laptop.network.lead_to(&serve(cluster.node(1)));
+    until(|| note.status().is_stored && note.storage_error().is_some()).await;
+    drop(note);
+    assert_matches!(client.unconfirmed().await, Err(Error::Storage { .. }));
+    fs::rename(&moved, &laptop.directory)?;
+    until(|| !laptop.file(NAME, "unsent").exists()).await;
+    Ok(())
+}

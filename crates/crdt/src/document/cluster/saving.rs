@@ -21,7 +21,6 @@ pub(super) struct Saver {
     is_running: bool,
     /// The time of the next attempt, after a failure.
     pub(super) retry_ms: Option<u64>,
-    pub(super) has_failed: bool,
 }
 
 impl Saver {
@@ -83,7 +82,6 @@ impl Saver {
             return;
         }
         self.is_running = false;
-        self.has_failed = !is_ok;
         if is_ok {
             self.is_whole &= self.due_ms.is_some();
         } else if self.is_active {
@@ -92,8 +90,8 @@ impl Saver {
         }
     }
 
-    /// Returns whether the document may leave memory. Broken storage holds only the last copy back.
-    pub(super) const fn allows_release(&self, is_stored: bool) -> bool {
-        !self.is_running && (self.due_ms.is_none() || (self.has_failed && is_stored))
+    /// Returns whether the document may leave memory. After a failed save, its marks would be stale.
+    pub(super) const fn allows_release(&self) -> bool {
+        !self.is_running && self.due_ms.is_none()
     }
 }

@@ -185,7 +185,7 @@ impl Care {
     fn is_done(&self, document: &Synced<dyn Syncable>) -> bool {
         // A withheld copy can go no further until the application opens it.
         let is_over = document.is_finished() || (self.is_upload && document.link.is_withheld);
-        self.users == 0 && is_over && self.saver.allows_release(document.is_stored())
+        self.users == 0 && is_over && self.saver.allows_release()
     }
 }
 
