@@ -17,7 +17,8 @@ async fn start_as(laptop: &Laptop, token: &str) -> Result<Client, Error> {
 #[tokio::test]
 async fn edit_of_a_reader_stays_on_the_device_across_restarts_until_the_user_asks() -> TestResult {
     for is_online in [true, false] {
-        let (cluster, laptop) = (cluster(1).await, Laptop::new());
+        let cluster = cluster(1).await;
+        let laptop = Laptop::new();
         let endpoint = serve(cluster.node(1));
         laptop.network.lead_to(&endpoint);
         let mut client = start_as(&laptop, "read").await?;
@@ -48,7 +49,8 @@ async fn edit_of_a_reader_stays_on_the_device_across_restarts_until_the_user_ask
 
 #[tokio::test]
 async fn template_of_a_reader_is_no_error_but_an_edit_of_it_is() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let client = start_as(&laptop, "read").await?;
     let template = json!({"body": "tea"});
     let fill = |note: &mut Document<Note>| note.fill_template(&template);
@@ -128,7 +130,8 @@ async fn template_that_the_last_release_stored_is_not_added_again() -> TestResul
 
 #[tokio::test]
 async fn second_import_keeps_the_offline_edits_since_the_first() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let mut old = Document::<Note>::new()?;
     old.change(|it| it.body().push_str("tea"));
     let client = laptop.start().await?;
@@ -159,7 +162,8 @@ async fn client_waits_for_a_dropped_one_to_save_and_free_the_directory() -> Test
 
 #[tokio::test]
 async fn copy_from_a_newer_program_is_named_as_such_and_still_uploaded() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let client = laptop.start().await?;
     let rich = client.document::<RichNote>("rich").await?;
     rich.change(|it| it.settings().set("", &true.into()))?;
@@ -186,7 +190,8 @@ async fn copy_from_a_newer_program_is_named_as_such_and_still_uploaded() -> Test
 async fn closure_that_calls_its_own_document_panics_and_may_call_others() -> TestResult {
     let cluster = cluster(1).await;
     let client = client(&serve(cluster.node(1)).url, "write").await;
-    let (note, other) = (open(&client, NAME).await?, open(&client, "other").await?);
+    let note = open(&client, NAME).await?;
+    let other = open(&client, "other").await?;
     let panic = catch_unwind(AssertUnwindSafe(|| note.read(|_| note.status()))).unwrap_err();
     assert_matches!(panic.downcast_ref::<&str>(), Some(it) if it.contains("its own"));
     note.change(|it| {
@@ -224,7 +229,8 @@ async fn closing_without_a_directory_sends_the_last_edit_or_reports_it() -> Test
 
 #[tokio::test]
 async fn panic_of_the_token_function_closes_the_client_after_a_save() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let token = Token::from_fn(|| -> Ready<io::Result<String>> { panic!("no token") });
     let client = Client::open(laptop.directory.path(), [&laptop.network.url], token).await?;
     let note = client.document(NAME).await?;
@@ -239,7 +245,8 @@ async fn panic_of_the_token_function_closes_the_client_after_a_save() -> TestRes
 #[tokio::test]
 async fn client_lists_open_and_closed_copies_and_those_of_the_last_release_once_opened()
 -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     laptop.network.lead_to(&serve(cluster.node(1)));
     let client = laptop.start().await?;
     for name in ["closed", "released"] {
@@ -289,7 +296,9 @@ async fn only_the_owner_can_read_new_files_and_those_of_the_last_release() -> Te
 #[cfg(unix)]
 #[tokio::test]
 async fn closed_document_whose_last_save_failed_is_saved_once_the_disk_works() -> TestResult {
-    let (cluster, laptop, bin) = (cluster(1).await, Laptop::new(), tempfile::tempdir()?);
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
+    let bin = tempfile::tempdir()?;
     let client = laptop.start().await?;
     let note = client.document(NAME).await?;
     push(&note, "!");

@@ -63,7 +63,8 @@ async fn expired_channel_gets_no_data_and_loses_its_presence_later() -> TestResu
 
 #[tokio::test]
 async fn replicas_are_equal_on_all_nodes_survive_a_restart_and_change_in_a_restore() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let directory = |id: u32| data.path().join(id.to_string());
     let saved = |kind: &str, id: u32| backup.path().join(format!("{kind}-{id}"));
     let mut cluster = durable_cluster(data.path()).await;

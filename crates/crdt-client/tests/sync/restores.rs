@@ -62,7 +62,8 @@ fn device_sees_a_restore_once_most_replicas_that_it_knows_are_new() {
 
 #[tokio::test]
 async fn closed_copies_of_writers_return_to_a_restored_cluster() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let mut cluster = durable_cluster(data.path()).await;
     let paths = |id: u32| [&backup, &data].map(|root| root.path().join(id.to_string()));
     for id in 1..=3 {

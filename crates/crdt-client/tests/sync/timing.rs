@@ -172,7 +172,8 @@ fn device_whose_document_cannot_be_served_neither_asks_again_nor_reconnects() {
 
 #[test]
 fn denied_device_asks_again_at_once_and_then_ever_more_rarely() {
-    let (mut device, denied) = (TestDevice::opening(1), ToDevice::Closed(SyncError::Denied));
+    let mut device = TestDevice::opening(1);
+    let denied = ToDevice::Closed(SyncError::Denied);
     assert_matches!(&device.receive(&denied)[..], [ToNode::Open(_)]);
     assert_eq!(device.note.borrow().synced(), None);
     assert_eq!(device.receive(&denied), []);

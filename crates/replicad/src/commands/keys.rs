@@ -114,7 +114,8 @@ impl KeyRead {
     pub(super) async fn found(mut self, asker: &Asker) -> Result<Found, Reply> {
         let mut repeats = Repeats::default();
         loop {
-            let (key, strings) = (self.key, self.strings.answer().await?);
+            let key = self.key;
+            let strings = self.strings.answer().await?;
             let is_ruled_out = self.record.is_ruled_out();
             let (record, types) = self.record.summary(asker, &key).await?;
             let mut kinds = record.kinds;

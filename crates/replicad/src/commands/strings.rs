@@ -169,7 +169,8 @@ impl TextRead {
             if let Some(text) = Text::of_values(values) {
                 return Ok(text);
             }
-            let (asker, key) = (&self.asker, &self.key);
+            let asker = &self.asker;
+            let key = &self.key;
             let record = self.record.unwrap_or_else(|| RecordRead::start(asker, key));
             let is_ruled_out = record.is_ruled_out();
             let (record, _) = record.summary(asker, key).await?;

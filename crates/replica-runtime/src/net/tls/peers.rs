@@ -162,7 +162,8 @@ impl Loaded {
         key: PrivateKeyDer<'static>,
         certificate: &Path,
     ) -> Result<Self, String> {
-        let (of_clients, of_servers) = (Verifier::new(trusted)?, trusted.of_servers()?);
+        let of_clients = Verifier::new(trusted)?;
+        let of_servers = trusted.of_servers()?;
         let server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&version::TLS13])
             .and_then(|config| {

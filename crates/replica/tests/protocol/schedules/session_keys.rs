@@ -28,7 +28,8 @@ fn get(key: &'static str) -> Command {
 
 /// Returns a session that has used C while C was cut off. Another client has written there too.
 fn with_writes_only_at_c() -> (Bench, Session) {
-    let (mut bench, mut session) = (Bench::new(3, |_| ()), resume(Token::default()));
+    let mut bench = Bench::new(3, |_| ());
+    let mut session = resume(Token::default());
     for key in ["written", "deleted", "seen", "read", "untouched"] {
         bench.put_at(A, key, "kept", Level::One);
     }
@@ -97,7 +98,8 @@ fn released_versions_decode_a_token_with_keys_and_find_every_dependency() {
 
 #[test]
 fn token_with_too_many_keys_stays_small_and_keeps_every_dependency() {
-    let (mut bench, mut joined) = (Bench::new(3, |_| ()), resume(Token::default()));
+    let mut bench = Bench::new(3, |_| ());
+    let mut joined = resume(Token::default());
     let keys: Vec<String> = (0..600).map(|key| key.to_string()).collect();
     for keys in keys.chunks(200) {
         let mut session = resume(Token::default());
@@ -117,7 +119,8 @@ fn token_with_too_many_keys_stays_small_and_keeps_every_dependency() {
 
 #[test]
 fn full_token_records_the_key_of_a_new_write() {
-    let (mut bench, mut session) = (Bench::new(3, |_| ()), resume(Token::default()));
+    let mut bench = Bench::new(3, |_| ());
+    let mut session = resume(Token::default());
     for key in 0..200 {
         let put = Command::put(key.to_string().into(), "v".into());
         run(&mut bench, &mut session, C, put);

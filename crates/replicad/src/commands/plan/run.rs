@@ -220,7 +220,8 @@ impl KeyRun {
             let is_absent =
                 matches!(records.last(), Some(Ok(RecordReply::Summary(it))) if it.kinds.is_empty());
             let is_ruled_out = probe.is_some_and(|it| it.absence().is_some());
-            let (asker, key) = (&self.asker, &self.key);
+            let asker = &self.asker;
+            let key = &self.key;
             if is_absent
                 && repeats
                     .is_needed(asker, key, seen.time, is_ruled_out)
@@ -336,7 +337,9 @@ impl KeyRun {
         let is_absent = !has_string && record.kinds.is_empty();
         let all_need_key = self.ops.iter().all(|op| op.step().is_some_and(needs_key));
         if is_absent && all_need_key {
-            let (asker, key, time) = (&self.asker, &self.key, string.seen.time);
+            let asker = &self.asker;
+            let key = &self.key;
+            let time = string.seen.time;
             if repeats.is_needed(asker, key, time, is_ruled_out).await? {
                 return Ok(Vec::new());
             }

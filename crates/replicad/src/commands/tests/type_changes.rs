@@ -10,9 +10,11 @@ impl Real {
     /// Runs `other` on a second connection before each request of this one, with the request's
     /// number.
     fn interrupt(&self, mut other: impl FnMut(&mut Self, u32) + Send + 'static) {
-        let (node, shared) = (Arc::clone(&self.node), Arc::clone(&self.session.shared));
+        let node = Arc::clone(&self.node);
+        let shared = Arc::clone(&self.session.shared);
         let session = Session::new(shared, Queue::default());
-        let (mut connection, mut number) = (Self { node, session }, 0);
+        let mut connection = Self { node, session };
+        let mut number = 0;
         *self.node.interruption.lock().expect("no panic") = Some(Box::new(move || {
             other(&mut connection, number);
             number += 1;
