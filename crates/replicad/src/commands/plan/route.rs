@@ -8,6 +8,7 @@ use replica::policies::register::{self, Condition, DeadlineCondition, Expiry, St
 use replica::{Level, RequestError};
 
 use super::{Op, OpResult, Outcome};
+use crate::commands::ask::drafts::is_draft;
 use crate::commands::errors::{self, request_error, wrong_type};
 use crate::commands::types::DataType;
 use crate::commands::{counters, expiry, strings};
@@ -34,7 +35,7 @@ pub(super) struct Round {
     pub(super) records: Vec<RecordStep>,
     /// Whether the key starts as a counter, a set or a hash.
     pub(super) starts_as_record: bool,
-    starts_as_string: bool,
+    pub(super) starts_as_string: bool,
     /// Where the result of each operation comes from.
     slots: Vec<Slot>,
 }
@@ -322,24 +323,6 @@ impl Round {
         is_known.then(|| vec![Ok(RecordReply::Summary(record)); self.records.len()])
     }
 
-    /// Returns whether a set or hash replaces the string, by steps that can be repeated. Increments
-    /// and conditional steps cannot.
-    pub(super) fn can_write_record_twice(&self) -> bool {
-        use RecordStep::{HashSet, SetAdd, SetDeadline};
-        let is_idempotent = |step: &RecordStep| match step {
-            HashSet(_) | SetAdd(_) => true,
-            SetDeadline { condition, .. } => *condition == DeadlineCondition::Always,
-            _ => false,
-        };
-        let mut writes = self
-            .records
-            .iter()
-            .filter(|it| it.mode() != replica::Mode::Read);
-        self.starts_as_string
-            && matches!(writes.next(), Some(HashSet(_) | SetAdd(_)))
-            && writes.all(is_idempotent)
-    }
-
     /// Returns whether an increment found its string gone, so that the round changed no string.
     ///
     /// The operations must then be routed again. A new string would hide the counter that a
@@ -438,7 +421,10 @@ fn of_record(op: &Op, rules: Rules, result: RecordResult) -> OpResult {
             }
             outcome.data_type = DataType::of(record.kinds);
             outcome.applied = outcome.data_type.is_some();
-            (outcome.deadline_ms, outcome.ttl_ms) = (record.deadline_ms, record.ttl_ms);
+            if !is_draft(&record) {
+                outcome.deadline_ms = record.deadline_ms;
+                outcome.ttl_ms = record.ttl_ms;
+            }
         }
         _ => return Err(errors::mismatch()),
     }

@@ -9,6 +9,7 @@ use super::{Op, OpResult, Outcome, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::absence::Repeats;
+use crate::commands::ask::drafts::{await_record, draft_of, is_draft};
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::{Executed, Pending};
 use crate::commands::errors::{although, mismatch};
@@ -329,6 +330,11 @@ impl KeyRun {
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
+        if !has_string && is_draft(&record) && repeats.try_add() {
+            let seen = await_record(&self.asker, &self.key, seen).await?;
+            self.seen_records.join(&seen);
+            return Ok(Vec::new());
+        }
         let may_reveal = self.ops.iter().any(Op::may_remove_string);
         if has_string && record.kinds.has_record() && may_reveal {
             remove_hidden(&self.asker, &self.key, seen, Age::Unknown).await?;
@@ -367,15 +373,18 @@ impl KeyRun {
         Ok(results)
     }
 
-    /// Executes the two lists of a round. The string changes first if it can, because a concurrent
-    /// command may delete a record while a string hides it.
+    /// Executes the two lists of a round. The string changes first, so no record that is meant to
+    /// stay is ever hidden.
     async fn execute(
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let can_confirm = self.rules.has_string_steps() && self.rules.level != Level::One;
-        if can_confirm && round.can_write_record_twice() {
-            return self.replace_string(round).await;
+        let is_ordered = self.rules.has_string_steps() && self.rules.level != Level::One;
+        if is_ordered
+            && round.starts_as_string
+            && let Some(draft) = draft_of(&round.records)
+        {
+            return self.replace_string(round, draft).await;
         }
         let strings = self.ask_strings(round.strings.clone(), None).await?;
         self.seen_strings.join(&strings.seen);
@@ -399,39 +408,26 @@ impl KeyRun {
         Ok((strings.results, records.results))
     }
 
-    /// Writes a set or hash, and then deletes the string that hides it, so that the key is never
-    /// absent.
-    ///
-    /// Another client's command can delete the hidden record, so the record is written again if it
-    /// is gone. That orders a concurrent `DEL` before this transaction. Repeating the steps on an
-    /// existing record would undo later writes to it.
+    /// Executes a round with a [draft](crate::commands::ask::drafts) of its record.
     async fn replace_string(
         &mut self,
         round: &Round,
+        draft: Vec<RecordStep>,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let records = self.ask_records(round.records.clone()).await?;
-        self.seen_records.join(&records.seen);
-        self.has_changed |= records.took_effect;
+        let draft = self.ask_records(draft).await?;
+        self.seen_records.join(&draft.seen);
+        self.has_changed = true;
 
         let failed = |error: Reply| although(error, HALF_DONE);
         let strings = self.ask_strings(round.strings.clone(), None);
         let strings = strings.await.map_err(failed)?;
         self.seen_strings.join(&strings.seen);
-        self.has_changed |= strings.took_effect;
-        self.restore_record(round).await.map_err(failed)?;
-        Ok((strings.results, records.results))
-    }
 
-    /// Executes the record's steps again if the record is gone.
-    async fn restore_record(&mut self, round: &Round) -> Result<(), Reply> {
-        let read = RecordRead::after(&self.asker, &self.key, self.seen_records.clone());
-        let (record, seen) = read.summary(&self.asker, &self.key).await?;
-        self.seen_records.join(&seen);
-        if !record.kinds.has_record() {
-            let records = self.ask_records(round.records.clone()).await?;
-            self.seen_records.join(&records.seen);
-        }
-        Ok(())
+        let steps = [&[RecordStep::Delete][..], &round.records].concat();
+        let records = self.ask_records(steps).await.map_err(failed)?;
+        self.seen_records.join(&records.seen);
+        let results = records.results.into_iter().skip(1).collect();
+        Ok((strings.results, results))
     }
 
     fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {

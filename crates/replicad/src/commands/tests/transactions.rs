@@ -215,7 +215,7 @@ fn a_change_of_type_writes_the_new_value_first() {
     let mut c = Connection::new();
     c.script("SET k v => OK");
     assert_eq!(text(&c.transaction(&["DEL k", "HSET k f v"])), "[1 1]");
-    assert_eq!(writes(&c), [Space::Types, Space::Strings]);
+    assert_eq!(writes(&c), [Space::Types, Space::Strings, Space::Types]);
     c.forget_requests();
     assert_eq!(text(&c.transaction(&["HSET k g v", "SET k v"])), "[1 OK]");
     assert_eq!(writes(&c), [Space::Strings, Space::Types]);

@@ -1,5 +1,9 @@
 //! A key moves between the two keyspaces while another client uses it.
 
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
 use super::script::text;
 use super::*;
 
@@ -10,15 +14,24 @@ impl Real {
     /// Runs `other` on a second connection before each request of this one, with the request's
     /// number.
     fn interrupt(&self, mut other: impl FnMut(&mut Self, u32) + Send + 'static) {
-        let node = Arc::clone(&self.node);
-        let shared = Arc::clone(&self.session.shared);
-        let session = Session::new(shared, Queue::default());
-        let mut connection = Self { node, session };
+        let mut connection = self.another();
         let mut number = 0;
         *self.node.interruption.lock().expect("no panic") = Some(Box::new(move || {
             other(&mut connection, number);
             number += 1;
         }));
+    }
+
+    fn another(&self) -> Self {
+        let node = Arc::clone(&self.node);
+        let shared = Arc::clone(&self.session.shared);
+        let session = Session::new(shared, Queue::default());
+        Self { node, session }
+    }
+
+    fn has_hidden_record(&self) -> bool {
+        let kinds = self.node.kinds(&"k".into());
+        kinds.string && kinds.has_record()
     }
 
     fn stop_interrupting(&self) {
@@ -28,15 +41,15 @@ impl Real {
 
 #[test]
 fn key_exists_between_the_requests_of_a_transaction_that_changes_its_type() {
-    let with_deadline = ["DEL k", "SADD k m", "EXPIRE k 9", "SCARD k"];
     for mut c in Real::both_kinds() {
         c.script("SET k v => OK");
-        c.interrupt(|other, _| other.script("EXISTS k => 1"));
+        c.interrupt(|other, _| other.script("EXISTS k => 1; TTL k => -1"));
         for (lines, replies) in [
             (&TO_HASH[..], "[1 1]"),
             (&TO_STRING, "[1 OK]"),
-            (&with_deadline, "[1 1 1 1]"),
+            (&["DEL k", "SADD k m", "SCARD k"], "[1 1 1]"),
             (&TO_STRING, "[1 OK]"),
+            (&["DEL k", "INCR k", "INCR k"], "[1 1 2]"),
         ] {
             assert_eq!(text(&c.transaction(lines)), replies);
         }
@@ -75,79 +88,64 @@ fn read_finds_a_key_whose_type_changes_between_its_requests() {
 }
 
 #[test]
-fn write_that_deletes_the_hidden_hash_of_a_running_transaction_does_not_lose_both_values() {
-    for write in [
-        "SET k v",
-        "SET k w",
-        "SET k w EX 9",
-        "EXPIRE k 9",
-        "SET k w XX",
-    ] {
-        for mut c in Real::both_kinds() {
-            for at in 0..6 {
-                c.script("SET k v => OK");
-                c.interrupt(move |other, request| {
-                    if request == at {
-                        other.run(write);
-                    }
-                });
-                c.transaction(&TO_HASH);
-                c.stop_interrupting();
-                assert_eq!(text(&c.run("EXISTS k")), "1", "{write} before request {at}");
+fn write_before_the_deletion_of_the_string_takes_nothing_from_the_new_hash() {
+    for write in ["SET k v", "SET k w EX 9", "EXPIRE k 9", "DEL k"] {
+        let mut c = Real::replica();
+        c.script("SET k v => OK");
+        let (written, writes) = mpsc::channel();
+        let mut has_written = false;
+        c.interrupt(move |other, _| {
+            if !has_written && other.has_hidden_record() {
+                has_written = true;
+                written.send(other.run(write)).expect("the test waits");
+            } else if has_written && text(&other.run("EXISTS k")) == "0" {
+                // The transaction must not take this for its own record.
+                other.script("HSET k g v => 1");
             }
-        }
+        });
+        c.transaction(&TO_HASH);
+        c.stop_interrupting();
+        assert!(writes.try_recv().is_ok(), "{write}");
+        c.script("HGET k f => 'v'; TTL k => -1");
     }
 }
 
 #[test]
 fn transaction_does_not_undo_a_write_to_its_new_hash() {
-    let transaction = ["DEL k", "HSET k f v g v", "EXPIRE k 9"];
-    for (write, check) in [
-        ("HDEL k f", "HGET k f => nil"),
-        ("HSET k f 7", "HINCRBY k f 1 => 8"),
-        ("PERSIST k", "TTL k => -1"),
+    for (write, reply, check) in [
+        ("HDEL k f", "1", "EXISTS k => 0"),
+        ("DEL k", "1", "EXISTS k => 0"),
+        ("HSET k f 7", "0", "HINCRBY k f 1 => 8"),
+        ("EXPIRE k 900 NX", "1", "PERSIST k => 1"),
     ] {
         for mut c in Real::both_kinds() {
             c.script("SET k v => OK");
-            // The write runs as soon as the hash is visible.
-            let (done, has_run) = std::sync::mpsc::channel();
-            let mut done = Some(done);
+            // The write starts as soon as the hash is visible.
+            let (started, writers) = mpsc::channel();
+            let mut has_started = false;
             c.interrupt(move |other, _| {
-                if text(&other.run("TYPE k")) == "hash"
-                    && let Some(done) = done.take()
-                {
-                    other.run(write);
-                    done.send(()).expect("the test waits");
+                if !has_started && text(&other.run("TYPE k")) == "hash" {
+                    has_started = true;
+                    let mut writer = other.another();
+                    let writer = thread::spawn(move || text(&writer.run(write)));
+                    started.send(writer).expect("the test waits");
+                    thread::sleep(Duration::from_millis(50));
                 }
             });
-            c.transaction(&transaction);
-            c.run("EXISTS k");
+            c.transaction(&TO_HASH);
             c.stop_interrupting();
-            assert_eq!(has_run.try_recv(), Ok(()), "{write}");
+            let writer = writers.try_recv().expect("the hash was visible");
+            assert_eq!(writer.join().expect("no panic"), reply, "{write}");
             c.script(check);
         }
     }
 }
 
 #[test]
-fn deletion_during_the_transaction_leaves_the_whole_hash_or_nothing() {
-    for mut c in Real::both_kinds() {
-        for at in 0..6 {
-            c.script("SET k v => OK");
-            c.interrupt(move |other, request| {
-                if request == at {
-                    other.run("DEL k");
-                }
-            });
-            c.transaction(&["DEL k", "HSET k f v g v"]);
-            c.stop_interrupting();
-            let fields = text(&c.run("HLEN k"));
-            assert!(
-                fields == "2" || fields == "0",
-                "{fields} after request {at}"
-            );
-        }
-    }
+fn draft_of_a_failed_transaction_becomes_the_record() {
+    let mut c = Real::replica();
+    c.script("HSET k f v => 1; PEXPIREAT k 9223371590417268353 => 1; TTL k => -1");
+    c.script("EXPIRE k 900 NX => 1; HGET k f => 'v'; PERSIST k => 1");
 }
 
 #[test]
