@@ -252,9 +252,9 @@ impl Builder {
     /// its hints to a reachable replica. The purge pauses while any member is unreachable, and then
     /// for `age` or a minute, whichever is shorter.
     ///
-    /// The nodes of such a store do not compare their clocks. If a node's clock is ahead for longer
-    /// than `age` and a delete takes its timestamp, that node rejects writes up to that time, even
-    /// after the clock is corrected.
+    /// A tombstone with a node's own timestamp counts as old only once the key's other replicas
+    /// agree. With at least two replicas, one clock that is far ahead therefore cannot make a node
+    /// reject future writes.
     #[doc(alias = "gc", alias = "retention")]
     pub const fn purge_tombstones_after(mut self, age: Duration) -> Self {
         self.tombstone_age = Some(age);

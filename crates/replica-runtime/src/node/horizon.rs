@@ -4,7 +4,7 @@
 //! of them reject the writes below it, so no clock can make deleted data reappear.
 
 use crdt::{Cell as _, HybridClock, Timestamp};
-use replica::{NodeId, Policy};
+use replica::{NodeId, Partition, Policy};
 use std::sync::Weak;
 use std::time::Duration;
 use tokio::time;
@@ -39,7 +39,12 @@ pub(super) async fn purge_periodically<P: Policy>(engine: Weak<Engine<P>>, age: 
             continue;
         };
         let until_ms = unix_ms().saturating_sub(milliseconds(age));
-        let latest = mailbox.inspect(move |machine| latest_tombstone(&machine.node, until_ms));
+        let latest = mailbox.inspect(move |machine| {
+            let slot = machine.node.config().node.0 as u16;
+            let partitions = machine.node.partitions();
+            let latest = partitions.filter_map(|(_, it)| latest_tombstone(it, slot, until_ms));
+            latest.max()
+        });
         // The watermark never falls. If it followed the clock, one wrong reading could make the
         // node reject all writes for years.
         if let Some(Some(horizon)) = latest.await {
@@ -49,12 +54,54 @@ pub(super) async fn purge_periodically<P: Policy>(engine: Weak<Engine<P>>, age: 
 }
 
 /// Returns the highest timestamp among the tombstones up to the Unix time `until_ms`.
-fn latest_tombstone<P: Policy>(node: &replica::Node<P>, until_ms: u64) -> Option<Timestamp> {
-    node.partitions()
-        .map(|(_, partition)| partition.replica())
-        .filter(|replica| replica.tombstone_count() > 0)
-        .flat_map(|replica| replica.map().entries())
-        .filter_map(|(_, cell)| cell.tombstone())
-        .filter(|time| HybridClock::unix_ms(*time) <= until_ms)
-        .max()
+///
+/// A timestamp from this node's clock `slot` counts only once the other replicas have passed it.
+/// One wrong clock therefore cannot take any watermark into the future.
+fn latest_tombstone<P: Policy>(
+    partition: &Partition<P>,
+    slot: u16,
+    until_ms: u64,
+) -> Option<Timestamp> {
+    if partition.replica().tombstone_count() == 0 {
+        return None;
+    }
+    let entries = partition.replica().map().entries();
+    let (mut own, others): (Vec<_>, Vec<_>) = entries
+        .filter_map(|(key, cell)| Some((cell.tombstone()?, key)))
+        .filter(|(time, _)| HybridClock::unix_ms(*time) <= until_ms)
+        .partition(|(time, _)| HybridClock::slot_of(*time) == slot);
+    own.sort_unstable_by_key(|(time, _)| *time);
+    let passed = own.partition_point(|(_, key)| {
+        let report = partition.explain(key).tombstone;
+        report.is_some_and(|it| it.held_back_by.is_empty() && it.unheard_of.is_empty())
+    });
+    let old = own[..passed].iter().chain(&others);
+    old.map(|(time, _)| *time).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stores::Timestamped;
+    use crate::testing::Cluster;
+    use replica::Level;
+
+    #[tokio::test]
+    async fn clock_that_is_ahead_does_not_find_its_own_tombstone_old() {
+        let cluster = Cluster::<Timestamped>::start_with(2, |_, it| it.replication_factor(2)).await;
+        let node = cluster.node(1);
+        let next_year_ms = unix_ms() + 365 * 86_400_000;
+        let time = HybridClock::new(1, 0).unwrap().tick(next_year_ms).unwrap();
+        node.delete("k", time.0).level(Level::All).await.unwrap();
+        let latest = async |slot| {
+            let mailbox = node.engine.mailbox().unwrap();
+            let latest = mailbox.inspect(move |machine| {
+                let mut partitions = machine.node.partitions();
+                partitions.find_map(|(_, it)| latest_tombstone(it, slot, u64::MAX))
+            });
+            latest.await.unwrap()
+        };
+        assert_eq!(latest(1).await, None);
+        assert_eq!(latest(2).await, Some(time));
+    }
 }
