@@ -247,6 +247,10 @@ impl Layout {
         let mut remaining = BTreeSet::new();
         let mut dead_can_serve = false;
         let mut sealing = |set: &ReplicaSet, usual: u32| {
+            // Versions up to 0.1.2 can make such a plan too, and must find it equal.
+            if change.accepts_loss {
+                return usual;
+            }
             let seals = set.quorums().sealing_among(live(set) as usize) as u32;
             dead_can_serve |= seals < usual;
             seals.min(usual)
@@ -281,8 +285,7 @@ impl Layout {
         self.accepts_loss |= change.accepts_loss;
         let mut warnings: Vec<Warning> = dead.into_iter().map(Warning::DeadNode).collect();
         warnings.extend(remaining.into_iter().map(Warning::DeadNodeRemains));
-        // Versions up to 0.1.2 cannot decode this warning, and get such plans by accepting loss.
-        if dead_can_serve && !change.accepts_loss {
+        if dead_can_serve {
             warnings.push(Warning::DeadNodesMustStayDown);
         }
         if !at_risk.is_empty() {

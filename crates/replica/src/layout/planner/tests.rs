@@ -303,10 +303,12 @@ fn live_majority_that_has_every_write_needs_no_accepted_loss() {
 }
 
 #[test]
-fn plan_that_accepts_loss_has_no_warning_that_released_versions_cannot_decode() {
+fn plan_that_accepts_loss_has_the_warnings_of_released_versions() {
     let change = Change::new().replace(2, 4).dead(2).accept_loss();
     let planned = plan(&with_write_quorum(3, 3), change);
     assert!(!planned.warnings().contains(&Warning::DeadNodesMustStayDown));
+    let at_risk = Warning::AcknowledgedWritesAtRisk { partitions: 1 };
+    assert!(planned.warnings().contains(&at_risk));
 }
 
 #[test]
