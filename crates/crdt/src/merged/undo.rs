@@ -58,9 +58,10 @@ impl<T: Merge + 'static> Merged<T> {
                 // Undo rewrites a value under a new dot, and a separate edit can have equal bytes.
                 let values = edit.stored().iter();
                 let equal = values.filter(|(dot, it)| {
-                    dot.replica == local && *it == value && !matched.contains(dot)
+                    let is_same = dot == own || (dot.replica == local && it.is_restored);
+                    is_same && *it == value && !matched.contains(dot)
                 });
-                let best = equal.min_by_key(|(dot, it)| (dot != own, !it.is_restored));
+                let best = equal.min_by_key(|(dot, _)| dot != own);
                 matched.extend(best.map(|(dot, _)| dot));
             }
             let is_reverted = |dot: Dot, value: &Encoded| {

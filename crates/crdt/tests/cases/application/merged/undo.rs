@@ -186,6 +186,20 @@ fn redo_of_a_clearing_keeps_an_edit_that_followed_the_clearing() {
 }
 
 #[test]
+fn undo_of_a_replacement_that_is_gone_keeps_a_separate_edit_with_the_same_value() {
+    let (mut a, mut history) = start();
+    a.change(|party| invite(&mut party.guests(), 1));
+    history.change(&mut a, |party| {
+        party.guests().clear();
+        invite(&mut party.guests(), 2);
+    });
+    a.change(|party| party.guests().clear());
+    a.change(|party| invite(&mut party.guests(), 2));
+    history.undo(&mut a);
+    assert_eq!(invited(&a.guests), [1, 2]);
+}
+
+#[test]
 fn undo_of_a_replacement_keeps_a_later_edit_whether_or_not_it_was_redone() {
     for is_redone in [false, true] {
         let (mut a, mut history) = start();
