@@ -16,6 +16,7 @@
 
 mod application;
 mod disk;
+mod driver;
 mod host;
 mod ledger;
 mod socket;
@@ -153,6 +154,12 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
     fn check(&mut self, cluster: &mut Cluster, _: &[Bytes]) -> Vec<String> {
         self.ledger.is_final = true;
         self.read_without_devices(cluster);
+        if self.seed.is_multiple_of(3) {
+            for user in &mut self.users {
+                user.restart_promoted(cluster.rng().random());
+            }
+            self.run_quietly(cluster, TICK_MS);
+        }
         self.check_uploads(cluster);
         for user in &mut self.users {
             user.open(cluster.rng().random());

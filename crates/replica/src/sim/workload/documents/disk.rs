@@ -12,6 +12,8 @@ pub(super) struct Disk {
     pub(super) replicas: Vec<u8>,
     /// The edits that the device had at its latest local edit in `chunks`.
     pub(super) owed: Edits,
+    /// See `User::must_withhold`.
+    pub(super) must_withhold: bool,
     /// Whether the device has recorded the replicas before the cluster's restore, and after it.
     pub(super) knows_old_cluster: bool,
     pub(super) knows_new_cluster: bool,

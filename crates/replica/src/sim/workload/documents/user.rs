@@ -2,7 +2,7 @@
 
 use crdt::Document;
 use crdt::document::cluster::internal::{
-    Action, Device, Handle, Job, Outcome, SavedCopy, Syncable, Synced, object_id,
+    Action, Handle as _, Job, Outcome, SavedCopy, Syncable, Synced, object_id,
 };
 use crdt::document::cluster::{Status, SyncError};
 use crdt::document::{Format, SavePoint};
@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::disk::Disk;
+use super::driver::{Driver, Shared};
 use super::host::Host;
 use super::ledger::{Edits, Ledger, edits_in};
 use super::socket::Socket;
@@ -27,7 +28,7 @@ type Open<A> = Rc<RefCell<Synced<Document<<A as Application>::Document>>>>;
 pub(super) struct User<A: Application> {
     /// Counts the devices from 1. A device that replaces another keeps its number.
     number: u64,
-    device: Device<Shared>,
+    driver: Driver,
     /// The document that the application has opened last, and whether it still uses it.
     open: Open<A>,
     is_in_use: bool,
@@ -42,6 +43,9 @@ pub(super) struct User<A: Application> {
     can_write: bool,
     /// Whether the reader's token has come to allow writing.
     is_promoted: bool,
+    /// Whether the copy has an edit that the application made while it knew that it could only
+    /// read, and has not asked to upload.
+    must_withhold: bool,
     /// The edits of the copy and its revision, when it was last checked.
     seen: (Edits, u64),
     /// The edits that were stored before the device connected, until it has opened the document.
@@ -51,19 +55,12 @@ pub(super) struct User<A: Application> {
     /// The edits of the copy after its latest local edit, and after any since the last crash.
     owed: Edits,
     ever_owed: Edits,
+    /// The application's presence, and the one that it has set in the open document.
     cursor: u64,
+    shown_cursor: Option<u64>,
     offline_until_ms: u64,
     /// Whether a new device replaces this one as soon as an edit is stored.
     vanishes: bool,
-}
-
-#[derive(Clone)]
-struct Shared(Rc<RefCell<Synced<dyn Syncable>>>);
-
-impl Handle for Shared {
-    fn with<R>(&self, access: impl FnOnce(&mut Synced<dyn Syncable>) -> R) -> R {
-        access(&mut *self.0.borrow_mut())
-    }
 }
 
 impl<A: Application> User<A> {
@@ -78,7 +75,7 @@ impl<A: Application> User<A> {
         let (open, saved) = load::<A>(&Disk::default(), random);
         Self {
             number,
-            device: Device::new(random, true),
+            driver: Driver::new(random),
             current: Shared(open.clone()),
             open,
             is_in_use: false,
@@ -91,10 +88,12 @@ impl<A: Application> User<A> {
             socket: None,
             can_write: number != READER,
             is_promoted: false,
+            must_withhold: false,
             seen: (Edits::new(), 0),
             required: None,
             unconfirmed: BTreeMap::new(),
             cursor: random,
+            shown_cursor: None,
             offline_until_ms: 0,
             vanishes: random.is_multiple_of(2),
         }
@@ -103,16 +102,17 @@ impl<A: Application> User<A> {
     /// Lets the application use the document.
     pub(super) fn open(&mut self, random: u64) {
         let was_in_use = std::mem::replace(&mut self.is_in_use, true);
-        if was_in_use || self.device.acquire(NAME).is_some() {
+        if was_in_use || self.driver.input().acquire(NAME).is_some() {
             return;
         }
         let (open, saved) = load::<A>(&self.disk, random);
         self.open = open;
         self.saved = saved;
         self.owed.clone_from(&self.disk.owed);
+        self.must_withhold = self.disk.must_withhold;
         self.seen = (edits_in(A::marks(&self.open.borrow().document)), 0);
         self.follow(Shared(self.open.clone()));
-        self.device.insert(NAME, self.current.clone());
+        self.driver.input().insert(NAME, self.current.clone());
     }
 
     /// Tracks the confirmation of a copy that was just read from the disk.
@@ -140,7 +140,7 @@ impl<A: Application> User<A> {
             return Some(Edits::new());
         }
         let is_checked = !ledger.is_restored || self.disk.knows_new_cluster;
-        let is_stored = match self.device.get(NAME) {
+        let is_stored = match self.driver.device.get(NAME) {
             Some(copy) => copy.with(|it| it.status().is_stored),
             None => !self.disk.marks.is_unconfirmed,
         };
@@ -181,10 +181,12 @@ impl<A: Application> User<A> {
         let edits = open
             .document
             .change(|document| ledger.edit(&self.name(), document, self.can_write, rng));
+        self.must_withhold |= open.status().is_read_only;
         if !self.can_write && rng.random() {
             open.upload_withheld();
+            self.must_withhold = false;
         }
-        self.device.touch(NAME.into());
+        self.driver.input().touch(NAME.into());
         self.unconfirmed.insert(open.edit_count(), edits.clone());
         self.owed.clone_from(&edits);
         self.ever_owed.extend(&edits);
@@ -197,16 +199,24 @@ impl<A: Application> User<A> {
 
     /// Gives write access to a reader with withheld edits, which must still reach nobody.
     pub(super) fn promote(&mut self, ledger: &mut Ledger<A>) {
-        if self.current.with(|it| it.marks().is_withheld) {
+        if self.must_withhold || self.current.with(|it| it.marks().is_withheld) {
             self.is_promoted = true;
-            self.device.reconnect();
+            self.driver.input().reconnect();
             ledger.count("withheld edits of new writers");
+        }
+    }
+
+    /// Restarts a reader that has saved withheld edits, with write access and its document closed.
+    pub(super) fn restart_promoted(&mut self, random: u64) {
+        if self.disk.must_withhold {
+            *self = Self::boot(self.number, self.disk.clone(), random);
+            self.is_promoted = true;
         }
     }
 
     pub(super) fn reconnect(&mut self) {
         self.required = None;
-        self.device.reconnect();
+        self.driver.input().reconnect();
     }
 
     /// Injects a random fault.
@@ -218,12 +228,14 @@ impl<A: Application> User<A> {
                 "has a connection that goes silent"
             }
             (1, _) => {
-                self.device.reconnect();
+                self.driver.input().reconnect();
                 "reconnects"
             }
             (2 | 3, _) => {
                 self.offline_until_ms = now_ms + rng.random_range(0..TICK_MS / 2);
-                self.device.handle_failure("offline", now_ms * DEVICE_SPEED);
+                self.driver
+                    .input()
+                    .handle_failure("offline", now_ms * DEVICE_SPEED);
                 "goes offline"
             }
             (4 | 5, _) => {
@@ -242,7 +254,8 @@ impl<A: Application> User<A> {
             }
             (6, _) if self.is_in_use => {
                 self.is_in_use = false;
-                self.device.release(NAME);
+                self.shown_cursor = None;
+                self.driver.input().release(NAME);
                 "closes the document"
             }
             _ => {
@@ -265,13 +278,13 @@ impl<A: Application> User<A> {
         if let Some(socket) = &self.socket {
             match socket.receive(&socket.to_device, cluster.rng()) {
                 Some(frame) if frame.is_empty() => {}
-                Some(frame) => self.device.handle_frame(&frame, now_ms),
-                None => self.device.handle_failure("closed", now_ms),
+                Some(frame) => self.driver.input().handle_frame(&frame, now_ms),
+                None => self.driver.input().handle_failure("closed", now_ms),
             }
         }
         if self.job.is_some() && cluster.rng().random() {
             let outcome = self.run_job(cluster.rng(), ledger);
-            self.device.handle_outcome(outcome, now_ms);
+            self.driver.input().handle_outcome(outcome, now_ms);
         }
         self.check(ledger);
         if self.report_stored(ledger) && self.vanishes {
@@ -280,10 +293,10 @@ impl<A: Application> User<A> {
             ledger.application.note(&self.name(), replaced);
             ledger.count("devices gone once stored");
         }
-        if self.is_in_use {
+        if self.is_in_use && self.shown_cursor.replace(self.cursor) != Some(self.cursor) {
             let cursor = Some(self.cursor.to_string().into());
             assert_eq!(self.open.borrow_mut().set_presence(cursor), Ok(()));
-            self.device.touch(NAME.into());
+            self.driver.input().touch(NAME.into());
         }
         self.act(cluster, hosts, ledger);
     }
@@ -299,7 +312,7 @@ impl<A: Application> User<A> {
         hosts: &mut BTreeMap<NodeId, Host>,
         ledger: &mut Ledger<A>,
     ) {
-        while let Some(action) = self.device.poll(cluster.now_ms() * DEVICE_SPEED) {
+        while let Some(action) = self.driver.poll(cluster.now_ms() * DEVICE_SPEED) {
             match action {
                 Action::Connect(index) => {
                     let socket = self.socket.insert(Rc::default());
@@ -319,7 +332,7 @@ impl<A: Application> User<A> {
                 Action::Disconnect => self.socket = None,
                 Action::FetchToken => {
                     let can_write = self.can_write || self.is_promoted;
-                    self.device.handle_token(&can_write.to_string());
+                    self.driver.input().handle_token(&can_write.to_string());
                 }
                 Action::Send(frame) => {
                     let socket = self.socket.as_ref().expect("the device has connected");
@@ -348,7 +361,7 @@ impl<A: Application> User<A> {
                 let copy = SavedCopy::new(self.disk.chunks.clone()).expect("a sound file");
                 let copy = Synced::new(NAME, copy, Some(self.disk.marks));
                 let copy = Shared(Rc::new(RefCell::new(copy.expect("the name is short"))));
-                if self.device.get(NAME).is_none() {
+                if self.driver.device.get(NAME).is_none() {
                     self.follow(copy.clone());
                     ledger.count("uploads of saved copies");
                 }
@@ -371,7 +384,7 @@ impl<A: Application> User<A> {
     }
 
     fn save(&mut self, is_whole: bool) {
-        let Some(copy) = self.device.get(NAME) else {
+        let Some(copy) = self.driver.device.get(NAME) else {
             return;
         };
         if is_whole {
@@ -380,6 +393,7 @@ impl<A: Application> User<A> {
         copy.with(|it| self.disk.save(it, &mut self.saved));
         if copy.with(|it| it.document.summary().is_some()) {
             self.disk.owed.clone_from(&self.owed);
+            self.disk.must_withhold = self.must_withhold;
         }
     }
 
