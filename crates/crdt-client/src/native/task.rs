@@ -1,6 +1,6 @@
 //! The task that carries out the actions of the device, which makes all decisions.
 
-use crdt::document::cluster::internal::{Action, Handle as _, Job, Outcome};
+use crdt::document::cluster::internal::{Action, Handle as _, Job, Outcome, Syncable, Synced};
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use std::collections::BTreeSet;
@@ -12,7 +12,6 @@ use tokio::time;
 
 use super::directory::Directory;
 use super::shared::Shared;
-use super::slot::AnySlot;
 use super::socket::{self, Nodes};
 use super::{Error, Token, lock, storage};
 
@@ -29,23 +28,27 @@ pub(super) struct Task {
 impl Task {
     /// Runs until the client has closed.
     pub(super) async fn run(mut self) {
-        if AssertUnwindSafe(self.drive()).catch_unwind().await.is_err() {
+        let refused = &mut None;
+        let driving = AssertUnwindSafe(self.drive(refused));
+        if driving.catch_unwind().await.is_err() {
             // The documents are still saved after a panic in the application's code.
             let shared = &self.shared;
             shared.closing.cancel();
             shared
                 .input(|device| device.handle_failure("the client has panicked", shared.now_ms()));
-            self.drive().await;
+            self.drive(refused).await;
         }
         if self.shared.directory.is_none() {
-            let dropped = pending(&self.shared);
+            let mut dropped = names(&self.shared, |it| !it.status().is_stored);
+            dropped.retain(|name| !refused.iter().any(|it| it.contains(name)));
             if !dropped.is_empty() {
                 *lock(&self.shared.failure) = Some(Error::Dropped(dropped));
             }
         }
     }
 
-    async fn drive(&mut self) {
+    /// Sets `refused` to the documents whose refusal the application could see before it closed.
+    async fn drive(&mut self, refused: &mut Option<BTreeSet<String>>) {
         let shared = &self.shared;
         let receive = |frame: &[u8]| shared.input(|it| it.handle_frame(frame, shared.now_ms()));
         let poll = || shared.device().poll(shared.now_ms());
@@ -55,6 +58,7 @@ impl Task {
         loop {
             let is_closing = shared.closing.is_cancelled();
             if is_closing {
+                refused.get_or_insert_with(|| names(shared, is_refused));
                 shared.device().close(shared.now_ms());
             }
             while let Some(action) = poll() {
@@ -116,13 +120,14 @@ fn publish(shared: &Shared) -> Option<u64> {
     (!device.is_closed()).then(|| device.deadline().unwrap_or(u64::MAX))
 }
 
-/// Returns the documents with edits that the cluster has neither confirmed nor refused.
-fn pending(shared: &Shared) -> BTreeSet<String> {
-    let is_pending = |document: &AnySlot| {
-        document.with(|it| it.stored(it.edit_count()).is_none() && !it.marks().is_withheld)
-    };
+fn is_refused(document: &Synced<dyn Syncable>) -> bool {
+    let outcome = document.stored(document.edit_count());
+    matches!(outcome, Some(Err(_))) || document.marks().is_withheld
+}
+
+fn names(shared: &Shared, holds: fn(&Synced<dyn Syncable>) -> bool) -> BTreeSet<String> {
     let device = shared.device();
-    let documents = device.documents().filter(|(_, it)| is_pending(it));
+    let documents = device.documents().filter(|(_, it)| it.with(|it| holds(it)));
     documents.map(|(name, _)| name.to_string()).collect()
 }
 

@@ -1,5 +1,6 @@
 //! A client never changes, drops or uploads an edit without telling the application.
 
+use crdt::document::cluster::internal::ToDevice;
 use crdt::view::View as _;
 use crdt::{Document, Json};
 use crdt_client::{Client, Error, SharedDocument, SyncError, Token};
@@ -215,6 +216,9 @@ async fn closing_without_a_directory_sends_the_last_edit_or_reports_it() -> Test
         // A busy machine can take longer than the client waits.
         Err(error) => assert_matches!(error, Error::Dropped(_)),
     }
+    let unaware = client(&network.url, "read").await;
+    push(&unaware.document(NAME).await?, "?");
+    assert_matches!(unaware.close().bounded().await, Err(Error::Dropped(_)));
     let reader = client(&network.url, "read").await;
     let refused = store(&open(&reader, NAME).await?, "?").await;
     assert_eq!(refused, Err(SyncError::ReadOnly));
@@ -225,6 +229,17 @@ async fn closing_without_a_directory_sends_the_last_edit_or_reports_it() -> Test
     let closed = offline.close().bounded().await;
     assert_matches!(closed, Err(Error::Dropped(names)) if names == [NAME.to_owned()].into());
     Ok(())
+}
+
+#[test]
+fn closing_device_without_storage_waits_until_its_edit_is_confirmed() {
+    let mut device = TestDevice::online(1);
+    device.push("!");
+    device.device.close(0);
+    device.sent();
+    assert!(!device.device.is_closed());
+    device.receive(&ToDevice::Stored(1));
+    assert!(device.device.is_closed());
 }
 
 #[tokio::test]

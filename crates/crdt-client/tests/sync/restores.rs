@@ -1,23 +1,31 @@
 //! Devices that hold edits which a restored cluster has lost.
 
 use crdt::document::cluster::internal::{
-    Action, CONNECTION, Device, Job, Outcome, Synced, ToDevice,
+    Action, CONNECTION, Decoder, Device, Job, Marks, Name, Outcome, SavedCopy, Synced, ToDevice,
+    ToNode,
 };
+use crdt_client::SyncError;
 use replica_runtime::disk::restore_snapshot;
 use std::fs;
 
 use crate::support::*;
 
+/// Starts a device, and lets it list its storage.
+fn listed(replicas: Vec<u8>, unconfirmed: Vec<Name>) -> Device<Shared> {
+    let mut device = Device::new(1, true);
+    assert_eq!(device.poll(0), Some(Action::Run(Job::List)));
+    let listed = Outcome::Listed {
+        unconfirmed,
+        replicas,
+    };
+    device.handle_outcome(listed, 0);
+    device
+}
+
 /// Starts a device without documents on a storage with `record`, and lets a node report these
 /// incarnations. Returns whether the device concludes that the cluster was restored.
 fn report(record: &mut Vec<u8>, incarnations: &[u64]) -> bool {
-    let mut device = Device::<Shared>::new(1, true);
-    assert_eq!(device.poll(0), Some(Action::Run(Job::List)));
-    let listed = Outcome::Listed {
-        unconfirmed: Vec::new(),
-        replicas: record.clone(),
-    };
-    device.handle_outcome(listed, 0);
+    let mut device = listed(record.clone(), Vec::new());
     if record.is_empty() {
         assert_eq!(device.poll(0), None);
         let note = Synced::new(NAME, blank::<Note>(1), None);
@@ -58,6 +66,59 @@ fn device_sees_a_restore_once_most_replicas_that_it_knows_are_new() {
             "{incarnations:?}"
         );
     }
+}
+
+#[test]
+fn device_without_documents_checks_again_an_hour_after_the_node_has_left() {
+    let mut record = Vec::new();
+    report(&mut record, &[1]);
+    let mut device = listed(record, Vec::new());
+    assert_matches!(device.poll(0), Some(Action::Connect(_)));
+    let unused = SyncError::unavailable("the connection had no open document");
+    for message in [ToDevice::Replicas(vec![(1, 1)]), ToDevice::Closed(unused)] {
+        device.handle_frame(&frame(CONNECTION, &message), 0);
+    }
+    assert_eq!(device.poll(0), Some(Action::Disconnect));
+    assert_eq!(device.poll(0), None);
+    assert_eq!(device.deadline(), Some(3_600_000));
+    assert_matches!(device.poll(3_600_000), Some(Action::Connect(_)));
+}
+
+#[test]
+fn confirmed_uploads_whose_saves_fail_do_not_hold_up_further_uploads() -> TestResult {
+    let names = (0..9).map(|number| number.to_string().into());
+    let mut device = listed(Vec::new(), names.collect());
+    let file = blank::<Note>(1).save()?;
+    let marks = Marks {
+        is_unconfirmed: true,
+        ..Marks::default()
+    };
+    let mut decoder = Decoder::default();
+    let mut confirmed = 0;
+    while let Some(action) = device.poll(0) {
+        match action {
+            Action::Run(Job::Read(name)) => {
+                let copy = Synced::new(&name, SavedCopy::new(file.clone())?, Some(marks))?;
+                device.handle_outcome(Outcome::Read(Shared::new(copy)), 0);
+            }
+            Action::Run(_) => device.handle_outcome(Outcome::Failed, 0),
+            Action::Connect(_) => device.handle_frame(&frame(CONNECTION, &PING), 0),
+            Action::FetchToken => device.handle_token("token"),
+            Action::Send(frame) => decoder.push(&frame),
+            Action::Disconnect => panic!("the connection should last"),
+        }
+        while let Some((channel, message)) = decoder.take(usize::MAX)? {
+            let reply = match message {
+                ToNode::Open(_) => opened(),
+                ToNode::Change(number, _) => ToDevice::Stored(number),
+                _ => continue,
+            };
+            confirmed += usize::from(matches!(reply, ToDevice::Stored(_)));
+            device.handle_frame(&frame(channel, &reply), 0);
+        }
+    }
+    assert_eq!(confirmed, 9);
+    Ok(())
 }
 
 #[tokio::test]

@@ -303,7 +303,8 @@ impl Session {
     }
 
     /// Returns the causal dependencies of a read of `key`: the writes in the key's partition that
-    /// the read must observe.
+    /// the read must observe. Writes that [`note_per_key`](Self::note_per_key) has recorded for
+    /// other keys are not among them.
     pub fn floor_of_reads(&self, key: &[u8]) -> Floor {
         let chosen = self.guarantees;
         Floor {

@@ -175,7 +175,7 @@ impl<H: Handle> Device<H> {
         self.disconnect(None);
         self.shelf.visit_all(|it, _| it.retry());
         self.storage.needs_list = true;
-        self.storage.is_in_doubt = true;
+        self.storage.doubt_ms = 0;
         self.connect_ms = 0;
     }
 
@@ -291,11 +291,11 @@ impl<H: Handle> Device<H> {
         match message {
             ToDevice::Closed(error) if channel == CONNECTION => {
                 // A node that ends an unused connection gives no cause for a new one.
-                let was_in_doubt = self.storage.is_in_doubt;
+                let doubt_ms = self.storage.doubt_ms;
                 self.disconnect(Some(&error));
-                self.storage.is_in_doubt = was_in_doubt;
+                self.storage.doubt_ms = doubt_ms;
             }
-            ToDevice::Replicas(replicas) => self.storage.note_replicas(replicas),
+            ToDevice::Replicas(replicas) => self.storage.note_replicas(replicas, outbox.now_ms),
             ToDevice::Ping {
                 interval_ms,
                 max_document_bytes,
@@ -352,17 +352,19 @@ impl<H: Handle> Device<H> {
     /// Connects if that is needed and due. Returns the next deadline.
     fn connect(&mut self) -> Option<u64> {
         let now_ms = self.shelf.outbox.now_ms;
-        let is_too_late = self.closing_ms.is_some_and(|at_ms| at_ms <= now_ms);
-        let is_needed = self.shelf.len(Queue::Closed) > 0 || self.storage.needs_report();
-        if !is_needed || is_too_late {
+        if self.closing_ms.is_some_and(|at_ms| at_ms <= now_ms) {
             return None;
         }
-        if now_ms >= self.connect_ms {
+        let mut due_ms = self.connect_ms;
+        if self.shelf.len(Queue::Closed) == 0 {
+            due_ms = due_ms.max(self.storage.report_ms()?);
+        }
+        if now_ms >= due_ms {
             self.connection.insert(Connection::default()).hear(now_ms);
             self.actions.push_back(Action::Connect(self.node));
             self.node = self.node.wrapping_add(1);
         }
-        Some(self.connect_ms)
+        Some(due_ms)
     }
 
     /// Does what is due on a connection. Returns the next deadline.
@@ -399,7 +401,7 @@ impl<H: Handle> Device<H> {
 
     fn disconnect(&mut self, error: Option<&SyncError>) {
         if self.connection.take().is_some() {
-            self.storage.is_in_doubt = true;
+            self.storage.doubt_ms = 0;
             self.actions.retain(|it| matches!(it, Action::Run(_)));
             self.actions.push_front(Action::Disconnect);
             self.connect_ms = self.shelf.outbox.back_off(&mut self.failures);

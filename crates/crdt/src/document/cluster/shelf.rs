@@ -40,7 +40,7 @@ pub(super) enum Queue {
     Idle,
     /// The documents to save, the most urgent first.
     Unsaved,
-    /// The uploads of saved copies that have not failed.
+    /// The uploads of saved copies that are neither confirmed nor have failed.
     Uploading,
 }
 
@@ -206,7 +206,8 @@ fn keys_of(document: &Synced<dyn Syncable>, care: &Care, edited_ms: u64) -> Keys
     set(Queue::Idle, link.is_open() && !has_work, edited_ms);
     // An upload that has failed keeps trying, and lets the others go first.
     let has_failed = link.failures > 0 || matches!(link.stage, Stage::Ended { .. });
-    set(Queue::Uploading, care.is_upload && !has_failed, 0);
+    let is_uploading = care.is_upload && !has_failed && !document.is_stored();
+    set(Queue::Uploading, is_uploading, 0);
     keys[Queue::Unsaved as usize] = care.saver.urgency(document.is_stored());
     keys[Queue::Timer as usize] = link.deadline().into_iter().chain(care.saver.retry_ms).min();
     keys

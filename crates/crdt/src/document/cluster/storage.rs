@@ -12,6 +12,9 @@ const MAX_UPLOADS: usize = 4;
 /// The time that another client of the storage, such as a browser tab, gets to upload its own edits.
 const GRACE_MS: u64 = 2_000;
 
+/// The time between two checks for a restore, on a device that needs no connection otherwise.
+const CHECK_MS: u64 = 3_600_000;
+
 /// The most replicas that a device remembers.
 const MAX_REPLICAS: usize = 256;
 
@@ -74,8 +77,8 @@ pub(super) struct Storage {
     /// The replicas in the storage, once they are read, and those that a node has reported since.
     recorded: Option<Replicas>,
     reported: Replicas,
-    /// Whether the cluster may have been restored since a node's latest report.
-    pub(super) is_in_doubt: bool,
+    /// The time from which the cluster may have been restored since a node's latest report.
+    pub(super) doubt_ms: u64,
     /// The earliest time for a job other than a save.
     retry_ms: u64,
 }
@@ -85,23 +88,22 @@ impl Storage {
         Self {
             is_active,
             needs_list: true,
-            is_in_doubt: true,
             ..Self::default()
         }
     }
 
-    pub(super) fn note_replicas(&mut self, replicas: Vec<(u64, u64)>) {
+    pub(super) fn note_replicas(&mut self, replicas: Vec<(u64, u64)>, now_ms: u64) {
         // `collect` would add a sorting routine to the WebAssembly module.
         self.reported.clear();
         self.reported
             .extend(replicas.into_iter().take(MAX_REPLICAS));
-        self.is_in_doubt = false;
+        self.doubt_ms = now_ms + CHECK_MS;
     }
 
-    /// Returns whether the device should connect even without a document, to check for a restore.
-    pub(super) fn needs_report(&self) -> bool {
+    /// Returns the time at which the device connects even without a document, to check for a restore.
+    pub(super) fn report_ms(&self) -> Option<u64> {
         let has_record = self.recorded.as_ref().is_some_and(|it| !it.is_empty());
-        self.is_active && self.is_in_doubt && has_record
+        (self.is_active && has_record).then_some(self.doubt_ms)
     }
 
     /// Gives up the upload of a document's saved copy.
