@@ -84,13 +84,8 @@ export async function reload(page, name, options = {}) {
 }
 
 /** Starts a Rust client. Its `append` returns the document once the cluster has stored the text. */
-export function rustDevice(name) {
-  const device = new Program([
-    "device",
-    mkdtempSync(join(scratch, "rust-")),
-    name,
-    ...cluster.urls,
-  ]);
+export function rustDevice(name, { directory = mkdtempSync(join(scratch, "rust-")), file } = {}) {
+  const device = new Program(["device", directory, name, ...cluster.urls], file);
   programs.push(device);
   const send = async (line) => {
     device.child.stdin.write(`${line}\n`);

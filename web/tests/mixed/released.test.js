@@ -1,8 +1,9 @@
-// The package and the nodes of version 0.1.2 with the current ones. `web/run mixed` builds both.
+// The clients and the nodes of version 0.1.2 with the current ones. `web/run mixed` builds both.
 
 import assert from "node:assert/strict";
-import { rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
 import { target } from "../../scripts/cluster.js";
 import {
@@ -15,6 +16,7 @@ import {
   open,
   origin,
   reload,
+  rustDevice,
   scratch,
   serveSite,
   test,
@@ -44,7 +46,30 @@ async function checkSync() {
   }
 }
 
+/** Lets Rust clients of both versions edit one note, and then take over each other's directory. */
+async function checkRustClients() {
+  const name = newName();
+  const files = [join(old, "notes"), undefined];
+  const directories = files.map(() => mkdtempSync(join(scratch, "rust-")));
+  const page = await open(name);
+  let text = "";
+  for (const order of [directories, directories.toReversed()]) {
+    const devices = files.map((file, index) => rustDevice(name, { file, directory: order[index] }));
+    for (const device of [...devices, ...devices]) {
+      const showsText = async () => (await device.append("")).ops[0]?.insert ?? "";
+      while ((await showsText()) !== text) await sleep(10);
+      const letter = String(text.length);
+      text += letter;
+      assert.deepEqual(await device.append(letter), { ops: [{ insert: text }] });
+      await hasText(page, text);
+    }
+    await Promise.all(devices.map((it) => it.kill()));
+  }
+}
+
 test("both packages sync through current nodes", checkSync);
+
+test("both Rust clients sync through current nodes", checkRustClients);
 
 test("a profile of the released package opens with its unsent edits, and uploads them", async (context) => {
   const [first, second] = [newName(), newName()];
@@ -108,12 +133,13 @@ test("a template whose numbers the released package misread is not applied again
   await gives(page, () => doc.text(), "tea!");
 });
 
-test("both packages sync through released nodes", async () => {
+test("all clients sync through released nodes", async () => {
   await cluster.kill();
   for (const id of cluster.ids) rmSync(cluster.directoryOf(id), { recursive: true });
   cluster.file = join(old, "notes");
   await cluster.start();
   await checkSync();
+  await checkRustClients();
   const page = await open(newName());
   await page.evaluate(() => doc.splice("", 0, 0, "a") ?? doc.refresh());
   assert.equal(await page.evaluate(() => app.store("chunks", "count", [1])), 0);
