@@ -85,8 +85,10 @@ pub struct Server {
     types: Arc<Types>,
     origins: Vec<String>,
     limits: Limits,
-    /// Once the server has started, has a permit for each free byte of long incoming messages.
-    input_bytes: Arc<Semaphore>,
+    /// Once the server has started, these have a permit for each free byte of long incoming
+    /// changes and opens. A reader can send only opens, and so cannot delay a change.
+    change_bytes: Arc<Semaphore>,
+    open_bytes: Arc<Semaphore>,
     /// The output that waits for all devices.
     output_bytes: Arc<AtomicUsize>,
     /// The number of connections that the hook has never granted access.
@@ -144,7 +146,8 @@ impl Node<Documents> {
             types: self.engine.documents().add_server(),
             origins: Vec::new(),
             limits: Limits::for_documents_of(self.engine.config.max_value_bytes),
-            input_bytes: Arc::new(Semaphore::new(0)),
+            change_bytes: Arc::new(Semaphore::new(0)),
+            open_bytes: Arc::new(Semaphore::new(0)),
             output_bytes: Arc::default(),
             unauthorised: Arc::default(),
             is_full: Notify::new(),
@@ -208,7 +211,7 @@ impl Server {
         &self.node.engine.documents().resources
     }
 
-    /// Returns the number of permits of `input_bytes`, within what a semaphore takes.
+    /// Returns the number of permits for long messages, within what a semaphore takes.
     fn input_limit(&self) -> usize {
         let most = Semaphore::MAX_PERMITS.min(u32::MAX as usize);
         self.limits.total_buffer_bytes.clamp(1, most)

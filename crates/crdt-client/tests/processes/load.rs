@@ -48,8 +48,10 @@ pub(crate) async fn measure() -> TestResult {
     let sent = Arc::clone(&inputs);
     let hostile = thread::spawn(move || send_hostile_input(&sent, &addresses, stopped));
     let loaded = type_for(&typists, duration).await;
+    let mut refusals = String::new();
     for node in &mut nodes {
         let status = node.status()?;
+        refusals.push_str(status.split_once("refusals").unwrap_or_default().1);
         let peak = node.peak_resident_bytes()?;
         println!("peak RSS {} MB, {status}", peak / 1_000_000);
         assert!(peak <= MEMORY_BYTES);
@@ -66,6 +68,10 @@ pub(crate) async fn measure() -> TestResult {
     let loaded = report("under load", loaded);
     assert!(KINDS.iter().all(|kind| inputs.count_sent(*kind) > 0));
     if !cfg!(debug_assertions) {
+        for cause in ["connections", "decoded_document", "denied", "too_large"] {
+            let is_counted = refusals.contains(&format!(r#""{cause}":"#));
+            assert!(is_counted, "no input was refused with the cause {cause}");
+        }
         assert!(loaded <= 3 * quiet, "the p99 has more than tripled");
     }
     Ok(())

@@ -184,6 +184,75 @@ async fn long_message_waits_for_the_buffers_until_a_slow_sender_loses_them() {
 }
 
 #[tokio::test]
+async fn long_messages_of_readers_take_no_buffer_from_a_writer() {
+    let cluster = cluster(1).await;
+    let node = cluster.node(1);
+    let endpoint = Endpoint::start(server(node).limits(|it| {
+        unthrottled(it);
+        it.total_buffer_bytes = 1 << 20;
+    }));
+    let change = frame(1, &ToNode::Change(1, vec![0; 1 << 20].into()));
+    let mut readers = Vec::new();
+    for stream in [change, open_with_malformed_digest("read", 1 << 20)] {
+        let mut reader = RawSocket::open_with(&endpoint, &open_request("other", "read")).await;
+        reader.send_bytes(&stream[..20 * MAX_FRAME_BYTES]).await;
+        readers.push(reader);
+    }
+    // The node is busy with the open's message.
+    assert_matches!(readers[1].receive_any().await.1, ToDevice::Ping { .. });
+    let mut writer = RawSocket::open(&endpoint).await;
+    let reply = writer.change(1, 1, delta(1, &letters(100_000))).await;
+    assert_eq!(reply, ToDevice::Stored(1));
+    assert!(status(node).refusals.is_empty());
+}
+
+#[tokio::test]
+async fn device_that_does_not_read_its_document_loses_it_without_further_output() -> TestResult {
+    let cluster = cluster_with(1, |_, it| {
+        it.configure(|it| it.max_value_bytes = FLOOD_BYTES)
+    })
+    .await;
+    let node = cluster.node(1);
+    let tag = letters(FLOOD_BYTES / 2);
+    let note = node.document::<Note>(NAME);
+    note.change(|it| it.tags().add(tag)).await?;
+    let endpoint = Endpoint::start(server(node).limits(|it| {
+        unthrottled(it);
+        it.total_buffer_bytes = 1 << 20;
+    }));
+    let mut slow = RawSocket::connect(&endpoint).await;
+    slow.send(1, &open_request(NAME, "read")).await;
+    until(|| status(node).refusals.contains_key("total_buffer_bytes")).await;
+    until(|| status(node).connections == 0).await;
+    write(node, "other", &letters(100_000)).await?;
+    RawSocket::open_with(&endpoint, &open_request("other", "read")).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn client_keeps_an_edit_that_a_full_node_refuses_and_can_still_remove() -> TestResult {
+    let cluster = cluster(1).await;
+    let node = cluster.node(1);
+    write(node, NAME, &letters(20_000)).await?;
+    // This document uses up the reserve for small changes.
+    write(node, "large", &letters(500_000)).await?;
+    let full = Endpoint::start(server(node).limits(|it| {
+        it.total_memory_bytes = 1;
+        it.document_memory_bytes = 100_000;
+    }));
+    let network = Proxy::to(&full);
+    let note = device(&network.url, "write").await?;
+    note.change(|it| it.body().remove(5..15))?;
+    note.stored().bounded().await?;
+    push(&note, &letters(50_000));
+    until(|| is_unavailable(&note, "total_memory_bytes")).await;
+    network.lead_to(&serve(node));
+    note.stored().bounded().await?;
+    assert_eq!(read(node, NAME).await?, body(&note));
+    Ok(())
+}
+
+#[tokio::test]
 async fn device_with_a_backlog_is_disconnected_once_the_output_of_the_node_is_full() -> TestResult {
     let cluster = cluster(1).await;
     let node = cluster.node(1);
@@ -321,18 +390,4 @@ fn open_with_malformed_digest(token: &str, digest_bytes: usize) -> Vec<u8> {
     let shape = blank::<Note>(1).shape();
     let digest = Bytes::from(vec![0xff; digest_bytes]);
     frame(1, &(OPEN, token, NAME, shape, digest))
-}
-
-#[tokio::test]
-async fn long_change_of_a_reader_takes_no_buffer() {
-    let cluster = cluster(1).await;
-    let node = cluster.node(1);
-    let endpoint = Endpoint::start(server(node).limits(|it| it.total_buffer_bytes = 1 << 20));
-    let mut reader = RawSocket::open_with(&endpoint, &open_request(NAME, "read")).await;
-    let stream = frame(1, &ToNode::Change(1, vec![0; 1 << 20].into()));
-    reader.send_bytes(&stream[..MAX_FRAME_BYTES]).await;
-    let mut writer = RawSocket::open(&endpoint).await;
-    let reply = writer.change(1, 1, delta(1, &letters(100_000))).await;
-    assert_eq!(reply, ToDevice::Stored(1));
-    assert!(status(node).refusals.is_empty());
 }

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Mutex;
+#[cfg(target_os = "linux")]
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -28,19 +30,21 @@ struct Slow {
 /// The end of each obstacle, and whether a thread has run into it.
 static OBSTACLES: Mutex<BTreeMap<&str, (Instant, bool)>> = Mutex::new(BTreeMap::new());
 
+/// The value whose next use takes at least three seconds of processor time, if the flag is set.
+#[cfg(target_os = "linux")]
+const COSTLY: &str = "costly";
+#[cfg(target_os = "linux")]
+static IS_COSTLY: AtomicBool = AtomicBool::new(false);
+
 /// Blocks the threads that handle a [`Slow`] value, until it is dropped or its time is up.
 struct Obstacle(&'static str);
 
 impl Obstacle {
-    fn new(name: &'static str, time: Duration) -> Self {
-        let end = Instant::now() + time;
-        OBSTACLES.lock().unwrap().insert(name, (end, false));
-        Self(name)
-    }
-
     /// Returns an obstacle whose time is up only if it has blocked the test itself.
     fn lasting(name: &'static str) -> Self {
-        Self::new(name, Duration::from_secs(50))
+        let end = Instant::now() + Duration::from_secs(50);
+        OBSTACLES.lock().unwrap().insert(name, (end, false));
+        Self(name)
     }
 
     fn is_blocking(&self) -> bool {
@@ -49,6 +53,13 @@ impl Obstacle {
     }
 
     fn pass(name: &str) {
+        #[cfg(target_os = "linux")]
+        if name == COSTLY && IS_COSTLY.swap(false, Relaxed) {
+            use rustix::time::{ClockId, clock_gettime};
+            let seconds = || clock_gettime(ClockId::ThreadCPUTime).tv_sec;
+            let end = seconds() + 4;
+            while seconds() < end {}
+        }
         loop {
             match OBSTACLES.lock().unwrap().get_mut(name) {
                 Some((end, is_hit)) if Instant::now() < *end => *is_hit = true,
@@ -153,14 +164,54 @@ async fn keystroke_in_a_large_document_waits_neither_for_decoders_nor_for_catch_
     Ok(())
 }
 
+/// Each such change copies its document, so they must not all run at once.
+#[tokio::test]
+async fn small_change_of_a_nearly_full_document_waits_for_a_decoder() -> TestResult {
+    const LIMIT: usize = 3 << 20;
+    let cluster = cluster_with(1, |_, it| it.configure(|it| it.max_value_bytes = LIMIT)).await;
+    let node = cluster.node(1);
+    let endpoint = serve_values(node);
+    let full = node.document::<Values>("values/full");
+    full.change(|it| it.add(slow("", LIMIT - 1_000))).await?;
+    let mut typist = RawSocket::open_with(&endpoint, &open_values("values/full")).await;
+    let change = ToNode::Change(1, addition(1, "decoder", 100_000));
+    let obstacle = Obstacle::lasting("decoder");
+    let mut writers = Vec::new();
+    for core in 0..thread::available_parallelism()?.get() {
+        let name = format!("values/{core}");
+        let mut writer = RawSocket::open_with(&endpoint, &open_values(&name)).await;
+        writer.send(1, &change).await;
+        writers.push(writer);
+    }
+    until(|| obstacle.is_blocking()).await;
+    // The writers' own heartbeats show that the node has all their changes.
+    for writer in &mut writers {
+        assert_matches!(
+            writer.receive_any().bounded().await.1,
+            ToDevice::Ping { .. }
+        );
+    }
+    typist
+        .send(1, &ToNode::Change(1, addition(1, "", 1_500)))
+        .await;
+    assert_matches!(
+        typist.receive_any().bounded().await.1,
+        ToDevice::Ping { .. }
+    );
+    drop(obstacle);
+    assert_matches!(typist.receive().await.1, ToDevice::Refused(1, _));
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn costly_open_delays_the_next_request_of_its_connection() -> TestResult {
     let cluster = cluster(1).await;
     let node = cluster.node(1);
     let endpoint = serve_values(node);
     let values = node.document::<Values>("values/1");
-    values.change(|it| it.add(slow("costly open", 0))).await?;
-    let _obstacle = Obstacle::new("costly open", Duration::from_secs(5));
+    values.change(|it| it.add(slow(COSTLY, 0))).await?;
+    IS_COSTLY.store(true, Relaxed);
     let mut raw = RawSocket::open_with(&endpoint, &open_values("values/1")).await;
     raw.send(2, &open_request(NAME, "write")).await;
     let mut other = RawSocket::open(&endpoint).await;

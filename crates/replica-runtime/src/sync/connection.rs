@@ -64,13 +64,18 @@ impl Writer {
         self.send(&self.output.heartbeat.clone()).await?;
         let mut listed = Vec::new();
         self.list_replicas(&mut listed).await?;
+        let output = Arc::clone(&self.output);
         loop {
-            let batch = self.output.take().await;
+            let batch = output.take().await;
             // After a restore, a node learns the IDs of its peers by its first read from a quorum.
             if batch.has_heartbeat || batch.has_opened {
                 self.list_replicas(&mut listed).await?;
             }
-            self.write(batch.stream.into()).await?;
+            tokio::select! {
+                biased;
+                written = self.write(batch.stream.into()) => written?,
+                () = output.overstay() => return Ok(()),
+            }
             if batch.is_last {
                 return self.sink.close().await;
             }

@@ -67,7 +67,8 @@ impl Gate {
             );
         }
         server.limits.connections = allowed;
-        server.input_bytes.add_permits(server.input_limit());
+        server.change_bytes.add_permits(server.input_limit());
+        server.open_bytes.add_permits(server.input_limit());
         Arc::new(Self {
             server: Arc::new(server),
             slots: Arc::new(Semaphore::new(allowed)),

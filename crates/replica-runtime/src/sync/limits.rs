@@ -55,9 +55,9 @@ pub struct Limits {
     /// They get `SyncError::Unavailable`, and try another node. Smaller changes can use a reserve
     /// of a quarter of this limit, and at least twice `document_memory_bytes`.
     pub total_memory_bytes: usize,
-    /// The bytes of messages above 32 KiB that all devices may be sending, and also the bytes that
-    /// may wait to be sent to all devices. The default of a server is 64 MiB, and at least the
-    /// default of `document_memory_bytes`.
+    /// The size of each of three buffers that all devices share: for incoming changes above 32 KiB,
+    /// for such opens, and for output. The default of a server is 64 MiB, and at least the default
+    /// of `document_memory_bytes`.
     ///
     /// Beyond it, further long messages wait. The server disconnects the devices that send one at
     /// less than 32 KiB a second or for three heartbeat intervals, and slow devices with more than

@@ -138,6 +138,21 @@ impl Output {
         }
     }
 
+    /// Completes once the device is too slow to keep the batch that it is being sent.
+    pub(super) async fn overstay(&self) {
+        let is_full = || lock(&self.queue).taken.total() > self.total_limit;
+        loop {
+            time::sleep(SLOW_WRITE).await;
+            if is_full() {
+                // The check of this message closes the connection, and may free enough.
+                self.push(CONNECTION, &self.heartbeat);
+            }
+            if is_full() && self.closed.is_cancelled() {
+                return;
+            }
+        }
+    }
+
     fn has_requests(&self) -> bool {
         Arc::strong_count(&self.requests) > 1
     }
@@ -149,7 +164,7 @@ impl Output {
             own += delta.len();
         }
         // Slow devices go first. They could otherwise fill the buffers just enough to harm others.
-        let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() > SLOW_WRITE;
+        let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() >= SLOW_WRITE;
         let shares = if is_slow { 1 } else { 2 };
         if own > OWN_BYTES && queue.queued.total() > self.total_limit.saturating_mul(shares) {
             let limit = self.total_limit;

@@ -10,6 +10,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{self, Instant};
 
 use super::limits::Rate;
@@ -125,9 +126,12 @@ impl Reader<'_> {
         let server = self.session.server;
         let frames = self.decoder.buffered_bytes() / MAX_FRAME_BYTES;
         let allowed = (FRAME_TIME * (2 + frames as u32)).min(server.limits.timeout());
-        let is_slow = (self.long.as_ref()).is_some_and(|(_, started)| started.elapsed() > allowed);
         // A semaphore has no permits while anything waits for it.
-        if is_slow && server.input_bytes.available_permits() == 0 {
+        let is_in_the_way = |(advance, started): &(Advance, Instant)| {
+            let is_wanted = |it: &OwnedSemaphorePermit| it.semaphore().available_permits() == 0;
+            started.elapsed() > allowed && advance.buffer.as_ref().is_some_and(is_wanted)
+        };
+        if self.long.as_ref().is_some_and(is_in_the_way) {
             let limit = server.limits.total_buffer_bytes;
             return Err(server.resources().exhausted("total_buffer_bytes", limit));
         }
@@ -157,7 +161,11 @@ impl Reader<'_> {
             return Ok(());
         }
         let size = size.min(server.input_limit());
-        let buffer = Arc::clone(&server.input_bytes).acquire_many_owned(size as u32);
+        let pool = match advance.grant {
+            Some(_) => &server.open_bytes,
+            None => &server.change_bytes,
+        };
+        let buffer = Arc::clone(pool).acquire_many_owned(size as u32);
         advance.buffer = buffer.await.ok();
         self.long = Some((advance, Instant::now()));
         Ok(())

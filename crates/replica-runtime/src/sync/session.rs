@@ -250,8 +250,8 @@ impl<'a> Session<'a> {
     /// Waits until the connection's backlog has space for a message.
     async fn reserve(&self, bytes: usize, buffer: Option<OwnedSemaphorePermit>) -> Reservation {
         let mut bytes = bytes.max(MIN_MESSAGE_BYTES);
-        if bytes > MAX_FRAME_BYTES {
-            // A connection gets one place in the queue for the decoders.
+        if bytes > MAX_FRAME_BYTES || buffer.is_some() {
+            // A connection gets one buffer, and one place in the queue for the decoders.
             bytes = BACKLOG_BYTES / 2 + 1;
         }
         let backlog = Arc::clone(&self.backlog).acquire_many_owned(bytes as u32);

@@ -106,6 +106,11 @@ impl Node {
                 }
                 self.settle();
             }
+            // A node does this with the start of a long message, before any authorisation.
+            if decoder.buffered_bytes() > 0 {
+                let (missing_bytes, _) = decoder.peek_request();
+                assert!(missing_bytes <= limit, "a message would exceed the limit");
+            }
         }
         Ok(())
     }

@@ -114,6 +114,17 @@ impl Cache {
         self.contents.memory_bytes()
     }
 
+    /// Returns the memory limit that keeps the document from growing.
+    pub fn state_bytes(&self) -> usize {
+        self.contents.state_bytes()
+    }
+
+    /// Returns whether the document is so near a limit that a change of this size may need a pass
+    /// over a copy of it.
+    pub fn may_measure(&self, change_bytes: usize) -> bool {
+        self.contents.may_measure(change_bytes)
+    }
+
     /// Sets the memory that one decoded [`change`](Self::change) may take, and to which changes may
     /// grow the document. Stored chunks and [`edit`](Self::edit) are not limited. The default is
     /// [`default_memory_limit`](super::internal::default_memory_limit).

@@ -28,6 +28,9 @@ const COMPACTED: u8 = 1;
 const TOMBSTONE_BYTES: usize = 64;
 const TOMBSTONE_MEMORY: usize = 1 << 10;
 
+/// A generous bound on the memory that one encoded byte of a built-in type decodes to.
+const MAX_EXPANSION: usize = 1 << 10;
+
 /// The subject of a refusal for memory.
 const DECODED: &str = "decoded document";
 
@@ -66,6 +69,12 @@ pub(super) trait AnyContents: Any + Debug + Send {
 
     /// See `Cache::memory_bytes`.
     fn memory_bytes(&self) -> usize;
+
+    /// Returns the memory of the state alone.
+    fn state_bytes(&self) -> usize;
+
+    /// See `Cache::may_measure`.
+    fn may_measure(&self, change_bytes: usize) -> bool;
 
     fn set_memory_limit(&mut self, bytes: usize);
 
@@ -305,6 +314,16 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
     fn memory_bytes(&self) -> usize {
         let copies = 1 + usize::from(self.draft.is_some());
         self.estimate.memory.saturating_mul(copies)
+    }
+
+    fn state_bytes(&self) -> usize {
+        self.estimate.memory
+    }
+
+    fn may_measure(&self, change_bytes: usize) -> bool {
+        let memory = change_bytes.saturating_mul(MAX_EXPANSION);
+        let worst = self.estimate.with_change(2 * change_bytes, memory);
+        worst.encoded > self.max_bytes || worst.memory > self.memory_limit
     }
 
     fn set_memory_limit(&mut self, bytes: usize) {

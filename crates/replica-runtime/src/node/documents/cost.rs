@@ -2,6 +2,7 @@
 
 use std::panic::resume_unwind;
 use std::sync::LazyLock;
+use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// The sizes above which encoded input has a medium and a large cost.
@@ -35,6 +36,20 @@ pub(super) enum Cost {
     Large,
 }
 
+/// Measures the processor time of the current thread. A device must not pay for the time in which
+/// other threads ran.
+pub(super) struct Stopwatch(Duration);
+
+impl Stopwatch {
+    pub(super) fn start() -> Self {
+        Self(thread_time())
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        thread_time().saturating_sub(self.0)
+    }
+}
+
 impl Cost {
     /// Returns the cost of decoding or encoding so many bytes.
     pub(super) fn of_input(bytes: usize) -> Self {
@@ -46,7 +61,8 @@ impl Cost {
         Self::of(bytes, DOCUMENT_BYTES)
     }
 
-    /// Runs `work`. The caller may be outside the node's `runtime`. Once started, the work completes even if the future is dropped.
+    /// Runs `work`. The caller may be outside the node's `runtime`. Once started, the work
+    /// completes even if the future is dropped.
     pub(super) async fn run<R: Send + 'static>(
         self,
         runtime: &Handle,
@@ -80,4 +96,17 @@ impl Cost {
             Self::Small
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+fn thread_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    time.try_into().unwrap_or_default()
+}
+
+/// Other systems count the elapsed time.
+#[cfg(not(target_os = "linux"))]
+fn thread_time() -> Duration {
+    static START: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    START.elapsed()
 }

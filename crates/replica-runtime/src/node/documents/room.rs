@@ -87,18 +87,25 @@ impl Membership {
     pub(crate) async fn change(&self, budget: Budget, number: u64, bytes: Bytes) {
         let member = self.member;
         let room = Arc::clone(&self.room);
-        let cost = Cost::of_input(bytes.len());
-        // The decoder comes first, so that keystrokes in this document do not wait for one.
-        let _turn = match cost {
-            Cost::Small => None,
-            _ => Some(self.room.turn.lock().await),
+        let mut cost = Cost::of_input(bytes.len());
+        let (_turn, decoder, mut state) = loop {
+            // The decoder comes first, so that keystrokes in this document do not wait for one.
+            let turn = match cost {
+                Cost::Small => None,
+                _ => Some(self.room.turn.lock().await),
+            };
+            let decoder = room.resources.decoder(cost).await;
+            let mut state = room.lock().await;
+            let may_copy = state.prepare_change(member, budget, bytes.len());
+            if !may_copy || cost == Cost::Large {
+                break (turn, decoder, state);
+            }
+            cost = Cost::Large;
         };
-        let decoder = room.resources.decoder(cost).await;
-        let mut state = room.lock().await;
         // A small change can cost a whole pass.
         let cost = cost.max(state.pass_cost().min(Cost::Medium));
         let change = move || {
-            state.change(member, budget, number, &bytes);
+            state.change(member, number, &bytes);
             drop((state, decoder));
             room.has_input.notify_one();
         };

@@ -7,10 +7,10 @@ use replica::RequestError;
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use super::cost::Cost;
+use super::cost::{Cost, Stopwatch};
 use super::resources::{Budget, Resources, Share};
 use crate::disk::caught;
 use crate::node::Error;
@@ -163,7 +163,7 @@ impl State {
             let Some((member, application)) = self.waiting.pop_first() else {
                 break;
             };
-            let started = Instant::now();
+            let started = Stopwatch::start();
             let budget = application.budget;
             let digest = application.open.decode_digest(budget.document_bytes);
             self.charge(member, started.elapsed());
@@ -198,19 +198,24 @@ impl State {
         }
     }
 
-    /// Handles a device's change.
-    pub(super) fn change(&mut self, member: Member, budget: Budget, number: u64, bytes: &[u8]) {
-        let started = Instant::now();
+    /// Sets the memory limit for a device's next change. Returns whether that change may cost a
+    /// copy of a large document.
+    pub(super) fn prepare_change(&mut self, member: Member, budget: Budget, bytes: usize) -> bool {
         let mut limit = budget.document_bytes;
-        let may_grow = budget.allows_growth(Cost::of_input(bytes.len()), &self.memory);
+        let may_grow = budget.allows_growth(Cost::of_input(bytes), &self.memory);
         if !may_grow && self.recipients.contains_key(&member) {
-            // The memory can include a second copy, and the limit is that of one.
-            limit = limit.min(self.cache.memory_bytes() / 2);
+            limit = limit.min(self.cache.state_bytes());
             self.starved.insert(member, budget);
         }
+        self.cache.set_memory_limit(limit);
+        self.pass_cost() == Cost::Large && self.cache.may_measure(bytes)
+    }
+
+    /// Handles a device's change, after [`prepare_change`](Self::prepare_change).
+    pub(super) fn change(&mut self, member: Member, number: u64, bytes: &[u8]) {
+        let started = Stopwatch::start();
         self.write_bytes += bytes.len();
         self.guarded(|cache| {
-            cache.set_memory_limit(limit);
             cache.change(member, number, bytes);
             Ok(())
         });

@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{self, Instant, MissedTickBehavior};
 
-use super::cost::Cost;
+use super::cost::{Cost, Stopwatch};
+use super::resources::Share;
 use super::room::Room;
 use super::state::State;
 use crate::net::BoxFuture;
@@ -90,9 +91,11 @@ impl Task {
         let mut decoder = None;
         match &event {
             Event::Replied(Ok(reply)) => {
-                cost = Cost::of_input(reply.chunks.iter().map(Bytes::len).sum());
+                let bytes = reply.chunks.iter().map(Bytes::len).sum();
+                cost = Cost::of_input(bytes);
                 // The members of a loaded document do not wait for other documents.
                 if self.is_loading && cost == Cost::Large {
+                    let _waiting = Share::new(&self.room.resources.memory, bytes);
                     let loads = Arc::clone(&self.room.resources.loads);
                     decoder = loads.acquire_owned().await.ok();
                 }
@@ -117,7 +120,7 @@ impl Task {
         let Some(engine) = self.engine.upgrade() else {
             return false;
         };
-        let started = Instant::now();
+        let started = Stopwatch::start();
         let has_chunks = matches!(&event, Event::Replied(Ok(it)) if !it.chunks.is_empty());
         self.handle(state, event);
         let mut payers = Vec::new();
@@ -148,8 +151,11 @@ impl Task {
                 ),
             }
         }
-        for member in &payers {
-            state.charge(*member, started.elapsed() / payers.len() as u32);
+        if !payers.is_empty() {
+            let share = started.elapsed() / payers.len() as u32;
+            for member in payers {
+                state.charge(member, share);
+            }
         }
         if !state.needs_catch_up() {
             self.catch_up = None;
