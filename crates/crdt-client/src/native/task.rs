@@ -1,6 +1,6 @@
 //! The task that carries out the actions of the device, which makes all decisions.
 
-use crdt::document::cluster::internal::{Action, Handle as _, Job, Outcome, Syncable, Synced};
+use crdt::document::cluster::internal::{Action, Handle as _, Job, Outcome};
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use std::collections::BTreeSet;
@@ -12,6 +12,7 @@ use tokio::time;
 
 use super::directory::Directory;
 use super::shared::Shared;
+use super::slot::AnySlot;
 use super::socket::{self, Nodes};
 use super::{Error, Token, lock, storage};
 
@@ -28,27 +29,23 @@ pub(super) struct Task {
 impl Task {
     /// Runs until the client has closed.
     pub(super) async fn run(mut self) {
-        let refused = &mut None;
-        let driving = AssertUnwindSafe(self.drive(refused));
-        if driving.catch_unwind().await.is_err() {
+        if AssertUnwindSafe(self.drive()).catch_unwind().await.is_err() {
             // The documents are still saved after a panic in the application's code.
             let shared = &self.shared;
             shared.closing.cancel();
             shared
                 .input(|device| device.handle_failure("the client has panicked", shared.now_ms()));
-            self.drive(refused).await;
+            self.drive().await;
         }
         if self.shared.directory.is_none() {
-            let mut dropped = names(&self.shared, |it| !it.status().is_stored);
-            dropped.retain(|name| !refused.iter().any(|it| it.contains(name)));
+            let dropped = pending(&self.shared);
             if !dropped.is_empty() {
                 *lock(&self.shared.failure) = Some(Error::Dropped(dropped));
             }
         }
     }
 
-    /// Sets `refused` to the documents whose refusal the application could see before it closed.
-    async fn drive(&mut self, refused: &mut Option<BTreeSet<String>>) {
+    async fn drive(&mut self) {
         let shared = &self.shared;
         let receive = |frame: &[u8]| shared.input(|it| it.handle_frame(frame, shared.now_ms()));
         let poll = || shared.device().poll(shared.now_ms());
@@ -58,7 +55,6 @@ impl Task {
         loop {
             let is_closing = shared.closing.is_cancelled();
             if is_closing {
-                refused.get_or_insert_with(|| names(shared, is_refused));
                 shared.device().close(shared.now_ms());
             }
             while let Some(action) = poll() {
@@ -120,14 +116,13 @@ fn publish(shared: &Shared) -> Option<u64> {
     (!device.is_closed()).then(|| device.deadline().unwrap_or(u64::MAX))
 }
 
-fn is_refused(document: &Synced<dyn Syncable>) -> bool {
-    let outcome = document.stored(document.edit_count());
-    matches!(outcome, Some(Err(_))) || document.marks().is_withheld
-}
-
-fn names(shared: &Shared, holds: fn(&Synced<dyn Syncable>) -> bool) -> BTreeSet<String> {
+/// Returns the documents with edits that the cluster has neither confirmed nor refused.
+fn pending(shared: &Shared) -> BTreeSet<String> {
+    let is_pending = |document: &AnySlot| {
+        document.with(|it| it.stored(it.edit_count()).is_none() && !it.marks().is_withheld)
+    };
     let device = shared.device();
-    let documents = device.documents().filter(|(_, it)| it.with(|it| holds(it)));
+    let documents = device.documents().filter(|(_, it)| is_pending(it));
     documents.map(|(name, _)| name.to_string()).collect()
 }
 

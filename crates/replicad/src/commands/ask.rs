@@ -1,7 +1,7 @@
 //! Submits requests for a connection, at its level and with its session's causal dependencies.
 
 pub(super) mod absence;
-pub(super) mod drafts;
+pub(super) mod notice;
 pub(super) mod records;
 pub(super) mod steps;
 

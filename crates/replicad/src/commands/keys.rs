@@ -9,7 +9,6 @@ use replica::policies::register::Step;
 use std::collections::BTreeSet;
 
 use super::ask::absence::Repeats;
-use super::ask::drafts::{await_record, is_draft};
 use super::ask::records::{Age, RecordRead, remove_hidden};
 use super::ask::{Ahead, Asked, Asker};
 use super::errors::{Writes, check_delete};
@@ -88,7 +87,6 @@ pub(super) struct Found {
     pub(super) kinds: Kinds,
     strings: Floor,
     types: Floor,
-    is_draft: bool,
 }
 
 impl KeyRead {
@@ -135,7 +133,6 @@ impl KeyRead {
                     kinds,
                     strings,
                     types,
-                    is_draft: !kinds.string && is_draft(&record),
                 });
             }
             self = Self::start(asker, &key);
@@ -189,10 +186,7 @@ pub(super) fn read_and_delete(
         if found.iter().any(|key| key.kinds.string) {
             check_delete(conflict)?;
         }
-        for (key, found) in keys.iter().zip(&mut found) {
-            if found.is_draft {
-                found.types = await_record(&asker, key, found.types.clone()).await?;
-            }
+        for (key, found) in keys.iter().zip(&found) {
             if found.kinds.string && found.kinds.has_record() {
                 remove_hidden(&asker, key, found.types.clone(), Age::Unknown).await?;
             }

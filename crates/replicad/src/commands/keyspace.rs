@@ -8,6 +8,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 use super::ask::Asker;
+use super::ask::notice::is_notice;
 use super::errors::{self, although, request_error};
 use super::scans::{MAX_COUNT, Page, Scan};
 use super::table::{Keys, READ, READ_MUCH, Removal, Spec, WRITE, command};
@@ -86,6 +87,7 @@ async fn page(asker: &Asker, after: Option<Bytes>, count: usize) -> Result<Page<
 /// Reads the keys on which the replicas disagree, and drops those that do not exist.
 async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
     let (mut elements, next) = (page.keys, page.next);
+    elements.retain(|(key, _)| !is_notice(key));
     let disputed = elements.iter_mut().filter(|(_, kinds)| kinds.is_empty());
     let (disputed, kinds): (_, Vec<_>) = disputed.map(|(key, kinds)| (key.clone(), kinds)).unzip();
     for (read, kinds) in keys::reads(asker, disputed).zip(kinds) {

@@ -1,7 +1,8 @@
 //! Confirms that a key is absent from both keyspaces at one time.
 //!
-//! A command that changes a key's type writes the new value before it deletes the old one. The
-//! reads of the two keyspaces can still miss both values, because they are not one snapshot.
+//! A command that changes a key's type writes the new value before it deletes the old one, or else
+//! posts a [notice](super::notice). The reads of the two keyspaces can still miss both values,
+//! because they are not one snapshot.
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -9,6 +10,7 @@ use replica::policies::register::Step;
 use replica::{Floor, Level};
 
 use super::Asker;
+use super::notice::await_replacement;
 use super::records::RecordRead;
 use crate::model::store::has_string_steps;
 use crate::resp::reply::Reply;
@@ -47,6 +49,9 @@ impl Repeats {
         let has_steps = asker.is_upgraded && has_string_steps(asker.shared.backend.conflict());
         if !has_steps || asker.level == Level::One || !self.try_add() {
             return Ok(false);
+        }
+        if string != Timestamp::default() {
+            await_replacement(asker, key).await;
         }
         let (record, _) = RecordRead::start(asker, key).summary(asker, key).await?;
         if record.kinds.has_record() {

@@ -8,7 +8,6 @@ use replica::policies::register::{self, Condition, DeadlineCondition, Expiry, St
 use replica::{Level, RequestError};
 
 use super::{Op, OpResult, Outcome};
-use crate::commands::ask::drafts::is_draft;
 use crate::commands::errors::{self, request_error, wrong_type};
 use crate::commands::types::DataType;
 use crate::commands::{counters, expiry, strings};
@@ -35,7 +34,7 @@ pub(super) struct Round {
     pub(super) records: Vec<RecordStep>,
     /// Whether the key starts as a counter, a set or a hash.
     pub(super) starts_as_record: bool,
-    pub(super) starts_as_string: bool,
+    starts_as_string: bool,
     /// Where the result of each operation comes from.
     slots: Vec<Slot>,
 }
@@ -323,6 +322,12 @@ impl Round {
         is_known.then(|| vec![Ok(RecordReply::Summary(record)); self.records.len()])
     }
 
+    /// Returns whether a record may replace the key's string.
+    pub(super) fn replaces_string(&self) -> bool {
+        let is_write = |step: &RecordStep| step.mode() != replica::Mode::Read;
+        self.starts_as_string && self.records.iter().any(is_write)
+    }
+
     /// Returns whether an increment found its string gone, so that the round changed no string.
     ///
     /// The operations must then be routed again. A new string would hide the counter that a
@@ -421,10 +426,7 @@ fn of_record(op: &Op, rules: Rules, result: RecordResult) -> OpResult {
             }
             outcome.data_type = DataType::of(record.kinds);
             outcome.applied = outcome.data_type.is_some();
-            if !is_draft(&record) {
-                outcome.deadline_ms = record.deadline_ms;
-                outcome.ttl_ms = record.ttl_ms;
-            }
+            (outcome.deadline_ms, outcome.ttl_ms) = (record.deadline_ms, record.ttl_ms);
         }
         _ => return Err(errors::mismatch()),
     }

@@ -9,7 +9,7 @@ use super::{Op, OpResult, Outcome, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::absence::Repeats;
-use crate::commands::ask::drafts::{await_record, draft_of, is_draft};
+use crate::commands::ask::notice::Notice;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::{Executed, Pending};
 use crate::commands::errors::{although, mismatch};
@@ -330,11 +330,6 @@ impl KeyRun {
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
-        if !has_string && is_draft(&record) && repeats.try_add() {
-            let seen = await_record(&self.asker, &self.key, seen).await?;
-            self.seen_records.join(&seen);
-            return Ok(Vec::new());
-        }
         let may_reveal = self.ops.iter().any(Op::may_remove_string);
         if has_string && record.kinds.has_record() && may_reveal {
             remove_hidden(&self.asker, &self.key, seen, Age::Unknown).await?;
@@ -373,19 +368,28 @@ impl KeyRun {
         Ok(results)
     }
 
-    /// Executes the two lists of a round. The string changes first, so no record that is meant to
-    /// stay is ever hidden.
     async fn execute(
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
         let is_ordered = self.rules.has_string_steps() && self.rules.level != Level::One;
-        if is_ordered
-            && round.starts_as_string
-            && let Some(draft) = draft_of(&round.records)
-        {
-            return self.replace_string(round, draft).await;
+        let mut notice = None;
+        if is_ordered && round.replaces_string() {
+            notice = Notice::post(&self.asker, &self.key).await;
         }
+        let results = self.execute_lists(round).await;
+        if let Some(notice) = notice {
+            notice.remove(&self.asker).await;
+        }
+        results
+    }
+
+    /// Executes the two lists of a round. The string changes first, so no record that is meant to
+    /// stay is ever hidden.
+    async fn execute_lists(
+        &mut self,
+        round: &Round,
+    ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
         let strings = self.ask_strings(round.strings.clone(), None).await?;
         self.seen_strings.join(&strings.seen);
         self.has_changed |= strings.took_effect;
@@ -406,28 +410,6 @@ impl KeyRun {
         self.seen_records.join(&records.seen);
         self.has_changed |= records.took_effect;
         Ok((strings.results, records.results))
-    }
-
-    /// Executes a round with a [draft](crate::commands::ask::drafts) of its record.
-    async fn replace_string(
-        &mut self,
-        round: &Round,
-        draft: Vec<RecordStep>,
-    ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let draft = self.ask_records(draft).await?;
-        self.seen_records.join(&draft.seen);
-        self.has_changed = true;
-
-        let failed = |error: Reply| although(error, HALF_DONE);
-        let strings = self.ask_strings(round.strings.clone(), None);
-        let strings = strings.await.map_err(failed)?;
-        self.seen_strings.join(&strings.seen);
-
-        let steps = [&[RecordStep::Delete][..], &round.records].concat();
-        let records = self.ask_records(steps).await.map_err(failed)?;
-        self.seen_records.join(&records.seen);
-        let results = records.results.into_iter().skip(1).collect();
-        Ok((strings.results, results))
     }
 
     fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {

@@ -211,11 +211,13 @@ fn each_key_gets_its_value_and_its_deadline_in_one_write() {
 }
 
 #[test]
-fn a_change_of_type_writes_the_new_value_first() {
+fn a_change_of_type_writes_the_string_first() {
     let mut c = Connection::new();
     c.script("SET k v => OK");
     assert_eq!(text(&c.transaction(&["DEL k", "HSET k f v"])), "[1 1]");
-    assert_eq!(writes(&c), [Space::Types, Space::Strings, Space::Types]);
+    // The first and the last write are those of the notice for readers.
+    let spaces = [Space::Types, Space::Strings, Space::Types, Space::Types];
+    assert_eq!(writes(&c), spaces);
     c.forget_requests();
     assert_eq!(text(&c.transaction(&["HSET k g v", "SET k v"])), "[1 OK]");
     assert_eq!(writes(&c), [Space::Strings, Space::Types]);

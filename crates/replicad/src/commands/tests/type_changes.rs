@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::script::text;
 use super::*;
@@ -29,11 +29,6 @@ impl Real {
         Self { node, session }
     }
 
-    fn has_hidden_record(&self) -> bool {
-        let kinds = self.node.kinds(&"k".into());
-        kinds.string && kinds.has_record()
-    }
-
     fn stop_interrupting(&self) {
         *self.node.interruption.lock().expect("no panic") = None;
     }
@@ -41,19 +36,34 @@ impl Real {
 
 #[test]
 fn key_exists_between_the_requests_of_a_transaction_that_changes_its_type() {
-    for mut c in Real::both_kinds() {
-        c.script("SET k v => OK");
-        c.interrupt(|other, _| other.script("EXISTS k => 1; TTL k => -1"));
-        for (lines, replies) in [
-            (&TO_HASH[..], "[1 1]"),
-            (&TO_STRING, "[1 OK]"),
-            (&["DEL k", "SADD k m", "SCARD k"], "[1 1 1]"),
-            (&TO_STRING, "[1 OK]"),
-            (&["DEL k", "INCR k", "INCR k"], "[1 1 2]"),
-        ] {
+    for (lines, replies) in [
+        (&TO_HASH[..], "[1 1]"),
+        (&["DEL k", "SADD k m", "EXPIRE k 9", "SCARD k"], "[1 1 1 1]"),
+        (&["DEL k", "INCR k", "INCR k"], "[1 1 2]"),
+    ] {
+        for mut c in Real::both_kinds() {
+            c.script("SET k v => OK");
+            let (started, readers) = mpsc::channel();
+            c.interrupt(move |other, _| {
+                assert!(!text(&other.run("KEYS *")).contains("retype"));
+                // A read may have to wait for the transaction.
+                let mut reader = other.another();
+                let reader = thread::spawn(move || reader.script("EXISTS k => 1"));
+                let start = Instant::now();
+                while !reader.is_finished() && start.elapsed() < Duration::from_millis(50) {
+                    thread::yield_now();
+                }
+                started.send(reader).expect("the test waits");
+            });
             assert_eq!(text(&c.transaction(lines)), replies);
+            c.stop_interrupting();
+            readers
+                .iter()
+                .for_each(|it| it.join().expect("the key exists"));
+            c.interrupt(|other, _| other.script("EXISTS k => 1"));
+            assert_eq!(text(&c.transaction(&TO_STRING)), "[1 OK]");
+            c.stop_interrupting();
         }
-        c.stop_interrupting();
     }
 }
 
@@ -88,64 +98,33 @@ fn read_finds_a_key_whose_type_changes_between_its_requests() {
 }
 
 #[test]
-fn write_before_the_deletion_of_the_string_takes_nothing_from_the_new_hash() {
-    for write in ["SET k v", "SET k w EX 9", "EXPIRE k 9", "DEL k"] {
-        let mut c = Real::replica();
-        c.script("SET k v => OK");
-        let (written, writes) = mpsc::channel();
-        let mut has_written = false;
-        c.interrupt(move |other, _| {
-            if !has_written && other.has_hidden_record() {
-                has_written = true;
-                written.send(other.run(write)).expect("the test waits");
-            } else if has_written && text(&other.run("EXISTS k")) == "0" {
-                // The transaction must not take this for its own record.
-                other.script("HSET k g v => 1");
-            }
-        });
-        c.transaction(&TO_HASH);
-        c.stop_interrupting();
-        assert!(writes.try_recv().is_ok(), "{write}");
-        c.script("HGET k f => 'v'; TTL k => -1");
-    }
-}
-
-#[test]
-fn transaction_does_not_undo_a_write_to_its_new_hash() {
-    for (write, reply, check) in [
-        ("HDEL k f", "1", "EXISTS k => 0"),
-        ("DEL k", "1", "EXISTS k => 0"),
-        ("HSET k f 7", "0", "HINCRBY k f 1 => 8"),
-        ("EXPIRE k 900 NX", "1", "PERSIST k => 1"),
+fn transaction_undoes_no_write_to_its_hash_and_loses_none_of_its_own() {
+    for (write, check) in [
+        ("SET k w", "EXISTS k => 1"),
+        ("HSET k g v", "HLEN k => 2"),
+        ("HDEL k f", "EXISTS k => 0"),
     ] {
-        for mut c in Real::both_kinds() {
+        let mut applied = 0;
+        for at in 0..8 {
+            let mut c = Real::replica();
             c.script("SET k v => OK");
-            // The write starts as soon as the hash is visible.
-            let (started, writers) = mpsc::channel();
-            let mut has_started = false;
-            c.interrupt(move |other, _| {
-                if !has_started && text(&other.run("TYPE k")) == "hash" {
-                    has_started = true;
-                    let mut writer = other.another();
-                    let writer = thread::spawn(move || text(&writer.run(write)));
-                    started.send(writer).expect("the test waits");
-                    thread::sleep(Duration::from_millis(50));
+            let (written, replies) = mpsc::channel();
+            c.interrupt(move |other, request| {
+                if request == at {
+                    written
+                        .send(text(&other.run(write)))
+                        .expect("the test waits");
                 }
             });
             c.transaction(&TO_HASH);
             c.stop_interrupting();
-            let writer = writers.try_recv().expect("the hash was visible");
-            assert_eq!(writer.join().expect("no panic"), reply, "{write}");
-            c.script(check);
+            if replies.iter().any(|reply| reply == "1" || reply == "OK") {
+                applied += 1;
+                c.script(check);
+            }
         }
+        assert!(applied > 0, "{write}");
     }
-}
-
-#[test]
-fn draft_of_a_failed_transaction_becomes_the_record() {
-    let mut c = Real::replica();
-    c.script("HSET k f v => 1; PEXPIREAT k 9223371590417268353 => 1; TTL k => -1");
-    c.script("EXPIRE k 900 NX => 1; HGET k f => 'v'; PERSIST k => 1");
 }
 
 #[test]
