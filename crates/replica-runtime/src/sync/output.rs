@@ -148,6 +148,7 @@ impl Output {
                 self.push(CONNECTION, &self.heartbeat);
             }
             if is_full() && self.closed.is_cancelled() {
+                lock(&self.queue).taken.set(0);
                 return;
             }
         }

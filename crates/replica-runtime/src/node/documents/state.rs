@@ -56,6 +56,9 @@ pub(super) struct State {
     opening: BTreeMap<Member, Opening>,
     /// The members with a change that was not allowed to grow the document, with their budgets.
     starved: BTreeMap<Member, Budget>,
+    /// The document's memory when it was first not allowed to grow. The allowance for tombstones
+    /// must not raise it.
+    frozen_bytes: Option<usize>,
     memory: Share,
     /// The size of the largest digest since no device was waiting or opening.
     digest_bytes: usize,
@@ -94,6 +97,7 @@ impl State {
             waiting: BTreeMap::new(),
             opening: BTreeMap::new(),
             starved: BTreeMap::new(),
+            frozen_bytes: None,
             memory: Share::new(&resources.memory, 0),
             digest_bytes: 0,
             write_bytes: 0,
@@ -203,8 +207,10 @@ impl State {
     pub(super) fn prepare_change(&mut self, member: Member, budget: Budget, bytes: usize) -> bool {
         let mut limit = budget.document_bytes;
         let may_grow = budget.allows_growth(Cost::of_input(bytes), &self.memory);
-        if !may_grow && self.recipients.contains_key(&member) {
-            limit = limit.min(self.cache.state_bytes());
+        if may_grow {
+            self.frozen_bytes = None;
+        } else if self.recipients.contains_key(&member) {
+            limit = limit.min(*self.frozen_bytes.get_or_insert(self.cache.state_bytes()));
             self.starved.insert(member, budget);
         }
         self.cache.set_memory_limit(limit);
