@@ -1,6 +1,7 @@
 //! The handle of a device's connection and directory.
 
 use crdt::document::cluster::DocumentType;
+use crdt::document::cluster::internal::{Handle as _, Syncable, Synced};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
@@ -90,7 +91,7 @@ impl Client {
 
     /// Returns the names of the documents of which this device has a copy, whether or not they are
     /// open. A copy from version 0.1.2 is listed only once it has been opened or has unconfirmed
-    /// edits.
+    /// edits. A document that was neither synced nor edited has no copy.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
@@ -139,9 +140,17 @@ impl Client {
     ///
     /// # Errors
     /// Fails if a document could not be saved. [`Error::Dropped`] if the client has no directory,
-    /// and has edits that the cluster has neither confirmed nor refused.
+    /// and has unconfirmed edits that the cluster had not refused before this call.
     pub async fn close(self) -> Result<(), Error> {
+        // The application could see these refusals, but sees no later one.
+        let refused = self.names(|it| {
+            matches!(it.stored(it.edit_count()), Some(Err(_))) || it.marks().is_withheld
+        });
         self.stop().await;
+        let dropped = &self.names(|it| !it.status().is_stored) - &refused;
+        if self.shared.directory.is_none() && !dropped.is_empty() {
+            return Err(Error::Dropped(dropped));
+        }
         lock(&self.shared.failure).clone().map_or(Ok(()), Err)
     }
 
@@ -190,6 +199,13 @@ impl Client {
             work(&shared)
         })
         .await
+    }
+
+    /// Returns the names of the documents in memory that meet a condition.
+    fn names(&self, holds: fn(&Synced<dyn Syncable>) -> bool) -> BTreeSet<String> {
+        let device = self.shared.device();
+        let documents = device.documents().filter(|(_, it)| it.with(|it| holds(it)));
+        documents.map(|(name, _)| name.to_string()).collect()
     }
 
     async fn stop(&self) {

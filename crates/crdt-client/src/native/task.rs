@@ -1,9 +1,8 @@
 //! The task that carries out the actions of the device, which makes all decisions.
 
-use crdt::document::cluster::internal::{Action, Handle as _, Job, Outcome};
+use crdt::document::cluster::internal::{Action, Job, Outcome};
 use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
-use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +11,6 @@ use tokio::time;
 
 use super::directory::Directory;
 use super::shared::Shared;
-use super::slot::AnySlot;
 use super::socket::{self, Nodes};
 use super::{Error, Token, lock, storage};
 
@@ -36,12 +34,6 @@ impl Task {
             shared
                 .input(|device| device.handle_failure("the client has panicked", shared.now_ms()));
             self.drive().await;
-        }
-        if self.shared.directory.is_none() {
-            let dropped = pending(&self.shared);
-            if !dropped.is_empty() {
-                *lock(&self.shared.failure) = Some(Error::Dropped(dropped));
-            }
         }
     }
 
@@ -114,16 +106,6 @@ fn publish(shared: &Shared) -> Option<u64> {
         }
     }
     (!device.is_closed()).then(|| device.deadline().unwrap_or(u64::MAX))
-}
-
-/// Returns the documents with edits that the cluster has neither confirmed nor refused.
-fn pending(shared: &Shared) -> BTreeSet<String> {
-    let is_pending = |document: &AnySlot| {
-        document.with(|it| it.stored(it.edit_count()).is_none() && !it.marks().is_withheld)
-    };
-    let device = shared.device();
-    let documents = device.documents().filter(|(_, it)| is_pending(it));
-    documents.map(|(name, _)| name.to_string()).collect()
 }
 
 fn start(shared: Arc<Shared>, job: Job) {

@@ -292,6 +292,9 @@ impl<H: Handle> Device<H> {
             ToDevice::Closed(error) if channel == CONNECTION => {
                 // A node that ends an unused connection gives no cause for a new one.
                 let doubt_ms = self.storage.doubt_ms;
+                if doubt_ms > outbox.now_ms && self.shelf.documents.is_empty() {
+                    self.failures = 0;
+                }
                 self.disconnect(Some(&error));
                 self.storage.doubt_ms = doubt_ms;
             }
