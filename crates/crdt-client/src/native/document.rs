@@ -128,6 +128,9 @@ impl<T: DocumentType> SharedDocument<T> {
     /// Lets the client upload the edits that it holds back with [`SyncError::Withheld`], because
     /// they were made or refused while this device could only read. Ask the user first: the edits
     /// may be stray keystrokes. [`Client::forget`] discards them instead.
+    ///
+    /// If the device can still only read, the edits go out once it may write, unless the user
+    /// edits again before that.
     pub fn upload_withheld(&self) {
         self.input(Synced::upload_withheld);
     }

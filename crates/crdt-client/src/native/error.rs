@@ -61,6 +61,9 @@ pub enum Error {
     Closed,
     /// A client without a directory was closed before the cluster had confirmed the edits of these
     /// documents. The edits may be lost.
-    #[error("the client has no directory, and was closed with unconfirmed edits in {0:?}")]
+    #[error(
+        "the client has no directory, and was closed with unconfirmed edits in {0:?}; await \
+         `stored` before closing, or give the client a directory"
+    )]
     Dropped(BTreeSet<String>),
 }

@@ -14,8 +14,9 @@ impl Token {
     /// Creates a token source from a function that returns a valid token.
     ///
     /// The client calls `fetch` before it opens documents, when a token has expired, and after
-    /// a denial. These calls can be frequent, so `fetch` should cache its token. If `fetch` fails or takes 10
-    /// seconds, the client backs off and tries again.
+    /// a denial. These calls can be frequent, so `fetch` should cache its token. If `fetch` fails
+    /// or takes 10 seconds, the client backs off and tries again. Its documents are offline
+    /// meanwhile, and their `status().error` has the cause.
     pub fn from_fn<F, E>(mut fetch: impl FnMut() -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<String, E>> + Send + 'static,

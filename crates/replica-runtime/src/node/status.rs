@@ -60,7 +60,8 @@ pub struct SyncStatus {
     /// The number of refusals since the node started, by cause. A later version may add causes.
     ///
     /// - `origin`, `subprotocol`: the HTTP request of a connection.
-    /// - `denied`, `undecided`, `read_only`: the result of the authorisation hook.
+    /// - `denied`, `undecided`: the result of the authorisation hook.
+    /// - `read_only`: a change from a reader. Current clients send none.
     /// - `wrong_type`, `deleted`, `too_large`, `incompatible`: that `SyncError`.
     /// - `connections`, `open_documents`, `total_memory_bytes`, `total_buffer_bytes`: that field of
     ///   `sync::Limits`.

@@ -8,6 +8,7 @@ use core::any::Any;
 use core::fmt::Debug;
 use core::mem;
 
+use super::error::DECODED;
 use super::estimate::Estimate;
 use super::wire::{decode_within, encode_delta};
 use super::{DocumentType, SyncError};
@@ -30,9 +31,6 @@ const TOMBSTONE_MEMORY: usize = 1 << 10;
 
 /// A generous bound on the memory that one encoded byte of a built-in type decodes to.
 const MAX_EXPANSION: usize = 1 << 10;
-
-/// The subject of a refusal for memory.
-const DECODED: &str = "decoded document";
 
 /// Returns the default memory limit of a document whose encoded size is at most `max_bytes`.
 pub const fn default_memory_limit(max_bytes: usize) -> usize {

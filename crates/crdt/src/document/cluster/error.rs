@@ -58,8 +58,9 @@ pub enum SyncError {
         limit: u64,
     },
     /// A size limit was exceeded by a document name, an access token, a presence value (transient
-    /// data such as a cursor), a message, or the output that a node has queued for the device.
-    #[error("the {what} takes {size} bytes, but the limit is {limit}")]
+    /// data such as a cursor), a message, the output that a node has queued for the device, or the
+    /// memory of the decoded document.
+    #[error("the {what} takes {size} bytes, but the limit is {limit}{}", remedy(.what))]
     #[non_exhaustive]
     OverLimit {
         /// The kind of data that is too large, such as `token`.
@@ -85,6 +86,16 @@ pub enum SyncError {
          changes, or forget the local copy"
     )]
     Withheld,
+}
+
+/// The subject of a refusal for memory.
+pub(super) const DECODED: &str = "decoded document";
+
+fn remedy(what: &str) -> &'static str {
+    if what != DECODED {
+        return "";
+    }
+    "; decoding stopped there, so remove content or raise the server's `document_memory_bytes`"
 }
 
 // The other crates of this project cannot construct the variants.
