@@ -8,12 +8,14 @@
 use bytes::Bytes;
 use replica::Floor;
 use replica::policies::register::{DeadlineCondition, Expiry};
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 use twox_hash::XxHash3_64;
 
 use super::Asker;
 use super::records::RecordRead;
 use crate::model::policies::RecordStep;
+use crate::model::store::Space;
 
 /// The start of a notice's key. It is not UTF-8, and the nodes of a cluster must agree on it.
 const PREFIX: &[u8] = b"\xff\0retype\0";
@@ -21,34 +23,44 @@ const PREFIX: &[u8] = b"\xff\0retype\0";
 /// The time for which the notice of a failed transaction lasts.
 const LIFETIME_MS: u64 = 2_000;
 
+/// One member of the set that a key's transactions share.
 pub(in crate::commands) struct Notice {
+    asker: Asker,
     key: Bytes,
+    member: Bytes,
     seen: Floor,
 }
 
 impl Notice {
     pub(in crate::commands) async fn post(asker: &Asker, key: &Bytes) -> Option<Self> {
-        let key = key_of_notice(key);
+        let key = key_of_notice(asker, key);
+        let mut asker = asker.clone();
+        asker.has_read = false;
+        let member = Bytes::copy_from_slice(&RandomState::new().hash_one(()).to_le_bytes());
         let expiry = Expiry::After(LIFETIME_MS);
         let condition = DeadlineCondition::Always;
         let steps = vec![
-            RecordStep::SetAdd(vec![Bytes::new()]),
+            RecordStep::SetAdd(vec![member.clone()]),
             RecordStep::SetDeadline { expiry, condition },
         ];
         let posted = asker.record_steps(&key, steps, Floor::default()).await;
-        let seen = posted.ok()?.seen;
-        Some(Self { key, seen })
+        Some(Self {
+            seen: posted.ok()?.seen,
+            asker,
+            key,
+            member,
+        })
     }
 
-    pub(in crate::commands) async fn remove(self, asker: &Asker) {
-        let removal = asker.record_steps(&self.key, vec![RecordStep::Delete], self.seen);
-        let _expires_anyway = removal.await;
+    pub(in crate::commands) async fn remove(self) {
+        let steps = vec![RecordStep::SetRemove(vec![self.member])];
+        let _expires_anyway = self.asker.record_steps(&self.key, steps, self.seen).await;
     }
 }
 
 /// Waits until `key` has no notice.
 pub(super) async fn await_replacement(asker: &Asker, key: &Bytes) {
-    let key = key_of_notice(key);
+    let key = key_of_notice(asker, key);
     let started = Instant::now();
     while started.elapsed() < Duration::from_millis(LIFETIME_MS) {
         let notice = RecordRead::start(asker, &key).summary(asker, &key).await;
@@ -65,7 +77,18 @@ pub(in crate::commands) fn is_notice(key: &[u8]) -> bool {
     key.len() == PREFIX.len() + size_of::<u64>() && key.starts_with(PREFIX)
 }
 
-fn key_of_notice(key: &[u8]) -> Bytes {
-    let hash = XxHash3_64::oneshot(key);
-    [PREFIX, &hash.to_le_bytes()].concat().into()
+/// Returns a key in the partition of `key`, so that a command depends on no further replicas.
+fn key_of_notice(asker: &Asker, key: &[u8]) -> Bytes {
+    let placement = asker.shared.backend.placement(Space::Types);
+    let partition = placement.partition_of(key);
+    let mut hash = XxHash3_64::oneshot(key);
+    let mut notice = PREFIX.to_vec();
+    loop {
+        notice.extend(hash.to_le_bytes());
+        if placement.partition_of(&notice) == partition {
+            return notice.into();
+        }
+        notice.truncate(PREFIX.len());
+        hash = hash.wrapping_add(1);
+    }
 }

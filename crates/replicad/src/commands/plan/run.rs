@@ -379,7 +379,7 @@ impl KeyRun {
         }
         let results = self.execute_lists(round).await;
         if let Some(notice) = notice {
-            notice.remove(&self.asker).await;
+            notice.remove().await;
         }
         results
     }
