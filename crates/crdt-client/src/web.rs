@@ -11,7 +11,6 @@
 mod content;
 mod device;
 mod marks;
-mod patch;
 mod texts;
 
 pub use content::{Arguments, Content, Exports};

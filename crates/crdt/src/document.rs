@@ -1,11 +1,11 @@
 //! Application state that is saved to files and synchronised between devices. Start here.
 //!
-//! Describe the state as a struct with `#[derive(Crdt)]`, and keep it in a `Document`. Read it
+//! Describe the state as a struct with `#[derive(Crdt)]`, and keep it in a `Doc`. Read it
 //! through its fields, and edit it through the methods of the same names. This example needs the
-//! features `derive` and `getrandom`:
+//! features `derive`, `getrandom` and `json`:
 //!
 //! ```
-//! use crdt::{AddWinsSet, Counter, Crdt, Document, Register};
+//! use crdt::{AddWinsSet, Counter, Crdt, Doc, Register};
 //!
 //! #[derive(Crdt)]
 //! struct Trip {
@@ -15,10 +15,10 @@
 //! }
 //!
 //! fn main() -> Result<(), crdt::document::DocumentError> {
-//!     let mut laptop = Document::<Trip>::new()?;
+//!     let mut laptop = Doc::<Trip>::new()?;
 //!     laptop.change(|trip| trip.title().set("Lisbon"));
 //!     let file: Vec<u8> = laptop.save()?;
-//!     let mut phone = Document::<Trip>::open(&file)?;
+//!     let mut phone = Doc::<Trip>::open(&file)?;
 //!
 //!     // Both devices edit while they are offline.
 //!     laptop.change(|trip| trip.votes().add(1));
@@ -46,7 +46,8 @@
 //! ```
 //!
 //! The `kanban` example adds a reorderable list, text and a lossy channel. The `notebook` example
-//! has folders, rich text, autosave and undo.
+//! has folders, rich text, autosave and undo. A `Document` is the level below a `Doc`: it has no
+//! undo and no patches, and does not need the feature `json`.
 //!
 //! # Field types
 //!
@@ -94,7 +95,7 @@ mod chunks;
 pub mod cluster;
 #[cfg(feature = "postcard")]
 mod error;
-#[cfg(any(feature = "json", feature = "cluster"))]
+#[cfg(feature = "json")]
 pub(crate) mod follower;
 #[cfg(feature = "postcard")]
 mod format;

@@ -14,7 +14,9 @@ fn modules_import_only_from_lower_modules() {
         &["counter", "flag", "register", "store"],
         &["map", "set", "sequence", "json"],
         // Tools for all data types.
-        &["iter", "encoding", "document", "view", "undo", "laws"],
+        &[
+            "iter", "encoding", "document", "view", "undo", "doc", "laws",
+        ],
         &["merged", "derived"],
     ];
     layers::assert_layers("", &layers.concat());

@@ -1,11 +1,11 @@
 //! Delta-state CRDTs (conflict-free replicated data types): structs, lists, text, JSON, registers,
 //! counters, flags, sets and maps, with the clocks and causal contexts that they need.
 //!
-//! Describe your state as a struct, and keep it in a `Document`, which edits, saves and syncs it.
-//! This example needs the features `derive` and `getrandom`:
+//! Describe your state as a struct, and keep it in a `Doc`, which edits, saves and syncs it. This
+//! example needs the features `derive`, `getrandom` and `json`:
 //!
 //! ```
-//! use crdt::{Counter, Crdt, Document, Text};
+//! use crdt::{Counter, Crdt, Doc, Text};
 //!
 //! #[derive(Crdt)]
 //! struct Trip {
@@ -13,8 +13,8 @@
 //!     votes: Counter,
 //! }
 //!
-//! let mut laptop = Document::<Trip>::new()?;
-//! let mut phone = Document::<Trip>::open(&laptop.save()?)?;
+//! let mut laptop = Doc::<Trip>::new()?;
+//! let mut phone = Doc::<Trip>::open(&laptop.save()?)?;
 //!
 //! // Both devices edit while they are offline.
 //! laptop.change(|trip| trip.votes().add(1));
@@ -43,10 +43,10 @@
 //! | a count | [`Counter`] | all add up | [`counter`] |
 //! | a boolean | [`EnableWinsFlag`] | an enable wins over a disable | [`flag`] |
 //! | editable text | [`Text`] | all apply, and do not interleave | [`sequence`] |
-//! | ordered items | [`List`] | all apply; moves never duplicate an item | [`sequence`] |
+//! | ordered items | [`RecordList`] | a remove wins; moves never duplicate an item | [`sequence`] |
 //! | a set | [`AddWinsSet`] | an add wins over a remove | [`set`] |
-//! | items by key | [`OrMap`] | a remove keeps the edits that it has not seen | [`map`] |
-//! | data without a schema | `Json` | edits of different keys all apply | |
+//! | items by key | [`RecordMap`] | a remove wins | [`map`] |
+//! | data without a schema | `RecordJson` | a remove wins | `Json` |
 //! | your own merge function, or any [`Lattice`] | `Merged` | your function combines them | |
 //!
 //! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
@@ -80,7 +80,7 @@
 //! | `serde` | serialisation of all data types, with validation on decoding |
 //! | `postcard` | `serde`, a versioned binary envelope format, `Document` and `Merged` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
-//! | `json` | `postcard`, the types `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
+//! | `json` | `postcard`, the handle `Doc`, the types `RecordJson`, `Json` and `RichText`, plain views and patches in `view`, undo and redo in `undo`, and `laws::check_document` |
 //! | `cluster` | `postcard`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
 //! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
 //! | `uuid` | `serde`, and `Uuid` as a value, key or element |
@@ -122,6 +122,8 @@ pub mod delta;
 #[cfg(feature = "derive")]
 #[doc(hidden)]
 pub mod derived;
+#[cfg(feature = "json")]
+mod doc;
 pub mod document;
 pub mod encoding;
 pub mod flag;
@@ -172,15 +174,19 @@ pub use self::{
 #[cfg(feature = "derive")]
 #[doc(inline)]
 pub use self::document::OneOf;
+#[cfg(feature = "json")]
+#[doc(inline)]
+pub use self::{
+    doc::Doc,
+    json::Json,
+    sequence::RichText,
+};
 #[cfg(feature = "postcard")]
 #[doc(inline)]
 pub use self::{
     document::Document,
     merged::{Merge, Merged},
 };
-#[cfg(feature = "json")]
-#[doc(inline)]
-pub use self::{json::Json, sequence::RichText};
 #[cfg(feature = "derive")]
 pub use crdt_derive::{Crdt, Lattice, Value};
 

@@ -61,6 +61,7 @@
 //!   concurrently restore a count of 10, the result is 20.
 
 mod history;
+mod watch;
 mod writes;
 
 pub use crate::traits::undo::{Inverse, Undo};

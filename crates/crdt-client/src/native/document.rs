@@ -2,7 +2,9 @@
 
 use crdt::document::cluster::internal::{Bytes, Synced};
 use crdt::document::cluster::{DocumentType, Status, SyncError};
-use crdt::{Document, Edit};
+use crdt::undo::Undo;
+use crdt::view::{Patch, View, ViewError};
+use crdt::{Doc, Document, Edit};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use tokio::sync::watch;
 
 use super::shared::Request;
 use super::slot::{Open, Slot};
-use super::{Client, Error, lock};
+use super::{Client, Error};
 
 /// A document that its [`Client`] saves and syncs in the background.
 ///
@@ -52,22 +54,31 @@ impl<T: DocumentType> SharedDocument<T> {
 
     /// Reads the local copy, and returns the result of the closure.
     pub fn read<R>(&self, read: impl FnOnce(&Document<T>) -> R) -> R {
-        self.slot().with(|it| read(&it.document))
+        self.slot().with(|it| read(it.document.document()))
     }
 
-    /// Edits the local copy like [`Document::change`]. This works offline.
+    /// Edits the local copy, and returns the result of the closure. This works offline. After
+    /// [`with_undo`](Self::with_undo), the edit is a new undo step.
     pub fn change<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        self.input(|it| it.document.change(change))
+        let Some(record) = self.user.open.record.get() else {
+            return self.input(|it| it.document.document_mut().change(change));
+        };
+        let mut change = Some(change);
+        let mut result = None;
+        let mut once = |edit: &mut Edit<'_, T>| result = change.take().map(|it| it(edit));
+        self.input(|it| record(&mut it.document, &mut once));
+        result.expect("the closure runs once")
     }
 
-    /// Calls `update` with mutable access to the local [`Document`], for example to undo an edit or
-    /// to call `Document::try_change` or `Document::fill_template`.
+    /// Calls `update` with mutable access to the local [`Document`], for example to call
+    /// `Document::try_change` or `Document::fill_template`. Its edits are no undo steps.
     ///
     /// To import a saved file, open it as a [`Document`] and assign that to the closure's argument.
     /// The imported contents merge with the local copy. To allow that, the first call makes the
-    /// client keep a second copy of the document in memory.
+    /// client keep a second copy of the document in memory, which undo and patches share. An import
+    /// discards the undo steps.
     pub fn update<R>(&self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
-        self.input(|it| it.update(&mut lock(&self.user.open.backup), update))
+        self.input(|it| it.update(update))
     }
 
     /// Returns the current status of the sync.
@@ -164,7 +175,7 @@ impl<T: DocumentType> SharedDocument<T> {
 
     /// Waits until the document's contents, its sync [`status`](Self::status) or other devices'
     /// [`presence`](Self::presence) data may have changed since the previous call on this handle.
-    /// To find out which contents changed, use a `crdt::view::Observer`.
+    /// To find out which contents changed, call [`patches`](Self::patches).
     ///
     /// # Errors
     /// [`Error::Closed`] if the client is closed.
@@ -174,24 +185,61 @@ impl<T: DocumentType> SharedDocument<T> {
         changed.map(drop).ok_or(Error::Closed)
     }
 
-    fn slot(&self) -> &Slot<Document<T>> {
+    fn slot(&self) -> &Slot<Doc<T>> {
         &self.user.open.slot
     }
 
-    fn input<R>(&self, input: impl FnOnce(&mut Synced<Document<T>>) -> R) -> R {
+    fn input<R>(&self, input: impl FnOnce(&mut Synced<Doc<T>>) -> R) -> R {
         let _touch = TouchOnDrop(&self.user);
         self.slot().with(input)
     }
 
     async fn wait_for(
         &self,
-        check: impl Fn(&Synced<Document<T>>) -> Option<Result<(), SyncError>>,
+        check: impl Fn(&Synced<Doc<T>>) -> Option<Result<(), SyncError>>,
     ) -> Result<(), Error> {
         tokio::select! {
             biased;
             result = self.slot().wait_for(check) => Ok(result?),
             () = self.user.client.shared.closing.cancelled() => Err(Error::Closed),
         }
+    }
+}
+
+/// All handles of one document share its undo steps and its patches.
+impl<T: DocumentType + View + Undo> SharedDocument<T> {
+    /// Makes each later [`change`](Self::change) an undo step. The client then keeps a second copy
+    /// of the document in memory.
+    #[must_use = "this returns the handle"]
+    pub fn with_undo(self) -> Self {
+        let record = &self.user.open.record;
+        record.get_or_init(|| |doc, change| doc.change(change));
+        self
+    }
+
+    /// Edits the local copy, and adds the change to the last undo step, like [`Doc::amend`].
+    pub fn amend<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        self.input(|it| it.document.amend(change))
+    }
+
+    /// Reverts this user's last step, like [`Doc::undo`]. Call [`with_undo`](Self::with_undo)
+    /// first, or `change` records no steps.
+    pub fn undo(&self) -> bool {
+        self.input(|it| it.document.undo())
+    }
+
+    /// Reverts the last undo, like [`Doc::redo`].
+    pub fn redo(&self) -> bool {
+        self.input(|it| it.document.redo())
+    }
+
+    /// Returns the changes to the view since the previous call, like [`Doc::patches`]. The first
+    /// call sets the whole view.
+    ///
+    /// # Errors
+    /// The errors of `Doc::patches`.
+    pub fn patches(&self) -> Result<Vec<Patch>, ViewError> {
+        self.slot().with(|it| it.document.patches())
     }
 }
 

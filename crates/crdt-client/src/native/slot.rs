@@ -1,12 +1,12 @@
 //! The memory that a document's handles and its client share.
 
-use crdt::Document;
 use crdt::document::SavePoint;
-use crdt::document::cluster::internal::{Backup, Handle, Name, Syncable, Synced};
+use crdt::document::cluster::internal::{Handle, Name, Syncable, Synced};
+use crdt::{Doc, Edit};
 use std::any::Any;
 use std::cell::RefCell;
 use std::ptr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::watch;
 
 use super::{Error, lock};
@@ -28,10 +28,12 @@ pub(super) struct Slot<D: ?Sized> {
 /// A document that the application can use.
 pub(super) struct Open<T> {
     pub(super) name: Name,
-    pub(super) slot: Arc<Slot<Document<T>>>,
-    /// Lock it after the slot.
-    pub(super) backup: Mutex<Backup<T>>,
+    pub(super) slot: Arc<Slot<Doc<T>>>,
+    /// Makes a change as an undo step, once the application has asked for undo.
+    pub(super) record: OnceLock<Record<T>>,
 }
+
+type Record<T> = fn(&mut Doc<T>, &mut dyn FnMut(&mut Edit<'_, T>));
 
 /// A document of any type, for the device.
 pub(super) struct AnySlot {

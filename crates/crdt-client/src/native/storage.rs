@@ -1,13 +1,13 @@
 //! Moves documents between the device and the directory. Hold `Shared::disk` during each call.
 
-use crdt::Document;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{
     Handle as _, Job, Marks, Outcome, SavedCopy, Syncable, Synced, object_id,
 };
-use crdt::document::{DocumentError, Format, SavePoint};
+use crdt::document::{DocumentError, SavePoint};
+use crdt::{Doc, Document};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 
 use super::directory::{Directory, Files};
 use super::shared::Shared;
@@ -67,7 +67,7 @@ pub(super) fn open<T: DocumentType + Send>(
     let open = Arc::new(Open {
         name: name.into(),
         slot: load::<T>(name, files.as_ref())?,
-        backup: Mutex::default(),
+        record: OnceLock::new(),
     });
     let document = AnySlot {
         slot: open.slot.clone(),
@@ -124,14 +124,11 @@ fn has_contents(synced: &Synced<impl Syncable + ?Sized>) -> bool {
     !synced.marks().is_loading || synced.edit_count() > 0
 }
 
-fn load<T: DocumentType>(
-    name: &str,
-    files: Option<&Files>,
-) -> Result<Arc<Slot<Document<T>>>, Error> {
+fn load<T: DocumentType>(name: &str, files: Option<&Files>) -> Result<Arc<Slot<Doc<T>>>, Error> {
     let expected = object_id(name);
     let stored = files.map(Files::read).transpose()?.unwrap_or_default();
     let Some(files) = files.filter(|_| !stored.is_empty()) else {
-        let document = Document::<T>::with_id(expected)?.with_format(Format::Compact);
+        let document = Doc::<T>::with_id(expected)?;
         let synced = Synced::new(name, document, None)?;
         return Ok(Slot::new(synced, SavePoint::default()));
     };
@@ -139,8 +136,7 @@ fn load<T: DocumentType>(
         path: files.chunks.clone(),
         cause,
     };
-    let document = Document::<T>::open(&stored).map_err(unreadable)?;
-    let mut document = document.with_format(Format::Compact);
+    let mut document = Document::<T>::open(&stored).map_err(unreadable)?;
     let found = document.id();
     if found != expected {
         return Err(unreadable(DocumentError::WrongDocument { expected, found }));
@@ -148,7 +144,7 @@ fn load<T: DocumentType>(
     let saved = document.resume_saving(&stored).map_err(unreadable)?;
     // Version 0.1.2 did not record names. The next save repeats a failed attempt, and reports it.
     let _repeated_later = files.record_name();
-    let synced = Synced::new(name, document, Some(files.marks()))?;
+    let synced = Synced::new(name, Doc::from(document), Some(files.marks()))?;
     Ok(Slot::new(synced, saved))
 }
 

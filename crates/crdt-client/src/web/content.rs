@@ -1,12 +1,12 @@
 //! A document for JavaScript, with its history, its patches and its chunks.
 
+use crdt::document::SavePoint;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Synced, object_id};
-use crdt::document::{Format, SavePoint};
 use crdt::sequence::{Bias, Unit};
-use crdt::undo::{History, Undo};
-use crdt::view::{Observer, View};
-use crdt::{Document, Edit, Text};
+use crdt::undo::Undo;
+use crdt::view::View;
+use crdt::{Doc, Document, Edit, Text};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::borrow::Cow;
@@ -17,7 +17,7 @@ use wasm_bindgen::prelude::wasm_bindgen;
 
 use super::device::Link;
 use super::texts::{Edited, inside};
-use super::{Failure, marks, patch};
+use super::{Failure, marks};
 use crate::advice::advice;
 
 type ReadText<T> = for<'a> fn(&'a T, &str) -> Option<Cow<'a, Text>>;
@@ -45,10 +45,8 @@ trait Untyped {
 }
 
 struct Typed<T: 'static> {
-    synced: Rc<RefCell<Synced<Document<T>>>>,
+    synced: Rc<RefCell<Synced<Doc<T>>>>,
     exports: Exports<T>,
-    history: History<T>,
-    observer: Observer<T>,
     /// The save point, and the size of the chunks that it counts.
     saved: (SavePoint, usize),
 }
@@ -65,9 +63,7 @@ impl<T: DocumentType + View + Undo> Exports<T> {
         marks: u8,
     ) -> Result<Content, Failure> {
         let mut document = match chunks {
-            [] => {
-                Document::<T>::new_with_random(object_id(name), random).with_format(Format::Compact)
-            }
+            [] => Document::<T>::new_with_random(object_id(name), random),
             _ => Document::open_with_random(chunks, random)
                 .map_err(|cause| format!("{cause}; {}", advice(&cause)))?,
         };
@@ -75,12 +71,15 @@ impl<T: DocumentType + View + Undo> Exports<T> {
             return Err("the local copy belongs to another document".into());
         }
         let marks = (!chunks.is_empty()).then(|| marks::decode(marks));
+        let saved = (document.resume_saving(chunks)?, chunks.len());
+        let mut document = Doc::from(document);
+        // Later patches start from here. Reading the value reports an error again.
+        let _whole_view = document.patches_in(Unit::Utf16);
+        let synced = Synced::new(name, document, marks)?;
         let typed = Typed {
             exports: self,
-            saved: (document.resume_saving(chunks)?, chunks.len()),
-            history: History::new(&document)?,
-            observer: Observer::new(&document, Unit::Utf16),
-            synced: Rc::new(RefCell::new(Synced::new(name, document, marks)?)),
+            saved,
+            synced: Rc::new(RefCell::new(synced)),
         };
         let link = Link(typed.synced.clone());
         Ok(Content(Box::new(typed), link))
@@ -168,23 +167,20 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
         let edit: &mut dyn FnMut(&mut Edit<'_, T>) -> Edited =
             &mut |edit| self.exports.edit(edit, arguments);
         Ok(match method {
-            "step" => self.history.change(document, edit).map(Value::from)?,
-            "amend" => self.history.amend(document, edit).map(Value::from)?,
-            "skip" => document.change(edit).map(Value::from)?,
-            "undo" => self.history.undo(document).into(),
-            "redo" => self.history.redo(document).into(),
-            "canUndo" => (self.history.undo_len() > 0).into(),
-            "canRedo" => (self.history.redo_len() > 0).into(),
+            "step" => document.change(edit).map(Value::from)?,
+            "amend" => document.amend(edit).map(Value::from)?,
+            "skip" => document.document_mut().change(edit).map(Value::from)?,
+            "undo" => document.undo().into(),
+            "redo" => document.redo().into(),
+            "canUndo" => document.can_undo().into(),
+            "canRedo" => document.can_redo().into(),
             "edits" => self.exports.edits.iter().map(|it| it.0).collect(),
             "value" => T::to_json(document)?,
             "fillTemplate" => {
                 let template: Value = arguments.take("template")?;
                 document.fill_template(&template).map(Value::from)?
             }
-            "patches" => {
-                let patches = self.observer.patches(document)?.into_iter();
-                patches.map(patch::to_json).collect::<Result<_, _>>()?
-            }
+            "patches" => serde_json::to_value(document.patches_in(Unit::Utf16)?)?,
             _ => {
                 let pointer: String = arguments.take("pointer")?;
                 read_text(&*self.exports.text(document, &pointer)?, method, arguments)?
@@ -193,7 +189,8 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
     }
 
     fn merge(&mut self, chunks: &[u8], is_all: bool, marks: u8) -> Edited {
-        let mut merge = |document: &mut Document<T>| {
+        let mut merge = |doc: &mut Doc<T>| {
+            let document = doc.document_mut();
             if is_all {
                 self.saved = (document.resume_saving(chunks)?, chunks.len());
             } else if !chunks.is_empty() {
@@ -214,7 +211,8 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
 
     fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure> {
         let (saved, len) = (self.saved.0, if compact { 0 } else { self.saved.1 });
-        let document = &self.synced.borrow().document;
+        let synced = self.synced.borrow();
+        let document = synced.document.document();
         Ok(document.changes_since(saved, len as u64)?.map(|mut chunk| {
             let kept = if chunk.is_whole { 0 } else { len };
             self.saved = (chunk.saved, kept + chunk.bytes.len());

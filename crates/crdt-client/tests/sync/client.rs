@@ -1,7 +1,7 @@
 //! The client: offline work, its directory, and fail-over.
 
-use crdt::Document;
-use crdt::document::cluster::internal::{Backup, Synced};
+use crdt::document::cluster::internal::Synced;
+use crdt::{Doc, Document};
 use crdt_client::{Client, Error, SyncError};
 use std::fs;
 
@@ -391,11 +391,11 @@ async fn failed_save_and_its_recovery_are_reported() -> TestResult {
 
 #[test]
 fn replacing_a_document_counts_beyond_its_unnoticed_edits() -> TestResult {
-    let mut synced = Synced::new(NAME, Document::<Note>::new()?, None)?;
+    let mut synced = Synced::new(NAME, Doc::<Note>::new()?, None)?;
     for _ in 0..2 {
         synced.document.change(|it| it.body().push_str("!"));
         let (before, other) = (synced.edit_count(), Document::new()?);
-        synced.update(&mut Backup::default(), |document| *document = other);
+        synced.update(|document| *document = other);
         assert!(synced.edit_count() > before);
     }
     Ok(())

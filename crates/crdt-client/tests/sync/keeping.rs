@@ -151,6 +151,39 @@ async fn second_import_keeps_the_offline_edits_since_the_first() -> TestResult {
 }
 
 #[tokio::test]
+async fn shared_document_undoes_only_its_users_steps_and_patches_show_all_changes() -> TestResult {
+    let cluster = cluster(1).await;
+    let url = serve(cluster.node(1)).url;
+    let note = open(&client(&url, "write").await, "new").await?.with_undo();
+    let mut view = serde_json::Value::Null;
+    let mut shown = || -> TestResult<String> {
+        for patch in note.patches()? {
+            patch.apply(&mut view)?;
+        }
+        Ok(view["body"].as_str().unwrap_or_default().into())
+    };
+    push(&note, "t");
+    note.amend(|it| it.body().push_str("ea"));
+    note.stored().bounded().await?;
+    assert_eq!(shown()?, "tea");
+    write(cluster.node(1), "new", "!").await?;
+    note.refresh().bounded().await?;
+    assert!(note.undo() && !note.undo());
+    assert_eq!(shown()?, "!");
+    assert!(note.redo());
+    note.stored().bounded().await?;
+    assert_eq!(read(cluster.node(1), "new").await?, "tea!");
+
+    let mut imported = Document::<Note>::new()?;
+    imported.change(|it| it.tags().add("hot".into()));
+    note.update(|document| *document = imported);
+    assert!(!note.undo());
+    assert_eq!(shown()?, "tea!");
+    assert_eq!(view["tags"], json!(["hot"]));
+    Ok(())
+}
+
+#[tokio::test]
 async fn client_waits_for_a_dropped_one_to_save_and_free_the_directory() -> TestResult {
     let laptop = Laptop::new();
     for count in 1..=20 {

@@ -109,14 +109,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         self.log.follow();
         let (handle, since) = (self.replica.id(), saved.version.unwrap_or(0));
-        let is_valid = saved.handle == Some(handle) && saved.bytes == stored_len;
-        if is_valid && since == self.log.version() {
+        let is_whole = self.needs_whole_chunk(saved, stored_len);
+        if !is_whole && since == self.log.version() {
             return Ok(None);
         }
-        let is_light = saved.bytes - saved.whole_bytes < saved.whole_bytes.max(MIN_DELTA_BYTES);
-        let delta = (is_valid && is_light)
-            .then(|| self.log.since(since, handle))
-            .flatten();
+        let delta = (!is_whole).then(|| self.log.since(since, handle)).flatten();
         let header = Header {
             id: (handle, self.log.version()),
             document: delta.is_none().then(|| self.id()),
@@ -126,10 +123,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 (Some(_), None) => self.ancestry.opened_from.clone(),
             },
         };
-        let (state, is_whole) = (
-            delta.as_ref().unwrap_or(self.replica.state()),
-            delta.is_none(),
-        );
+        let state = delta.as_ref().unwrap_or(self.replica.state());
         let bytes = Format::Compact.encode::<Contents<Causal<T>>>(&Contents { header, state })?;
         let len = bytes.len() as u64;
         let saved = SavePoint {
@@ -181,6 +175,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 .max()
                 .unwrap_or(0),
         })
+    }
+
+    /// Returns whether [`changes_since`](Self::changes_since) would return the whole document.
+    pub(crate) fn needs_whole_chunk(&self, saved: SavePoint, stored_len: u64) -> bool {
+        if saved.handle != Some(self.replica.id()) || saved.bytes != stored_len {
+            return true;
+        }
+        let since = saved.version.unwrap_or(0);
+        let is_light = saved.bytes - saved.whole_bytes < saved.whole_bytes.max(MIN_DELTA_BYTES);
+        since != self.log.version() && !(is_light && self.log.reaches(since))
     }
 
     pub(super) fn known_chunks(&self) -> Ancestry {

@@ -21,7 +21,7 @@ mod shelf;
 mod status;
 mod storage;
 mod store;
-mod syncable;
+pub(crate) mod syncable;
 mod synced;
 mod wire;
 
@@ -40,7 +40,7 @@ pub mod internal {
     pub use super::storage::{Job, Outcome};
     pub use super::store::{Operation, Reply, Request};
     pub use super::syncable::{SavedCopy, Syncable};
-    pub use super::synced::{Backup, Marks, Synced};
+    pub use super::synced::{Marks, Synced};
     pub use super::wire::{
         CONNECTION, Decoder, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, OpenRequest,
         PROTOCOL, PROTOCOL_2, ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,

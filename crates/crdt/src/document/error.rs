@@ -118,6 +118,17 @@ pub enum DocumentError {
         /// The limit in bytes.
         limit: usize,
     },
+    /// A chunk from an incremental save is damaged, and the chunks before it are intact. In a file
+    /// that was written by appending, those open as an earlier state of the document.
+    #[error(
+        "a chunk of the document is damaged, but the first {intact_len} bytes are intact; use \
+         another copy of the document, or open those bytes to get an earlier state"
+    )]
+    #[non_exhaustive]
+    DamagedChunk {
+        /// The length of the intact start, in bytes.
+        intact_len: usize,
+    },
 }
 
 /// Explains why the payload of an intact file or message does not decode.

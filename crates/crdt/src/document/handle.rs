@@ -17,7 +17,8 @@ use crate::codec::{Format, Shape};
 use crate::lattice::Difference as _;
 
 /// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading. Each
-/// `Document` value is called a *handle*.
+/// `Document` value is called a *handle*. An application with a user interface wants a `Doc`
+/// (feature `json`), which adds undo, patches and autosave.
 ///
 /// | To | Call |
 /// |---|---|
@@ -124,6 +125,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   document of type `T`.
     /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
     ///   `T` wrote data that this version cannot hold.
+    /// - [`DocumentError::DamagedChunk`] if only the start of `file` is intact.
     /// - [`DocumentError::NoRandomness`] if the operating system provides no random number.
     #[doc(alias = "load")]
     pub fn open(file: &[u8]) -> Result<Self, DocumentError> {
@@ -320,9 +322,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Makes this handle a compact copy of the document `id`, with the same contents.
-    #[cfg(feature = "cluster")]
-    pub(super) const fn rebind(&mut self, id: ObjectId) {
+    #[cfg(all(feature = "cluster", feature = "json"))]
+    pub(crate) const fn rebind(&mut self, id: ObjectId) {
         self.replica.set_object(id);
+        self.make_compact();
+    }
+
+    #[cfg(feature = "json")]
+    pub(crate) const fn make_compact(&mut self) {
         self.format = Format::Compact;
     }
 

@@ -60,6 +60,11 @@ impl<T: DotStore + Serialize> Log<T> {
         Some(needed.fold(Causal::default(), |all, entry| all.joined(&entry.delta)))
     }
 
+    /// Returns whether the deltas after `version` are still kept.
+    pub(super) fn reaches(&self, version: u64) -> bool {
+        version >= self.oldest_version()
+    }
+
     /// Starts a version whose delta is not kept, which makes the earlier deltas useless.
     #[inline]
     pub(super) fn skip(&mut self) {

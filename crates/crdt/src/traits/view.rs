@@ -4,6 +4,7 @@ mod error;
 pub(crate) mod nodes;
 pub(crate) mod ops;
 mod patch;
+mod patch_json;
 
 pub use error::ViewError;
 pub use patch::{Action, Patch, Patches};

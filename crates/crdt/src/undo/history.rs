@@ -8,13 +8,16 @@ use core::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::watch::Watch;
 use super::{Inverse, Undo};
 use crate::causal::inspect::{Inspection, inspect};
-use crate::causal::{CausalContext, Crdt, Edit};
+use crate::causal::{Causal, CausalContext, Crdt, Edit};
 use crate::codec::{Format, Shape};
 use crate::document::follower::Follower;
 use crate::document::{Document, DocumentError};
 use crate::lattice::Lattice as _;
+use crate::traits::Unit;
+use crate::traits::view::{Patch, View, ViewError};
 
 const DEFAULT_STEPS: usize = 1000;
 
@@ -38,7 +41,9 @@ type Scope<T> = Box<dyn Fn(&T, &CausalContext) -> Option<CausalContext> + Send +
 /// **Cost.** A history keeps a second copy of the state, and the content that its steps removed.
 #[doc(alias("undo manager", "undo stack"))]
 pub struct History<T> {
-    seen: Follower<T>,
+    pub(crate) seen: Follower<T>,
+    /// Only the history of a [`Doc`](crate::Doc) has one.
+    watch: Option<Watch<T>>,
     /// The steps, oldest first, with the inverses of their changes.
     done: VecDeque<Vec<Inverse<T>>>,
     undone: Vec<Inverse<T>>,
@@ -46,6 +51,54 @@ pub struct History<T> {
     is_open: bool,
     limit: usize,
     scope: Option<Scope<T>>,
+}
+
+impl<T: Crdt + Serialize> History<T> {
+    pub(crate) fn of(document: &Document<T>) -> Self {
+        Self {
+            seen: Follower::new(document),
+            watch: None,
+            done: VecDeque::new(),
+            undone: Vec::new(),
+            is_open: false,
+            limit: DEFAULT_STEPS,
+            scope: None,
+        }
+    }
+
+    /// Skips the changes that this history did not make.
+    pub(crate) fn catch_up(&mut self, document: &Document<T>) {
+        let missing = self.seen.missing(document);
+        if missing.is_none() {
+            self.done.clear();
+            self.undone.clear();
+        }
+        self.advance(document, missing);
+    }
+
+    fn advance(&mut self, document: &Document<T>, missing: Option<Causal<T>>) {
+        if let Some(watch) = &mut self.watch {
+            let dots = missing.as_ref().map(Causal::context);
+            watch.note(&self.seen.state, document, dots);
+        }
+        self.seen.advance(document, missing);
+    }
+}
+
+impl<T: View + Serialize> History<T> {
+    /// Lets the history see which changes are visible.
+    pub(crate) fn watch(&mut self) -> &mut Watch<T> {
+        self.watch.get_or_insert_with(Watch::new)
+    }
+
+    pub(crate) fn take_patches(
+        &mut self,
+        document: &Document<T>,
+        unit: Unit,
+    ) -> Result<Vec<Patch>, ViewError> {
+        self.catch_up(document);
+        self.watch().take(document, unit)
+    }
 }
 
 impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
@@ -59,14 +112,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         if document.format() != Format::Compact {
             return Err(DocumentError::NeedsCompactFormat);
         }
-        Ok(Self {
-            seen: Follower::new(document),
-            done: VecDeque::new(),
-            undone: Vec::new(),
-            is_open: false,
-            limit: DEFAULT_STEPS,
-            scope: None,
-        })
+        Ok(Self::of(document))
     }
 
     /// Sets the maximum number of undo steps that the history keeps.
@@ -148,25 +194,22 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// Reverts the last step. Returns `false` if there is none.
     ///
     /// The document stays the same if other users have overwritten or removed everything that the
-    /// step wrote.
+    /// step wrote. [`Doc::undo`](crate::Doc::undo) then goes on to the next step.
     pub fn undo(&mut self, document: &mut Document<T>) -> bool {
-        self.catch_up(document);
-        let Some(step) = self.done.pop_back() else {
+        let next = |it: &mut Self| Some(it.done.pop_back()?.into_iter().rev().collect());
+        let Some(redo) = self.travel(document, next) else {
             return false;
         };
-        let redo = self.revert(document, step.into_iter().rev().collect());
-        self.undone.push(redo);
+        self.undone.push(redo.into_iter().rev().collect());
         true
     }
 
     /// Reverts the last undo. Returns `false` if there is none.
     pub fn redo(&mut self, document: &mut Document<T>) -> bool {
-        self.catch_up(document);
-        let Some(step) = self.undone.pop() else {
+        let Some(undo) = self.travel(document, |it| it.undone.pop()) else {
             return false;
         };
-        let undo = self.revert(document, step);
-        self.done.push_back(vec![undo]);
+        self.done.push_back(undo);
         self.drop_oldest();
         true
     }
@@ -187,7 +230,10 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         if !self.undone.is_empty() && self.has_edited_merged_field(document) {
             self.undone.clear();
         }
-        let inverse = take_inverse(&mut self.seen, document, self.scope.as_ref());
+        let missing = self.seen.missing(document);
+        let inverse = self.inverse(document, missing.as_ref(), self.scope.as_ref());
+        let inverse = inverse.unwrap_or_default();
+        self.advance(document, missing);
         if !inverse.is_empty() {
             match self.done.back_mut() {
                 Some(step) if self.is_open && step.len() < MAX_CHANGES => step.push(inverse),
@@ -213,45 +259,56 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         !inspect(delta.store(), dots, Inspection::Read).is_empty()
     }
 
-    /// Applies `step`, and returns the inverse of that.
-    fn revert(&mut self, document: &mut Document<T>, step: Inverse<T>) -> Inverse<T> {
+    /// Applies the steps from `next` until one has an effect. Returns the inverses of what they did,
+    /// oldest first, or `None` if the steps run out.
+    fn travel(
+        &mut self,
+        document: &mut Document<T>,
+        next: fn(&mut Self) -> Option<Inverse<T>>,
+    ) -> Option<Vec<Inverse<T>>> {
+        self.catch_up(document);
         self.is_open = false;
-        document.change(|edit| step.apply(edit));
-        take_inverse(&mut self.seen, document, None)
+        let mut inverses = Vec::new();
+        loop {
+            let step = next(self)?;
+            document.change(|edit| step.apply(edit));
+            let missing = self.seen.missing(document);
+            let has_effect = missing
+                .iter()
+                .any(|it| self.has_effect(document, it.context()));
+            inverses.extend(self.inverse(document, missing.as_ref(), None));
+            self.advance(document, missing);
+            if has_effect {
+                return Some(inverses);
+            }
+        }
     }
 
-    /// Skips the changes that this history did not make.
-    fn catch_up(&mut self, document: &Document<T>) {
-        let missing = self.seen.missing(document);
-        if missing.is_none() {
-            self.clear();
-        }
-        self.seen.advance(document, missing);
+    /// Without a watch every step counts, so that a caller can keep a stack beside the steps.
+    fn has_effect(&self, document: &Document<T>, dots: &CausalContext) -> bool {
+        let is_visible = |watch: &Watch<T>| watch.is_visible(&self.seen.state, document, dots);
+        self.watch.as_ref().is_none_or(is_visible)
+    }
+
+    /// Returns the inverse of `delta`, the one change that `seen` lacks.
+    fn inverse(
+        &self,
+        document: &Document<T>,
+        delta: Option<&Causal<T>>,
+        scope: Option<&Scope<T>>,
+    ) -> Option<Inverse<T>> {
+        let all = delta?.context();
+        let dots = match scope {
+            Some(scope) => &scope(&self.seen.state, all)?.joined(&scope(document, all)?),
+            None => all,
+        };
+        Some(T::inverse(document, &self.seen.state, dots))
     }
 
     fn drop_oldest(&mut self) {
         let excess = self.done.len().saturating_sub(self.limit);
         self.done.drain(..excess);
     }
-}
-
-/// Advances `seen` by the one change that it lacks, and returns the inverse of that change.
-fn take_inverse<T: Undo + Serialize>(
-    seen: &mut Follower<T>,
-    document: &Document<T>,
-    scope: Option<&Scope<T>>,
-) -> Inverse<T> {
-    let missing = seen.missing(document);
-    let inverse = missing.as_ref().and_then(|delta| {
-        let all = delta.context();
-        let dots = match scope {
-            Some(scope) => &scope(&seen.state, all)?.joined(&scope(document, all)?),
-            None => all,
-        };
-        Some(T::inverse(document, &seen.state, dots))
-    });
-    seen.advance(document, missing);
-    inverse.unwrap_or_default()
 }
 
 impl<T> fmt::Debug for History<T> {

@@ -4,6 +4,7 @@ mod common_types;
 mod compact;
 mod counter;
 mod derive;
+mod doc;
 mod document;
 mod editor;
 mod json;

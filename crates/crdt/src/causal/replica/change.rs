@@ -16,7 +16,7 @@ impl<S: DotStore> CausalReplica<S> {
         (result, delta)
     }
 
-    #[cfg(feature = "cluster")]
+    #[cfg(all(feature = "cluster", feature = "json"))]
     pub(crate) const fn set_object(&mut self, object: crate::causal::ObjectId) {
         self.object = object;
     }

@@ -14,7 +14,7 @@ use crate::causal::{Causal, Crdt, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::codec::envelope::DOCUMENT_CHUNK;
-use crate::codec::{EnvelopeError, Enveloped, Shape};
+use crate::codec::{Enveloped, Shape};
 use crate::document::DocumentError;
 use crate::document::error::refused;
 use crate::document::format::{File, decode};
@@ -103,10 +103,11 @@ impl<'a> Stored<'a> {
         if chunks.is_empty() {
             return Ok(None);
         }
-        match is_torn(bytes) {
-            true => Ok(Some(Self(chunks))),
-            false => Err(EnvelopeError::Corrupt.into()),
+        if !is_torn(bytes) {
+            let intact_len = chunks.iter().map(|(_, bytes)| bytes.len()).sum();
+            return Err(DocumentError::DamagedChunk { intact_len });
         }
+        Ok(Some(Self(chunks)))
     }
 
     /// Returns `true` if `known` includes these chunks and all that they name.

@@ -22,10 +22,10 @@ pub trait DocumentType: Crdt + Shape + Serialize + DeserializeOwned + 'static {}
 impl<T: Crdt + Shape + Serialize + DeserializeOwned + 'static> DocumentType for T {}
 
 /// A handle, and the number of its changes.
-pub(super) type Version = (ReplicaId, u64);
+pub(crate) type Version = (ReplicaId, u64);
 
 /// An encoded delta or a saved file, and whether it is known to be empty.
-pub(super) type Delta = (Bytes, bool);
+pub(crate) type Delta = (Bytes, bool);
 
 /// A device's copy of a document, behind an interface that hides the document's Rust type.
 pub trait Syncable {

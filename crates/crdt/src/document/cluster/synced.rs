@@ -6,10 +6,8 @@ use bytes::Bytes;
 use super::link::{Link, Stage};
 use super::presence::MAX_PRESENCE_BYTES;
 use super::syncable::Syncable;
-use super::wire::{check_name, object_id};
-use super::{DocumentType, Status, SyncError};
-use crate::document::Document;
-use crate::document::follower::Follower;
+use super::wire::check_name;
+use super::{Status, SyncError};
 
 /// A document together with the state of its sync with the cluster. After any change, call `touch`
 /// on the `Device` that syncs it.
@@ -34,10 +32,6 @@ pub struct Marks {
     pub is_withheld: bool,
 }
 
-/// A second copy of a document's state, which outlives an assignment to the document.
-#[derive(Debug, Default)]
-pub struct Backup<T>(Option<Follower<T>>);
-
 impl<D: Syncable> Synced<D> {
     /// Prepares `document` for syncing under `name`. `marks` is `None` if this device has no earlier
     /// copy of the document.
@@ -49,46 +43,6 @@ impl<D: Syncable> Synced<D> {
         });
         let link = Link::new(name, document.version(), marks);
         Ok(Self { link, document })
-    }
-}
-
-impl<T: DocumentType> Synced<Document<T>> {
-    /// Calls `update`, which may edit the document or assign a different [`Document`] to it. An
-    /// assigned document gets the synced document's ID, the compact format and the earlier contents.
-    pub fn update<R>(
-        &mut self,
-        backup: &mut Backup<T>,
-        update: impl FnOnce(&mut Document<T>) -> R,
-    ) -> R {
-        let document = &self.document;
-        let before = backup.0.get_or_insert_with(|| Follower::new(document));
-        before.advance(document, before.missing(document));
-        let guard = Import {
-            before,
-            edits: self.edit_count(),
-            synced: self,
-        };
-        update(&mut guard.synced.document)
-    }
-}
-
-/// Turns the assignment of another document into a merge, even after a panic.
-struct Import<'a, T: DocumentType> {
-    before: &'a Follower<T>,
-    edits: u64,
-    synced: &'a mut Synced<Document<T>>,
-}
-
-impl<T: DocumentType> Drop for Import<'_, T> {
-    fn drop(&mut self) {
-        let Synced { link, document } = self.synced;
-        document.rebind(object_id(&link.name));
-        if !self.before.follows(document) {
-            // The count must keep the edits of the previous handle that were not noticed.
-            link.edits = self.edits;
-            // This fails only for a reused replica ID, which the link reports when it meets it.
-            let _reported_later = document.join(None, &self.before.state);
-        }
     }
 }
 
@@ -237,6 +191,13 @@ impl<D: Syncable + ?Sized> Synced<D> {
             self.link.stage = Stage::Closed;
             self.link.denials = 0;
         }
+    }
+
+    /// Keeps the [count](Self::edit_count) of a handle that has been replaced, which includes the
+    /// edits that the link has not noticed.
+    #[cfg(feature = "json")]
+    pub(crate) const fn keep_edits(&mut self, count: u64) {
+        self.link.edits = count;
     }
 
     pub(super) fn is_stored(&self) -> bool {

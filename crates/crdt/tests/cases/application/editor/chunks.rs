@@ -1,6 +1,5 @@
 //! Incremental saving.
 
-use crdt::EnvelopeError;
 use crdt::document::{DocumentError, SavePoint};
 use serde_json::json;
 
@@ -120,6 +119,14 @@ fn lost_chunk_is_an_error_even_if_it_only_removes_or_is_the_last_of_its_handle()
     assert_eq!(title(&later.chunks).unwrap(), "x");
 }
 
+#[track_caller]
+fn intact_len(chunks: &[Vec<u8>]) -> usize {
+    match title(chunks) {
+        Err(DocumentError::DamagedChunk { intact_len, .. }) => intact_len,
+        other => panic!("the damage is not reported: {other:?}"),
+    }
+}
+
 #[test]
 fn damaged_middle_chunk_and_chunks_of_two_documents_are_refused() {
     let mut tab = Tab::new(&json!({}));
@@ -127,7 +134,7 @@ fn damaged_middle_chunk_and_chunks_of_two_documents_are_refused() {
     for at in 0..tab.chunks[1].len() {
         let mut chunks = tab.chunks.clone();
         chunks[1][at] ^= 0x40;
-        assert_eq!(title(&chunks), Err(EnvelopeError::Corrupt.into()));
+        assert_eq!(intact_len(&chunks), chunks[0].len());
     }
     let other = Doc::new().unwrap();
     assert_eq!(
@@ -200,13 +207,13 @@ fn unwritten_sector_is_tolerated_only_in_the_last_chunk() {
     for hole in [0..100, 100..612] {
         let mut chunks = tab.chunks.clone();
         chunks[1][hole].fill(0);
-        assert_eq!(title(&chunks), Err(EnvelopeError::Corrupt.into()));
+        assert_eq!(intact_len(&chunks), chunks[0].len());
         assert_eq!(title(&chunks[..2]).unwrap(), "a");
     }
     let mut across = tab.chunks.clone();
     across[1][1_000..].fill(0);
     across[2][..8].fill(0);
-    assert_eq!(title(&across), Err(EnvelopeError::Corrupt.into()));
+    assert_eq!(intact_len(&across), across[0].len());
     tab.chunks[1][100] ^= 1;
-    assert_eq!(title(&tab.chunks[..2]), Err(EnvelopeError::Corrupt.into()));
+    assert_eq!(intact_len(&tab.chunks[..2]), tab.chunks[0].len());
 }

@@ -1,0 +1,331 @@
+//! The handle for applications.
+
+#[cfg(feature = "cluster")]
+mod cluster;
+
+use alloc::vec::Vec;
+use core::ops::Deref;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::causal::{Crdt, Edit, ObjectId};
+use crate::codec::Shape;
+use crate::document::{Chunk, Document, DocumentError, Format, Path, SavePoint};
+use crate::sequence::Unit;
+use crate::traits::undo::Undo;
+use crate::traits::view::{Patch, View, ViewError};
+use crate::undo::History;
+
+/// One device's copy of a replicated value of type `T`, with undo, patches and autosave. It
+/// dereferences to `T` for reading.
+///
+/// | To | Call |
+/// |---|---|
+/// | create a document | `new` |
+/// | get it on a second device | `open` with a saved file, or `with_id` and then sync |
+/// | add initial content once | [`fill_template`](Self::fill_template) |
+/// | edit it | [`change`](Self::change), [`amend`](Self::amend), [`try_change`](Self::try_change) |
+/// | revert this user's edits | [`undo`](Self::undo), [`redo`](Self::redo) |
+/// | follow it in a user interface | [`patches`](Self::patches) |
+/// | store it | [`save`](Self::save), or [`autosave`](Self::autosave) after each change |
+/// | sync through files | [`merge`](Self::merge) |
+/// | sync over a network | [`sync_message`](Self::sync_message), [`receive`](Self::receive) |
+///
+/// Positions in a text count Unicode scalar values (`char`s), in edits, cursors and patches alike.
+/// Only Quill deltas, and the methods that take a [`Unit`], count otherwise.
+///
+/// ```
+/// use crdt::{Doc, Text};
+///
+/// let mut ada = Doc::<Text>::new()?;
+/// ada.fill_template(&"buy")?;
+/// let mut ben = Doc::<Text>::open(&ada.save()?)?;
+/// ada.change(|text| text.push_str(" tea"));
+/// ben.change(|text| text.insert(0, "Please "))?;
+/// ada.merge(&ben.save()?)?;
+/// assert_eq!(ada.to_string(), "Please buy tea");
+/// ada.undo();
+/// assert_eq!(ada.to_string(), "Please buy");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// A `Doc` wraps a [`Document`] in [`Format::Compact`], whose rules on restarts and trust apply.
+/// `new`, `with_id` and `open` need the `getrandom` feature. Without it, or to set a memory limit,
+/// convert a `Document` with `Doc::from`.
+///
+/// **Cost.** From its first edit or patch on, a handle keeps a second copy of the state. It also
+/// keeps the content that its last 1,000 undo steps have removed. Undo steps are not saved.
+#[derive(Debug)]
+pub struct Doc<T> {
+    document: Document<T>,
+    history: Option<History<T>>,
+    saved: SavePoint,
+}
+
+#[cfg(feature = "getrandom")]
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Doc<T> {
+    /// Creates an empty document with a new random [ID](Self::id).
+    ///
+    /// Call this on one device only. Two calls create two documents, which refuse each other's
+    /// data.
+    ///
+    /// # Errors
+    /// [`DocumentError::NoRandomness`] if the operating system provides no random number.
+    pub fn new() -> Result<Self, DocumentError> {
+        Document::new().map(Self::from)
+    }
+
+    /// Creates an empty copy of the document `id`, which you can edit before its first sync.
+    ///
+    /// # Errors
+    /// [`DocumentError::NoRandomness`] if the operating system provides no random number.
+    pub fn with_id(id: ObjectId) -> Result<Self, DocumentError> {
+        Document::with_id(id).map(Self::from)
+    }
+
+    /// Opens the bytes from [`save`](Self::save) or [`autosave`](Self::autosave), on any device and
+    /// at any later time.
+    ///
+    /// # Errors
+    /// The errors of [`Document::open`].
+    #[doc(alias = "load")]
+    pub fn open(file: &[u8]) -> Result<Self, DocumentError> {
+        Document::open(file).map(Self::from)
+    }
+}
+
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Doc<T> {
+    /// Returns the ID that all copies of this document share.
+    pub const fn id(&self) -> ObjectId {
+        self.document.id()
+    }
+
+    /// Returns the underlying document.
+    pub const fn document(&self) -> &Document<T> {
+        &self.document
+    }
+
+    /// Returns the underlying document. Its changes appear in the patches, but are no undo steps,
+    /// so use it for imports and other edits that the user did not make.
+    pub const fn document_mut(&mut self) -> &mut Document<T> {
+        &mut self.document
+    }
+
+    /// Returns the whole document as bytes. Equal copies give equal bytes.
+    ///
+    /// # Errors
+    /// The errors of [`Document::save`].
+    pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
+        self.document.save()
+    }
+
+    /// Brings a file up to date, usually by appending under 100 bytes for a keystroke.
+    ///
+    /// - `file_len` is the current size of the file, or 0 if there is none.
+    /// - `read` returns the file's bytes. It is called only for a file that is not empty.
+    /// - `write` appends a chunk, or replaces the file atomically if [`Chunk::is_whole`] is set.
+    ///
+    /// Several handles can share a file, if each locks it for the whole call. A handle merges the
+    /// edits of the others when the file's size has changed, and before it replaces the file.
+    ///
+    /// ```
+    /// use crdt::document::DocumentError;
+    /// use crdt::{Doc, Text};
+    ///
+    /// let mut note = Doc::<Text>::new()?;
+    /// let mut file = Vec::new();
+    /// for word in ["buy", " tea"] {
+    ///     note.change(|text| text.push_str(word));
+    ///     let stored = file.clone();
+    ///     note.autosave(stored.len() as u64, || Ok(stored), |chunk| {
+    ///         if chunk.is_whole {
+    ///             file.clear();
+    ///         }
+    ///         file.extend(&chunk.bytes);
+    ///         Ok::<_, DocumentError>(())
+    ///     })?;
+    /// }
+    /// assert_eq!(Doc::<Text>::open(&file)?.to_string(), "buy tea");
+    /// # Ok::<(), DocumentError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of the closures, of [`save`](Self::save), and of [`merge`](Self::merge) if the
+    /// file is damaged or holds another document. The next call tries again. To replace a damaged
+    /// file with this handle's contents, move it away first.
+    pub fn autosave<E: From<DocumentError>>(
+        &mut self,
+        file_len: u64,
+        read: impl FnOnce() -> Result<Vec<u8>, E>,
+        write: impl FnOnce(&Chunk) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.document.make_compact();
+        let mut saved = core::mem::take(&mut self.saved);
+        if file_len > 0 && self.document.needs_whole_chunk(saved, file_len) {
+            saved = self.document.resume_saving(&read()?)?;
+        }
+        if let Some(chunk) = self.document.changes_since(saved, file_len)? {
+            write(&chunk)?;
+            saved = chunk.saved;
+        }
+        self.saved = saved;
+        Ok(())
+    }
+
+    /// Merges another saved copy of this document, and returns the paths of the changed values.
+    ///
+    /// # Errors
+    /// The errors of [`Document::merge`].
+    pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        self.document.merge(file)
+    }
+
+    /// Returns the next message for `peer`, or `None` if that peer needs none. Call this on a timer.
+    /// [`Document::sync_message`] explains the protocol.
+    ///
+    /// # Errors
+    /// The errors of `Document::sync_message`.
+    pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
+        self.document.sync_message(peer)
+    }
+
+    /// Handles a message from `peer`, and returns the paths of the changed values.
+    ///
+    /// # Errors
+    /// The errors of [`Document::receive`].
+    pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        self.document.receive(peer, message)
+    }
+}
+
+impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
+    /// Adds initial content from plain data, but only once, however many devices call this with
+    /// the same data. It is no undo step.
+    ///
+    /// Never change a template that is in use, because a different template is added again. To add
+    /// content in a later release, keep the first call, and make a second one with only the new
+    /// keys or fields.
+    ///
+    /// # Errors
+    /// The errors of [`Document::fill_template`].
+    pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
+        self.document.fill_template(plain)
+    }
+
+    /// Edits the document as a new undo step, and returns the result of the closure.
+    ///
+    /// Peers see all edits of one call together. If the closure returns an error, the edits that it
+    /// has completed stay. To discard them instead, use [`try_change`](Self::try_change).
+    pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        let (history, document) = self.parts();
+        history.change(document, change)
+    }
+
+    /// Edits the document, and adds the change to the last undo step, for example so that one undo
+    /// reverts all keystrokes of a word.
+    pub fn amend<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        let (history, document) = self.parts();
+        history.amend(document, change)
+    }
+
+    /// Edits a temporary clone of the document, and keeps the edits as a new undo step only if the
+    /// closure succeeds.
+    ///
+    /// # Errors
+    /// The error of the closure.
+    #[doc(alias = "transaction")]
+    pub fn try_change<R, E>(
+        &mut self,
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let (history, document) = self.parts();
+        history.try_change(document, change)
+    }
+
+    /// Reverts this user's last step that still has a visible effect. Returns `false` if there is
+    /// none. The [`undo`](crate::undo) module has the rules for each type.
+    pub fn undo(&mut self) -> bool {
+        let (history, document) = self.parts();
+        history.undo(document)
+    }
+
+    /// Reverts the last undo. Returns `false` if there is none.
+    pub fn redo(&mut self) -> bool {
+        let (history, document) = self.parts();
+        history.redo(document)
+    }
+
+    /// Returns whether there is a step to undo. Other users may have removed its whole effect.
+    pub fn can_undo(&self) -> bool {
+        self.history.as_ref().is_some_and(|it| it.undo_len() > 0)
+    }
+
+    /// Returns whether there is an undo to revert.
+    pub fn can_redo(&self) -> bool {
+        self.history.as_ref().is_some_and(|it| it.redo_len() > 0)
+    }
+
+    /// Returns the changes to the [view](crate::view) since the previous call, local ones included,
+    /// as patches to apply in order.
+    ///
+    /// The first call returns one patch that sets the whole view. So does a call after more than
+    /// 10,000 patches have piled up. An editor that has already shown its own edit takes the
+    /// patches before that edit, and discards those after it.
+    ///
+    /// ```
+    /// use crdt::{Doc, Text};
+    ///
+    /// let mut note = Doc::<Text>::new()?;
+    /// let mut view = serde_json::Value::Null;
+    /// for word in ["buy", " tea"] {
+    ///     note.change(|text| text.push_str(word));
+    ///     for patch in note.patches()? {
+    ///         patch.apply(&mut view)?;
+    ///     }
+    /// }
+    /// assert_eq!(view, "buy tea");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The error of [`View::to_json`]. The next call sets the whole view.
+    pub fn patches(&mut self) -> Result<Vec<Patch>, ViewError> {
+        self.patches_in(Unit::Char)
+    }
+
+    /// Returns the [`patches`](Self::patches) with positions in `unit`. A call with another unit
+    /// than the previous one sets the whole view.
+    ///
+    /// # Errors
+    /// The errors of `patches`.
+    pub fn patches_in(&mut self, unit: Unit) -> Result<Vec<Patch>, ViewError> {
+        let (history, document) = self.parts();
+        history.take_patches(document, unit)
+    }
+
+    fn parts(&mut self) -> (&mut History<T>, &mut Document<T>) {
+        let document = &mut self.document;
+        document.make_compact();
+        let history = self.history.get_or_insert_with(|| History::of(document));
+        history.watch();
+        (history, document)
+    }
+}
+
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> From<Document<T>> for Doc<T> {
+    fn from(document: Document<T>) -> Self {
+        Self {
+            document: document.with_format(Format::Compact),
+            history: None,
+            saved: SavePoint::default(),
+        }
+    }
+}
+
+impl<T> Deref for Doc<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.document
+    }
+}
