@@ -1,4 +1,4 @@
-//! A schemaless document: [`Json`], the [`Pointer`]s into it, and its [`Conflict`]s.
+//! Schemaless documents, [`RecordJson`] and [`Json`], and the [`Pointer`]s into them.
 
 mod assign;
 mod edit;
@@ -7,6 +7,7 @@ mod generate;
 mod node;
 mod pairing;
 mod pointer;
+mod records;
 mod store;
 mod undo;
 mod view;
@@ -14,6 +15,7 @@ mod wire;
 
 pub use error::JsonError;
 pub use pointer::{Pointer, Step};
+pub use records::{RecordJson, text};
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -41,8 +43,8 @@ const fn max_depth(is_compact: bool) -> usize {
     if is_compact { 128 } else { MAX_JSON_DEPTH }
 }
 
-/// A JSON document that replicas can edit concurrently, for data whose schema is not known at
-/// compile time.
+/// A JSON document in which an edit wins over a concurrent removal. A removed object can therefore
+/// return with only one of its fields. For application data, prefer [`RecordJson`].
 ///
 /// Objects merge by key like an [`OrMap`](crate::OrMap), arrays merge like a [`List`](crate::List),
 /// and the other values are last-writer-wins [`Register`](crate::Register)s. A string is replaced
@@ -123,6 +125,14 @@ impl Json {
     /// Returns the whole document, with the winner of each conflict.
     pub fn to_value(&self) -> Value {
         self.root.to_value()
+    }
+
+    /// Returns the whole document with each [`Text`] marked by [`text`].
+    ///
+    /// To copy an object into a [`RecordJson`], pass the result to that document's `fill_template`.
+    /// Devices that copy equal contents add them only once.
+    pub fn to_template(&self) -> Value {
+        self.root.to_template()
     }
 
     /// Returns a copy of the value at `pointer`, or `None` if there is no such value.

@@ -178,7 +178,7 @@ pub use self::document::OneOf;
 #[doc(inline)]
 pub use self::{
     doc::Doc,
-    json::Json,
+    json::{Json, RecordJson},
     sequence::RichText,
 };
 #[cfg(feature = "postcard")]

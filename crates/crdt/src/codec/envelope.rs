@@ -313,6 +313,7 @@ pub(crate) const STRUCT: u16 = 0x52;
 pub(crate) const ONE_OF: u16 = 0x56;
 pub(crate) const RICH_TEXT: u16 = 0x57;
 pub(crate) const MERGED: u16 = 0x59;
+pub(crate) const RECORD_JSON: u16 = 0x5a;
 pub(crate) const DOCUMENT_CHUNK: u16 = 0x5f;
 pub(crate) const DOCUMENT_FILE: u16 = 0x60;
 pub(crate) const DOCUMENT_MESSAGE: u16 = 0x61;

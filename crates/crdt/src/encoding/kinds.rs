@@ -7,7 +7,7 @@ use crate::causal::{Frontier, ObjectId, ReadContext, ReplicaId, Report, Stabilit
 use crate::clock::{HybridClock, LamportClock, Timestamp};
 use crate::codec::envelope::shape::named;
 use crate::codec::envelope::{DOCUMENT_CHUNK, DOCUMENT_FILE, DOCUMENT_MESSAGE, JSON};
-use crate::codec::envelope::{KindName, MERGED, ONE_OF, RICH_TEXT, STRUCT};
+use crate::codec::envelope::{KindName, MERGED, ONE_OF, RECORD_JSON, RICH_TEXT, STRUCT};
 use crate::codec::{Enveloped, Shape, shape_of};
 use crate::counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter};
 use crate::delta::{Gap, Packet};
@@ -72,6 +72,7 @@ macro_rules! kinds {
             (JSON, "Json"),
             (MERGED, "Merged"),
             (ONE_OF, "OneOf"),
+            (RECORD_JSON, "RecordJson"),
             (RICH_TEXT, "RichText"),
             (STRUCT, "a derived struct"),
             (DOCUMENT_CHUNK, "a chunk of a document"),

@@ -10,18 +10,7 @@ use crate::traits::{Choices, Generate, Sample as _};
 
 impl Generate for Json {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        let (mut pointer, mut held) = (String::new(), edit.to_value());
-        while choices.pick(4) > 0 {
-            let token = match &held {
-                Value::Array(items) if !items.is_empty() => {
-                    format!("/{}", choices.pick(items.len()))
-                }
-                Value::Object(_) => ["/a", "/b"][choices.pick(2)].into(),
-                _ => break,
-            };
-            held = held.pointer(&token).cloned().unwrap_or_default();
-            pointer += &token;
-        }
+        let (pointer, held) = place(edit.to_value(), choices);
         let (value, text) = (sample(choices, 2), <&str>::sample(choices));
         // A rejected edit changes nothing, which is a valid generated change.
         let _ = match (choices.pick(8), &held) {
@@ -43,7 +32,22 @@ impl Generate for Json {
     }
 }
 
-fn sample(choices: &mut Choices, levels: usize) -> Value {
+/// Chooses a pointer into `held`, and returns it with its value.
+pub(super) fn place(mut held: Value, choices: &mut Choices) -> (String, Value) {
+    let mut pointer = String::new();
+    while choices.pick(4) > 0 {
+        let token = match &held {
+            Value::Array(items) if !items.is_empty() => format!("/{}", choices.pick(items.len())),
+            Value::Object(_) => ["/a", "/b"][choices.pick(2)].into(),
+            _ => break,
+        };
+        held = held.pointer(&token).cloned().unwrap_or_default();
+        pointer += &token;
+    }
+    (pointer, held)
+}
+
+pub(super) fn sample(choices: &mut Choices, levels: usize) -> Value {
     let count = choices.pick(3);
     match choices.pick(if levels == 0 { 4 } else { 10 }) {
         0 => Option::<bool>::sample(choices).into(),

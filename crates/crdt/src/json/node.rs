@@ -53,6 +53,18 @@ impl Head {
         unsigned.or_else(negative).or_else(float)
     }
 
+    /// Returns the value of a scalar, and `null` for a container.
+    pub(super) fn to_scalar(&self) -> Value {
+        match self {
+            Self::Bool(value) => (*value).into(),
+            Self::Unsigned(value) => (*value).into(),
+            Self::Negative(value) => (*value).into(),
+            Self::Float(value) => value.0.into(),
+            Self::String(value) => (&**value).into(),
+            Self::Null | Self::Object | Self::Array | Self::Text => Value::Null,
+        }
+    }
+
     pub(super) const fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -138,15 +150,24 @@ impl Node {
     /// Returns the value that this place has if `head` wins.
     pub(super) fn value_as(&self, head: &Head) -> Value {
         match head {
-            Head::Null => Value::Null,
-            Head::Bool(value) => (*value).into(),
-            Head::Unsigned(value) => (*value).into(),
-            Head::Negative(value) => (*value).into(),
-            Head::Float(value) => value.0.into(),
-            Head::String(value) => (&**value).into(),
             Head::Object => (self.entries().map(|(key, node)| (&**key, node.to_value()))).collect(),
             Head::Array => self.items().map(Self::to_value).collect(),
             Head::Text => self.text_string().into(),
+            scalar => scalar.to_scalar(),
+        }
+    }
+
+    pub(super) fn to_template(&self) -> Value {
+        match self.head() {
+            Some(Head::Object) => {
+                let entries = self.entries();
+                entries
+                    .map(|(key, it)| (&**key, it.to_template()))
+                    .collect()
+            }
+            Some(Head::Array) => self.items().map(Self::to_template).collect(),
+            Some(Head::Text) => super::text(&self.text_string()),
+            _ => self.to_value(),
         }
     }
 

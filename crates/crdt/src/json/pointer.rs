@@ -12,8 +12,8 @@ use crate::causal::path::{Path, escape};
 use crate::causal::{Dot, Segment};
 use crate::collections::sorted_map::Place;
 
-/// The address of a value in a [`Json`](super::Json) document. Methods convert it from one of
-/// these:
+/// The address of a value in a [`RecordJson`](super::RecordJson) or [`Json`](super::Json) document.
+/// Methods convert it from one of these:
 ///
 /// | Argument | Example | Notes |
 /// |---|---|---|
@@ -36,7 +36,7 @@ pub enum Step<'a> {
 }
 
 #[derive(Debug, Clone)]
-enum Token<'a> {
+pub(super) enum Token<'a> {
     /// A token of a JSON Pointer: a key in an object, and an index in an array.
     Untyped(Cow<'a, str>),
     Typed(Step<'a>),
@@ -57,7 +57,16 @@ pub(super) struct Route<'n> {
     pub(super) node: Option<&'n Node>,
 }
 
-impl Pointer<'_> {
+impl<'a> Pointer<'a> {
+    /// Returns the tokens, unless the pointer is malformed or has more than `limit` of them.
+    pub(super) fn tokens(&self, limit: usize) -> Result<&[Token<'a>], JsonError> {
+        let tokens = self.0.as_ref().map_err(Clone::clone)?;
+        if tokens.len() > limit {
+            return Err(JsonError::TooDeep { limit });
+        }
+        Ok(tokens)
+    }
+
     /// Returns the existing place that this pointer names.
     pub(super) fn find<'n>(&self, root: &'n Node) -> Option<&'n Node> {
         self.route(root, max_depth(true)).ok()?.node
@@ -65,10 +74,7 @@ impl Pointer<'_> {
 
     /// Follows the pointer from `root`. Missing keys are allowed, and missing items are not.
     pub(super) fn route<'n>(&self, root: &'n Node, limit: usize) -> Result<Route<'n>, JsonError> {
-        let tokens = self.0.as_ref().map_err(Clone::clone)?;
-        if tokens.len() > limit {
-            return Err(JsonError::TooDeep { limit });
-        }
+        let tokens = self.tokens(limit)?;
         let (hops, node) = (SmallVec::new(), Some(root));
         let mut route = Route { hops, node };
         for token in tokens {
@@ -174,7 +180,7 @@ impl<'n> Route<'n> {
 }
 
 /// RFC 6901 allows no sign and no leading zero.
-fn parse_index(text: &str) -> Option<usize> {
+pub(super) fn parse_index(text: &str) -> Option<usize> {
     let is_plain = text == "0" || !text.starts_with(['0', '+']);
     text.parse().ok().filter(|_| is_plain)
 }

@@ -1,6 +1,7 @@
 //! A document and its places as dot stores.
 
 use alloc::boxed::Box;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Json;
 use super::node::Node;
@@ -9,6 +10,7 @@ use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore};
 use crate::causal::{Edit, Knows, Paths, Search, Stable, forward_store, live_digest};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
+use crate::traits::undo::{Inverse, Undo, inverse_of};
 
 /// A store that takes one word while it is empty, and that may contain its own type.
 ///
@@ -103,6 +105,54 @@ impl<S: DotStore> DotStore for Boxed<S> {
 
     fn live_digest(&self) -> Option<u128> {
         Some(self.get().map_or(0, live_digest))
+    }
+}
+
+impl<S: Crdt> Cell for Boxed<S> {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        self.get().is_some_and(S::is_visible)
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// Always succeeds, because decoding a JSON value checks every invariant.
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        Ok(())
+    }
+}
+
+impl<S: Crdt> Crdt for Boxed<S> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        if let Some(store) = self.get() {
+            store.locate(dots, paths);
+        }
+    }
+}
+
+impl<S: Undo> Undo for Boxed<S> {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let inverse = inverse_of([old.get(), self.get()], dots);
+        inverse.nested(|inverse, boxed| Self::edit(boxed, |it| inverse.apply(it)))
+    }
+}
+
+/// The serialised form is that of the store.
+impl<S: DotStore + Serialize> Serialize for Boxed<S> {
+    fn serialize<To: Serializer>(&self, serializer: To) -> Result<To::Ok, To::Error> {
+        match self.get() {
+            Some(store) => store.serialize(serializer),
+            None => S::default().serialize(serializer),
+        }
+    }
+}
+
+impl<'de, S: DotStore + Deserialize<'de>> Deserialize<'de> for Boxed<S> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        S::deserialize(deserializer).map(Self::new)
     }
 }
 

@@ -52,7 +52,7 @@ impl View for Node {
     }
 }
 
-fn diff<T: View>(
+pub(super) fn diff<T: View>(
     containers: [Option<&T>; 2],
     dots: &CausalContext,
     patches: &mut Patches,

@@ -155,7 +155,7 @@ fn next_part<'de, A: SeqAccess<'de>, T: Deserialize<'de>, K: Default>(
     Ok(part.unwrap_or_default())
 }
 
-fn check_number<E: Error>(head: &Head) -> Result<(), E> {
+pub(super) fn check_number<E: Error>(head: &Head) -> Result<(), E> {
     let (found, expected) = match *head {
         Head::Negative(n) if n >= 0 => (Unexpected::Signed(n), "a negative integer"),
         Head::Float(n) if !n.0.is_finite() => (Unexpected::Float(n.0), "a finite number"),

@@ -81,6 +81,16 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
         }
     }
 
+    /// Replaces the value with an empty one that no concurrent creation shares. Of two such
+    /// values, one wins.
+    #[cfg(feature = "json")]
+    pub(crate) fn replace_alone(&mut self) {
+        const WRITER_MASK: u64 = (1 << 24) - 1;
+        let writer = self.parts().2.next_dot().replica.0 & WRITER_MASK;
+        let round = (self.last_generation() | WRITER_MASK).saturating_add(1);
+        self.mark(round | writer, true);
+    }
+
     /// Replaces everything with one marker, and returns its generation.
     fn mark(&mut self, generation: u64, is_created: bool) -> u64 {
         let mut all = self.generations();

@@ -33,7 +33,7 @@ where
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        diff_entries([old, self], |_| true, dots, patches)
+        self.diff_present(old, |_| true, dots, patches)
     }
 }
 
@@ -57,12 +57,8 @@ where
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        diff_entries(
-            [&old.entries, &self.entries],
-            |it| it.get().is_some(),
-            dots,
-            patches,
-        )
+        let entries = &self.entries;
+        entries.diff_present(&old.entries, |it| it.get().is_some(), dots, patches)
     }
 }
 
@@ -113,26 +109,31 @@ impl<A: View, B: View> View for (A, B) {
     }
 }
 
-fn diff_entries<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View>(
-    maps: [&DotMap<K, T>; 2],
-    is_present: fn(&T) -> bool,
-    dots: &CausalContext,
-    patches: &mut Patches,
-) -> Result<(), ViewError> {
-    let touched = maps.iter().flat_map(|map| map.touched(dots));
-    for key in touched.map(|(key, _)| key).collect::<BTreeSet<_>>() {
-        let values = maps.map(|map| map.get(key).filter(|it| is_present(it)));
-        patches.enter(Segment::Key(key.to_string()), &name(key)?, |patches| {
-            match values {
-                [Some(old), Some(new)] => new.diff(old, dots, patches)?,
-                [None, Some(new)] => patches.set(new)?,
-                [Some(_), None] => patches.push(Action::Remove),
-                [None, None] => {}
-            }
-            Ok(())
-        })?;
+impl<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View> DotMap<K, T> {
+    /// Records the patches of a map whose view has only the values that `is_present` accepts.
+    pub(crate) fn diff_present(
+        &self,
+        old: &Self,
+        is_present: fn(&T) -> bool,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        let maps = [old, self];
+        let touched = maps.iter().flat_map(|map| map.touched(dots));
+        for key in touched.map(|(key, _)| key).collect::<BTreeSet<_>>() {
+            let values = maps.map(|map| map.get(key).filter(|it| is_present(it)));
+            patches.enter(Segment::Key(key.to_string()), &name(key)?, |patches| {
+                match values {
+                    [Some(old), Some(new)] => new.diff(old, dots, patches)?,
+                    [None, Some(new)] => patches.set(new)?,
+                    [Some(_), None] => patches.push(Action::Remove),
+                    [None, None] => {}
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 fn object<'a, K: Serialize + 'a, T: View + 'a>(

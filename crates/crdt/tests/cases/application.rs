@@ -14,6 +14,7 @@ mod list;
 mod merged;
 mod model;
 mod persistent;
+mod record_json;
 mod register;
 mod rich_text;
 mod text;

@@ -1,0 +1,196 @@
+//! Random concurrent histories of a board, against rules that a user would state.
+//!
+//! `MODEL_SEEDS=0..10000` runs a campaign.
+
+use crdt::json::text;
+use crdt::view::View as _;
+use crdt::{Doc, Document, Dot, Edit, ObjectId, RecordJson, Tree};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+type Board = Tree<RecordJson>;
+
+const WHOLE: &str = "a card is whole or gone";
+const ONE_PLACE: &str = "a card is in one place";
+
+/// The ways in which a board's program can be wrong.
+#[derive(Clone, Copy, PartialEq)]
+enum Bug {
+    None,
+    /// A move removes the card, and inserts a copy.
+    MovesByCopying,
+    /// A removal empties the card, and the user interface hides empty cards.
+    RemovesByEmptying,
+}
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        (self.0 >> 33) as usize % bound
+    }
+}
+
+fn board(id: u64) -> Doc<Board> {
+    let mut doc = Doc::from(Document::<Board>::new_with_random(ObjectId(1), id));
+    let columns = ["To do", "Doing", "Done"].map(|name| json!({"value": {"name": name}}));
+    doc.fill_template(&columns).unwrap();
+    doc
+}
+
+fn add(board: &mut Edit<'_, Board>, column: Dot, card: &Value) -> Dot {
+    let (id, written) = board.push(Some(column), |it| it.set("", card)).unwrap();
+    written.unwrap();
+    id
+}
+
+fn card(id: usize) -> Value {
+    json!({"id": id, "title": text("Plan"), "urgent": false, "tags": []})
+}
+
+fn cards(board: &Board) -> Vec<Dot> {
+    let cards = board.children(None).flat_map(|it| board.children(Some(it)));
+    let is_shown = |id: &Dot| board.get(*id).unwrap().to_value() != json!({});
+    cards.filter(is_shown).collect()
+}
+
+fn edit(board: &mut Edit<'_, Board>, random: &mut Random, step: usize, bug: Bug) {
+    let column = board.children(None).nth(random.below(3)).unwrap();
+    let Some(id) = cards(board).get(random.below(4)).copied() else {
+        add(board, column, &card(step));
+        return;
+    };
+    let change: fn(&mut Edit<'_, RecordJson>) -> _ = match random.below(8) {
+        0 if bug == Bug::RemovesByEmptying => |it| it.remove(""),
+        0 => return board.remove(id).unwrap(),
+        1 | 2 if bug == Bug::MovesByCopying => {
+            let mut copy = board.get(id).unwrap().to_value();
+            copy["title"] = text("Plan");
+            board.remove(id).unwrap();
+            add(board, column, &copy);
+            return;
+        }
+        1 | 2 => return board.move_node(id, Some(column), 0).unwrap(),
+        3 => |it| it.set("/urgent", &(it.get("/urgent") == Some(false.into())).into()),
+        4 => |it| it.splice("/title", 0..0, "My "),
+        5 => |it| it.push("/tags", &json!({"name": "red", "size": 1})),
+        6 if board.get(id).unwrap().get("/tags/0").is_some() => {
+            |it| it.set("/tags/0/size", &json!(2))
+        }
+        _ => |it| it.set("/tags", &json!([])),
+    };
+    board.update(id, change).unwrap().unwrap();
+}
+
+/// Returns the rule that the board breaks.
+fn check(board: &Board) -> Result<(), &'static str> {
+    let mut seen = BTreeSet::new();
+    for id in cards(board) {
+        let card = board.get(id).unwrap().to_value();
+        let is_tag = |it: &Value| it["name"] == "red" && it["size"].is_number();
+        let has_tags = card["tags"]
+            .as_array()
+            .is_some_and(|it| it.iter().all(is_tag));
+        let has_title = card["title"]
+            .as_str()
+            .is_some_and(|it| it.ends_with("Plan"));
+        if !(has_tags && has_title && card["urgent"].is_boolean() && card["id"].is_number()) {
+            return Err(WHOLE);
+        }
+        if !seen.insert(card["id"].as_u64()) {
+            return Err(ONE_PLACE);
+        }
+    }
+    if board.children(None).count() != 3 {
+        return Err(ONE_PLACE);
+    }
+    Ok(())
+}
+
+fn play(seed: u64, bug: Bug) -> Result<(), &'static str> {
+    let random = &mut Random(seed);
+    let mut users = [1, 2, 3].map(|id| (board(id), Value::Null));
+    for step in 0..40 {
+        let file = users[random.below(3)].0.save().unwrap();
+        let (doc, view) = &mut users[random.below(3)];
+        match random.below(10) {
+            0..=2 => drop(doc.merge(&file).unwrap()),
+            3 => drop(doc.undo()),
+            4 => drop(doc.redo()),
+            _ => doc.change(|board| edit(board, random, step, bug)),
+        }
+        check(doc)?;
+        for patch in doc.patches().unwrap() {
+            patch.apply(view).unwrap();
+        }
+        assert_eq!(*view, doc.to_json().unwrap(), "seed {seed}");
+    }
+    let [(mut all, _), others @ ..] = users;
+    for (other, _) in others {
+        all.merge(&other.save().unwrap()).unwrap();
+    }
+    check(&all)
+}
+
+#[test]
+fn card_is_whole_or_gone_and_in_one_place() {
+    let seeds = std::env::var_os("MODEL_SEEDS").unwrap_or_else(|| "0..100".into());
+    let seeds = seeds.to_string_lossy();
+    let (first, end) = seeds.split_once("..").expect("a range");
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        assert_eq!(play(seed, Bug::None), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn each_rule_catches_a_planted_bug() {
+    for (bug, rule) in [
+        (Bug::MovesByCopying, ONE_PLACE),
+        (Bug::RemovesByEmptying, WHOLE),
+    ] {
+        assert!((0..200).any(|seed| play(seed, bug) == Err(rule)), "{rule}");
+    }
+}
+
+#[test]
+fn card_that_two_users_move_and_a_third_ticks_is_one_ticked_card() {
+    let mut first = board(1);
+    let columns = Vec::from_iter(first.children(None));
+    let id = first.change(|it| add(it, columns[0], &card(1)));
+    let mut others = [2, 3].map(board);
+    for (other, column) in others.iter_mut().zip(&columns[1..]) {
+        other.merge(&first.save().unwrap()).unwrap();
+        let moved = other.change(|it| it.move_node(id, Some(*column), 0));
+        moved.unwrap();
+    }
+    let ticked = first.change(|it| it.update(id, |card| card.set("/urgent", &json!(true))));
+    ticked.unwrap().unwrap();
+    for other in others {
+        first.merge(&other.save().unwrap()).unwrap();
+    }
+    assert_eq!(cards(&first), [id]);
+    assert_ne!(first.parent(id), Some(columns[0]));
+    let whole = json!({"id": 1, "title": "Plan", "urgent": true, "tags": []});
+    assert_eq!(first.get(id).unwrap().to_value(), whole);
+}
+
+#[test]
+fn card_that_is_moved_out_of_a_column_survives_the_columns_move_to_the_trash() {
+    let mut first = board(1);
+    let [old, new, trash] = Vec::from_iter(first.children(None))[..] else {
+        panic!("the template has three columns");
+    };
+    let id = first.change(|it| add(it, old, &card(1)));
+    let mut second = board(2);
+    second.merge(&first.save().unwrap()).unwrap();
+    first
+        .change(|it| it.move_node(old, Some(trash), 0))
+        .unwrap();
+    second.change(|it| it.move_node(id, Some(new), 0)).unwrap();
+    first.merge(&second.save().unwrap()).unwrap();
+    assert_eq!(first.parent(id), Some(new));
+}
