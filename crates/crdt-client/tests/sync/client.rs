@@ -376,6 +376,7 @@ async fn failed_save_and_its_recovery_are_reported() -> TestResult {
     .await?;
     let mut note = client.document(NAME).await?;
     assert_eq!(verdict(note.synced()).await, Err(SyncError::Denied));
+    until(|| laptop.directory.path().join("replicas").exists()).await;
     fs::remove_dir_all(&laptop.directory)?;
     push(&note, "!");
     while !matches!(note.storage_error(), Some(Error::Storage { .. })) {
