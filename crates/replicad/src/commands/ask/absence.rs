@@ -10,7 +10,7 @@ use replica::policies::register::Step;
 use replica::{Floor, Level};
 
 use super::Asker;
-use super::notice::await_replacement;
+use super::notice::Wait;
 use super::records::RecordRead;
 use crate::model::store::has_string_steps;
 use crate::resp::reply::Reply;
@@ -21,13 +21,16 @@ const MAX_REPEATS: usize = 32;
 
 /// Counts the repeated reads of one key.
 #[derive(Default)]
-pub(in crate::commands) struct Repeats(usize);
+pub(in crate::commands) struct Repeats {
+    count: usize,
+    wait: Wait,
+}
 
 impl Repeats {
     /// Counts a repeat, and returns whether it is within the limit.
     pub(in crate::commands) const fn try_add(&mut self) -> bool {
-        self.0 += 1;
-        self.0 <= MAX_REPEATS
+        self.count += 1;
+        self.count <= MAX_REPEATS
     }
 
     /// Returns whether a read that has found neither a string nor a record must start again.
@@ -50,15 +53,20 @@ impl Repeats {
         if !has_steps || asker.level == Level::One || !self.try_add() {
             return Ok(false);
         }
-        if string != Timestamp::default() {
-            await_replacement(asker, key).await;
+        loop {
+            let has_notice = string != Timestamp::default() && self.wait.pause(asker, key).await;
+            let (record, _) = RecordRead::start(asker, key).summary(asker, key).await?;
+            if record.kinds.has_record() {
+                return Ok(true);
+            }
+            let again = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
+            let again = again.await?;
+            if again.seen.time != string || again.results.iter().any(|exists| exists.applied) {
+                return Ok(true);
+            }
+            if !has_notice {
+                return Ok(false);
+            }
         }
-        let (record, _) = RecordRead::start(asker, key).summary(asker, key).await?;
-        if record.kinds.has_record() {
-            return Ok(true);
-        }
-        let again = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
-        let again = again.await?;
-        Ok(again.seen.time != string || again.results.iter().any(|exists| exists.applied))
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! Such a transaction must delete the string first, because a concurrent command may delete
 //! whatever a string hides. Until it has written the record, it keeps a *notice* under another key.
-//! A read that finds neither value waits for that notice to go. The notice is only a hint, so its
-//! failures are ignored, and older nodes need not know it.
+//! A read that finds neither value tries again while that notice exists. The notice is only a
+//! hint, so its failures are ignored, and older nodes need not know it.
 
 use bytes::Bytes;
 use replica::Floor;
@@ -58,18 +58,25 @@ impl Notice {
     }
 }
 
-/// Waits until `key` has no notice.
-pub(super) async fn await_replacement(asker: &Asker, key: &Bytes) {
-    let key = key_of_notice(asker, key);
-    let started = Instant::now();
-    while started.elapsed() < Duration::from_millis(LIFETIME_MS) {
-        let notice = RecordRead::start(asker, &key).summary(asker, &key).await;
-        if !notice.is_ok_and(|(it, _)| it.kinds.has_record()) {
-            return;
+/// The time that one read has waited for notices.
+#[derive(Default)]
+pub(super) struct Wait(Option<Instant>);
+
+impl Wait {
+    /// Pauses if `key` has a notice, and returns whether it did. The notice of a failed transaction
+    /// lasts while later ones renew the set, so the whole wait has a limit too.
+    pub(super) async fn pause(&mut self, asker: &Asker, key: &Bytes) -> bool {
+        let started = self.0.get_or_insert_with(Instant::now);
+        if started.elapsed() >= Duration::from_millis(LIFETIME_MS) {
+            return false;
         }
-        if tokio::runtime::Handle::try_current().is_ok() {
+        let key = key_of_notice(asker, key);
+        let notice = RecordRead::start(asker, &key).summary(asker, &key).await;
+        let has_notice = notice.is_ok_and(|(it, _)| it.kinds.has_record());
+        if has_notice && tokio::runtime::Handle::try_current().is_ok() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+        has_notice
     }
 }
 

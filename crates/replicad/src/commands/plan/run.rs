@@ -353,7 +353,7 @@ impl KeyRun {
         let is_current = self.asker.is_upgraded && !self.ops.iter().all(Op::is_for_record);
         let (strings, records) = match round.known_results(record).filter(|_| is_current) {
             Some(records) => (Vec::new(), records),
-            None => entry.write(is_immediate, self.execute(&round)).await?,
+            None => self.execute(&round, entry, is_immediate).await?,
         };
         if round.must_repeat(&strings) {
             self.rules.may_repeat = false;
@@ -371,13 +371,16 @@ impl KeyRun {
     async fn execute(
         &mut self,
         round: &Round,
+        entry: &mut Entry,
+        is_immediate: bool,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
         let is_ordered = self.rules.has_string_steps() && self.rules.level != Level::One;
         let mut notice = None;
         if is_ordered && round.replaces_string() {
             notice = Notice::post(&self.asker, &self.key).await;
         }
-        let results = self.execute_lists(round).await;
+        // The notice does not start the write, so the end of the connection still discards it.
+        let results = entry.write(is_immediate, self.execute_lists(round)).await;
         if let Some(notice) = notice {
             notice.remove().await;
         }

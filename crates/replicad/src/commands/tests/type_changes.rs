@@ -153,3 +153,28 @@ fn read_that_finds_a_tombstone_does_not_rely_on_the_probe() {
         c.stop_interrupting();
     }
 }
+
+#[test]
+fn transaction_whose_connection_ends_while_it_posts_its_notice_deletes_nothing() {
+    let mut c = Real::replica();
+    c.script("SET k v => OK");
+    let (sizes, seen) = mpsc::channel();
+    c.interrupt(move |other, _| sizes.send(other.run("DBSIZE")).expect("the test waits"));
+    c.transaction(&TO_HASH);
+    c.stop_interrupting();
+    c.script("DBSIZE => 1");
+    let after_post = seen.iter().position(|size| size == Reply::Integer(2));
+    let after_post = after_post.expect("the transaction posts a notice");
+
+    let mut c = Real::replica();
+    c.script("SET k v => OK");
+    let mut guard = Some(c.session.write_guard());
+    c.interrupt(move |_, request| {
+        if request as usize + 1 == after_post {
+            drop(guard.take());
+        }
+    });
+    c.transaction(&TO_HASH);
+    c.stop_interrupting();
+    c.another().script("GET k => 'v'; DBSIZE => 1");
+}
