@@ -90,15 +90,9 @@ impl Output {
     /// Queues a message. The connection's `Closed` is the last one, and replaces a full queue.
     pub(super) fn push(&self, channel: u64, message: &ToDevice) {
         let queue = &mut *lock(&self.queue);
-        if queue.batch.is_last {
-            return;
-        }
-        match self.check(queue, message) {
-            Ok(()) => self.add(queue, channel, message),
-            Err(error) => {
-                queue.take();
-                self.add(queue, CONNECTION, &ToDevice::Closed(error));
-            }
+        self.enforce_limits(queue, message);
+        if !queue.batch.is_last {
+            self.add(queue, channel, message);
         }
     }
 
@@ -144,8 +138,8 @@ impl Output {
         loop {
             time::sleep(SLOW_WRITE).await;
             if is_full() {
-                // The check of this message closes the connection, and may free enough.
-                self.push(CONNECTION, &self.heartbeat);
+                // Dropping the queue may free enough.
+                self.enforce_limits(&mut lock(&self.queue), &self.heartbeat);
             }
             if is_full() && self.closed.is_cancelled() {
                 lock(&self.queue).taken.set(0);
@@ -156,6 +150,16 @@ impl Output {
 
     fn has_requests(&self) -> bool {
         Arc::strong_count(&self.requests) > 1
+    }
+
+    /// Closes the connection if it has no room for `message`.
+    fn enforce_limits(&self, queue: &mut Queue, message: &ToDevice) {
+        if !queue.batch.is_last
+            && let Err(error) = self.check(queue, message)
+        {
+            queue.take();
+            self.add(queue, CONNECTION, &ToDevice::Closed(error));
+        }
     }
 
     /// Checks the limits without the size of `message`, so that one long message always fits.
