@@ -253,6 +253,28 @@ async fn client_keeps_an_edit_that_a_full_node_refuses_and_can_still_remove() ->
 }
 
 #[tokio::test]
+async fn full_node_takes_a_removal_after_server_code_has_grown_the_document() -> TestResult {
+    let cluster = cluster(1).await;
+    let node = cluster.node(1);
+    write(node, NAME, &letters(20_000)).await?;
+    write(node, "large", &letters(500_000)).await?;
+    let full = Endpoint::start(server(node).limits(|it| {
+        it.total_memory_bytes = 1;
+        it.document_memory_bytes = 400_000;
+    }));
+    let note = device(&full.url, "write").await?;
+    note.change(|it| it.body().remove(5..15))?;
+    note.stored().bounded().await?;
+    write(node, NAME, &letters(60_000)).await?;
+    until(|| body(&note).len() > 70_000).await;
+    note.change(|it| it.body().remove(100..101))?;
+    note.stored().bounded().await?;
+    assert_eq!(read(node, NAME).await?, body(&note));
+    assert_eq!(status(node).refusals.get("total_memory_bytes"), None);
+    Ok(())
+}
+
+#[tokio::test]
 async fn device_with_a_backlog_is_disconnected_once_the_output_of_the_node_is_full() -> TestResult {
     let cluster = cluster(1).await;
     let node = cluster.node(1);

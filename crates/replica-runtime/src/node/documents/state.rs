@@ -56,9 +56,9 @@ pub(super) struct State {
     opening: BTreeMap<Member, Opening>,
     /// The members with a change that was not allowed to grow the document, with their budgets.
     starved: BTreeMap<Member, Budget>,
-    /// The document's memory when it was first not allowed to grow. The allowance for tombstones
-    /// must not raise it.
-    frozen_bytes: Option<usize>,
+    /// The memory that such changes have added all the same, as tombstones. It must not raise the
+    /// limit of the next one. `None` if the latest change was allowed to grow the document.
+    starved_growth: Option<usize>,
     memory: Share,
     /// The size of the largest digest since no device was waiting or opening.
     digest_bytes: usize,
@@ -97,7 +97,7 @@ impl State {
             waiting: BTreeMap::new(),
             opening: BTreeMap::new(),
             starved: BTreeMap::new(),
-            frozen_bytes: None,
+            starved_growth: None,
             memory: Share::new(&resources.memory, 0),
             digest_bytes: 0,
             write_bytes: 0,
@@ -208,9 +208,10 @@ impl State {
         let mut limit = budget.document_bytes;
         let may_grow = budget.allows_growth(Cost::of_input(bytes), &self.memory);
         if may_grow {
-            self.frozen_bytes = None;
+            self.starved_growth = None;
         } else if self.recipients.contains_key(&member) {
-            limit = limit.min(*self.frozen_bytes.get_or_insert(self.cache.state_bytes()));
+            let growth = *self.starved_growth.get_or_insert(0);
+            limit = limit.min(self.cache.state_bytes().saturating_sub(growth));
             self.starved.insert(member, budget);
         }
         self.cache.set_memory_limit(limit);
@@ -221,10 +222,14 @@ impl State {
     pub(super) fn change(&mut self, member: Member, number: u64, bytes: &[u8]) {
         let started = Stopwatch::start();
         self.write_bytes += bytes.len();
+        let before = self.cache.state_bytes();
         self.guarded(|cache| {
             cache.change(member, number, bytes);
             Ok(())
         });
+        if let Some(growth) = &mut self.starved_growth {
+            *growth = (*growth + self.cache.state_bytes()).saturating_sub(before);
+        }
         self.charge(member, started.elapsed());
     }
 
