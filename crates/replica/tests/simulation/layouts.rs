@@ -101,6 +101,12 @@ fn amendment_that_a_later_plan_hides_is_not_planned_again() {
 }
 
 #[test]
+fn two_new_replicas_serve_the_requests_that_they_have_forwarded_to_each_other() {
+    let workload = (System::Majority, Some(Feature::Atomic));
+    run_shipped(workload, 10_153, Campaign::default().actions);
+}
+
+#[test]
 fn rejoining_leaver_does_not_wait_for_an_owner_without_data() {
     run((System::Siblings, None), 643);
 }

@@ -22,6 +22,8 @@ pub(super) struct Waiting<P: Policy> {
     queue: VecDeque<Waiter<P>>,
     /// The keys of the waiting requests.
     keys: BTreeSet<Bytes>,
+    /// The keys of those that other nodes have forwarded.
+    peer_keys: BTreeSet<Bytes>,
     /// When the writes of each key stop yielding, so that no request behind them runs out of time.
     yield_limits: BTreeMap<Bytes, u64>,
     /// Until when the driver may still assume the node's previous role in each partition.
@@ -53,6 +55,7 @@ impl<P: Policy> Default for Waiting<P> {
         Self {
             queue: VecDeque::new(),
             keys: BTreeSet::new(),
+            peer_keys: BTreeSet::new(),
             yield_limits: BTreeMap::new(),
             new_roles: BTreeMap::new(),
             due_ms: None,
@@ -81,7 +84,11 @@ impl<P: Policy> Waiting<P> {
     }
 
     fn note(&mut self, waiter: &Waiter<P>, now: Now) {
-        self.keys.insert(waiter.request.command.key().clone());
+        let key = waiter.request.command.key();
+        self.keys.insert(key.clone());
+        if matches!(waiter.origin, Origin::Peer(_)) {
+            self.peer_keys.insert(key.clone());
+        }
         let due_ms = match waiter.paused_until_ms > now.elapsed_ms {
             true => waiter.paused_until_ms.min(waiter.deadline_ms),
             false => waiter.deadline_ms,
@@ -169,6 +176,7 @@ impl<P: Policy> Node<P> {
     /// Starts the waiting requests that can start now, and fails those that have timed out.
     pub(super) fn release_waiting(&mut self, now: Now) {
         self.waiting.keys.clear();
+        self.waiting.peer_keys.clear();
         self.waiting.due_ms = None;
         let limits = std::mem::take(&mut self.waiting.yield_limits);
         for mut waiter in std::mem::take(&mut self.waiting.queue) {
@@ -209,7 +217,15 @@ impl<P: Policy> Node<P> {
 
     fn route(&self, origin: Origin, partition: PartitionId, key: &Bytes, follows: bool) -> Route {
         let own = self.partitions.get(&partition);
-        let is_behind = self.waiting.keys.contains(key) || (follows && self.forwards.has_key(key));
+        let is_queued = self.waiting.keys.contains(key);
+        let is_behind = match origin {
+            Origin::Client(_) => is_queued || (follows && self.forwards.has_key(key)),
+            // A peer's request must not wait for one that this node has forwarded, not even behind
+            // a client's. Two new replicas would wait for each other.
+            Origin::Peer(_) => {
+                self.waiting.peer_keys.contains(key) || (is_queued && !self.forwards.has_key(key))
+            }
+        };
         match (own, origin) {
             (Some(own), _) if own.is_owner() => match is_behind || own.awaits_entry() {
                 true => Route::Wait,
