@@ -183,18 +183,12 @@ fn every_type_with_large_numbers_survives_javascript() {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: if std::env::var_os("FULL_TESTS").is_some() { 256 } else { 3 },
-        max_shrink_iters: 16,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
-
-    #[test]
-    fn every_type_round_trips_in_every_format_and_container(numbers in numbers()) {
+#[test]
+fn every_type_round_trips_in_every_format_and_container() {
+    crate::samples::check_values([16, 256], &numbers(), |numbers| {
         check_round_trips(numbers);
-    }
+        Ok(())
+    });
 }
 
 #[test]

@@ -15,5 +15,6 @@ mod many_writers;
 mod memory_limit;
 mod nested;
 mod plain;
+mod samples;
 mod schedules;
 mod wire;

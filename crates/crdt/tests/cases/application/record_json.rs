@@ -3,11 +3,12 @@
 mod board;
 
 use crdt::json::{JsonError, Step, text};
-use crdt::laws::{Script, check_document_script};
+use crdt::laws::check_document_script;
 use crdt::view::View as _;
 use crdt::{Doc, Document, Edit, Json, ObjectId, RecordJson};
-use proptest::test_runner::Config;
 use serde_json::{Value, json};
+
+use crate::samples::check_scripts;
 
 type Change = fn(&mut Edit<'_, RecordJson>) -> Result<(), JsonError>;
 
@@ -47,13 +48,9 @@ fn assert_merges(start: &Value, first: Change, second: Change, expected: &Value)
     }
 }
 
-proptest::proptest! {
-    #![proptest_config(Config::with_cases(Config::default().cases / 4))]
-
-    #[test]
-    fn type_obeys_the_laws_of_documents(script: Script) {
-        check_document_script::<RecordJson>(&script)?;
-    }
+#[test]
+fn type_obeys_the_laws_of_documents() {
+    check_scripts([32, 256], check_document_script::<RecordJson>);
 }
 
 #[test]

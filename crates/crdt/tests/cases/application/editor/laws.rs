@@ -2,28 +2,20 @@
 
 use crdt::Json;
 use crdt::laws::{Sample, Script, check_document, check_document_script};
-use proptest::test_runner::Config;
 use quickcheck::{Gen, QuickCheck};
 use serde::{Deserialize, Serialize};
 
 use super::*;
+use crate::samples::check_scripts;
 
-fn cases() -> u32 {
-    std::env::var_os("FULL_TESTS").map_or(8, |_| Config::default().cases)
+#[test]
+fn all_field_types_obey_the_laws_under_proptest() {
+    check_scripts([24, 256], check_document_script::<Book>);
 }
 
-proptest::proptest! {
-    #![proptest_config(Config::with_cases(cases()))]
-
-    #[test]
-    fn all_field_types_obey_the_laws_under_proptest(script: Script) {
-        check_document_script::<Book>(&script)?;
-    }
-
-    #[test]
-    fn json_obeys_the_laws_under_proptest(script: Script) {
-        check_document_script::<Json>(&script)?;
-    }
+#[test]
+fn json_obeys_the_laws_under_proptest() {
+    check_scripts([32, 256], check_document_script::<Json>);
 }
 
 #[test]
@@ -31,7 +23,7 @@ fn all_field_types_obey_the_laws_under_quickcheck() {
     let property: fn(Script) -> _ = |script| check_document_script::<Book>(&script);
     QuickCheck::new()
         .rng(Gen::new(60))
-        .tests(cases().into())
+        .tests(std::env::var_os("FULL_TESTS").map_or(8, |_| 64))
         .quickcheck(property);
 }
 

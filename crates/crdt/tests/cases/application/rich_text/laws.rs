@@ -2,10 +2,10 @@
 
 use crdt::OrMap;
 use crdt::laws::{Script, check_document, check_document_script};
-use proptest::test_runner::Config;
 use quickcheck::{Gen, QuickCheck};
 
 use super::*;
+use crate::samples::check_scripts;
 
 /// A removal from this map keeps concurrent edits, so marks lose the characters of their cursors.
 type Texts = OrMap<bool, RichText>;
@@ -22,13 +22,9 @@ fn rich_text_obeys_the_laws_alone() {
     }
 }
 
-proptest::proptest! {
-    #![proptest_config(Config::with_cases(cases(4, 256) as u32))]
-
-    #[test]
-    fn rich_text_in_a_map_obeys_the_laws_under_proptest(script: Script) {
-        check_document_script::<Texts>(&script)?;
-    }
+#[test]
+fn rich_text_in_a_map_obeys_the_laws_under_proptest() {
+    check_scripts([32, 256], check_document_script::<Texts>);
 }
 
 #[test]

@@ -2,13 +2,13 @@
 
 use crdt::OrMap;
 use crdt::document::Segment;
-use crdt::laws::{Choices, Generate as _, Script, check_document_script};
+use crdt::laws::{Choices, Generate as _, check_document_script};
 use crdt::sequence::Unit;
 use crdt::view::{Action, Observer, Patch};
-use proptest::test_runner::Config;
 use serde_json::json;
 
 use super::*;
+use crate::samples::check_scripts;
 
 /// Returns the patch that a remote change gives, after checking the paths that `merge` reports.
 fn patch_of(start: &str, change: Change) -> Patch {
@@ -21,14 +21,12 @@ fn patch_of(start: &str, change: Change) -> Patch {
     patch
 }
 
-proptest::proptest! {
-    #![proptest_config(Config::with_cases(cases(2, 1_000) as u32))]
-
-    #[test]
-    fn tree_obeys_the_laws_alone_and_in_a_removable_entry(script: Script) {
-        check_document_script::<Names>(&script)?;
-        check_document_script::<OrMap<bool, Names>>(&script)?;
-    }
+#[test]
+fn tree_obeys_the_laws_alone_and_in_a_removable_entry() {
+    check_scripts([16, 1_000], |script| {
+        check_document_script::<Names>(script)?;
+        check_document_script::<OrMap<bool, Names>>(script)
+    });
 }
 
 #[test]
