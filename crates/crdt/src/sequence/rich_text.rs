@@ -2,6 +2,7 @@
 
 mod edit;
 mod mark;
+mod plan;
 mod quill;
 mod spans;
 mod steps;
@@ -42,6 +43,8 @@ use crate::traits::view::ops::EMBED;
 /// | formats with different keys, or with equal values | all apply |
 /// | two values for one key, or a value and its removal | one wins where the ranges overlap |
 /// | a format, and typing in or after its range | the format's [`Expand`] decides |
+/// | two insertions at one place, with different formats in their deltas | each keeps its own formats |
+/// | two kinds for one line: `header`, `list`, `blockquote`, `code-block` or `table` | one wins |
 ///
 /// **Order and join.** The state is a `Text` and a set of *marks*, joined by the rules of
 /// [`DotStore`](crate::DotStore). A mark applies one format to the range between two cursors, and
@@ -54,17 +57,18 @@ use crate::traits::view::ops::EMBED;
 /// **Cost.** With m marks and n runs of consecutively typed characters, making an edit or computing
 /// a patch for an observer takes O(m log n) more time than in a `Text`, and sorts the marks in the
 /// changed range. Neither operation reads the unchanged characters. A whole Quill delta counts as
-/// one edit. A join visits each mark. Typing adds a mark only where the format changes. Embeds and
-/// line formats are deleted with their characters; other marks stay until a new mark covers them.
+/// one edit. A join visits each mark. Typing adds a mark and a deleted character only where the
+/// format changes. The kind of a line takes five marks. Embeds and line formats are deleted with
+/// their characters; other marks stay until a new mark covers them.
 ///
 /// ```
 /// use crdt::view::View;
-/// use crdt::{Document, RichText};
+/// use crdt::{Doc, RichText};
 /// use serde_json::json;
 ///
-/// let mut a = Document::<RichText>::new()?;
+/// let mut a = Doc::<RichText>::new()?;
 /// a.change(|text| text.push_str("buy tea"));
-/// let mut b = Document::<RichText>::open(&a.save()?)?;
+/// let mut b = Doc::<RichText>::open(&a.save()?)?;
 /// a.change(|text| text.format(4..7, "bold", true))?;
 /// b.change(|text| text.push_str("pots"));
 /// a.merge(&b.save()?)?;

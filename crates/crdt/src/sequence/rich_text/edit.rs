@@ -7,6 +7,7 @@ use core::ops::RangeBounds;
 use serde_json::Value;
 
 use super::mark::{Expand, Style};
+use super::plan::End;
 use super::steps::{CHECKED, Step};
 use super::{EMBED, RichText, RichTextError, quill};
 use crate::causal::Edit;
@@ -98,7 +99,8 @@ impl Edit<'_, RichText> {
     ) -> Result<(), RichTextError> {
         check(position, self.len())?;
         let embed = Style::new(None, &Value::from_iter([(kind, value)]), Expand::Never)?;
-        self.run(&[(position..position, Step::Insert(EMBED.into(), vec![embed]))]);
+        let step = Step::Insert(EMBED.into(), vec![embed], End::Fenced);
+        self.run(&[(position..position, step)]);
         Ok(())
     }
 
@@ -106,6 +108,7 @@ impl Edit<'_, RichText> {
     /// that is typed there later inherits the format.
     ///
     /// For the format of a line, such as `header`, pass only the line feed that ends the line.
+    /// Setting `header`, `list`, `blockquote`, `code-block` or `table` there removes the others.
     ///
     /// # Errors
     /// [`RichTextError`] if the range is not within the text, or `value` is nested too deeply (see
@@ -188,7 +191,9 @@ impl Edit<'_, RichText> {
         delta: &Value,
         expand: impl Fn(&str) -> Expand,
     ) -> Result<(), RichTextError> {
-        quill::steps(self, delta, &expand).map(|steps| self.run(&steps))
+        let steps = quill::steps(self, delta, &expand, End::Fenced)?;
+        self.run(&steps);
+        Ok(())
     }
 }
 

@@ -11,13 +11,17 @@ use crate::codec::{Cbor, InvalidBytes};
 use crate::sequence::{Bias, Cursor, Text};
 use crate::traits::view::ViewError;
 
+/// The kinds of a line, which exclude each other.
+pub(super) const BLOCKS: [&str; 5] = ["blockquote", "code-block", "header", "list", "table"];
+
 /// Controls whether text that is inserted in or next to a formatted range of a
 /// [`RichText`](super::RichText) inherits the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Expand {
     /// Text that is inserted inside the range or directly after it inherits the format, as for
-    /// bold.
+    /// bold. Text that is inserted concurrently after the range does not, if the range ends a line,
+    /// or if the format arrived with its text.
     After,
     /// Only text that is inserted inside the range inherits the format, as for a link or a comment.
     Inside,
@@ -64,6 +68,15 @@ impl Style {
 
     pub(super) fn key(&self) -> Option<&str> {
         self.key.as_deref()
+    }
+
+    pub(super) fn is_block(&self) -> bool {
+        self.expand == Expand::Never && self.key().is_some_and(|key| BLOCKS.contains(&key))
+    }
+
+    /// Returns whether this is the removal of a format that inserted text would inherit.
+    pub(super) fn ends_a_format(&self) -> bool {
+        self.value.is_null() && self.expand != Expand::Never
     }
 
     pub(super) fn removal(&self) -> Self {

@@ -5,6 +5,7 @@ use core::ops::Range;
 use serde_json::Value;
 
 use super::mark::{Expand, Style};
+use super::plan::End;
 use super::steps::Step;
 use super::{EMBED, RichTextError};
 use crate::sequence::{Text, Unit};
@@ -17,9 +18,10 @@ pub(super) fn steps(
     text: &Text,
     delta: &Value,
     expand: &dyn Fn(&str) -> Expand,
+    end: End,
 ) -> Result<Vec<(Range<usize>, Step)>, RichTextError> {
     let mut parsed = Vec::new();
-    let mut parse_all = |ops| each_item(ops, |op| parse(op, expand).map(|it| parsed.push(it)));
+    let mut parse_all = |ops| each_item(ops, |op| parse(op, expand, end).map(|it| parsed.push(it)));
     match delta.get("ops") {
         Some(ops) => parse_all(ops).map_err(|error| error.inside("ops"))?,
         None => parse_all(delta)?,
@@ -37,7 +39,11 @@ pub(super) fn steps(
 }
 
 /// Returns the length of the existing text that `op` passes, and its step.
-fn parse(op: &Value, expand: &dyn Fn(&str) -> Expand) -> Result<(usize, Step), ViewError> {
+fn parse(
+    op: &Value,
+    expand: &dyn Fn(&str) -> Expand,
+    end: End,
+) -> Result<(usize, Step), ViewError> {
     let malformed = || ViewError::new(OPERATION);
     let mut styles = Vec::new();
     if !op["attributes"].is_null() {
@@ -53,10 +59,10 @@ fn parse(op: &Value, expand: &dyn Fn(&str) -> Expand) -> Result<(usize, Step), V
     };
     let len = value.as_u64().and_then(|len| len.try_into().ok());
     match (verb.as_str(), value, len) {
-        ("insert", Value::String(text), _) => Ok((0, Step::Insert(text.clone(), styles))),
+        ("insert", Value::String(text), _) => Ok((0, Step::Insert(text.clone(), styles, end))),
         ("insert", Value::Object(embed), _) if !embed.is_empty() => {
             styles.push(Style::new(None, value, Expand::Never)?);
-            Ok((0, Step::Insert(EMBED.into(), styles)))
+            Ok((0, Step::Insert(EMBED.into(), styles, end)))
         }
         ("retain", _, Some(len)) => Ok((len, Step::Format(styles))),
         ("delete", _, Some(len)) => Ok((len, Step::Replace("".into()))),

@@ -1,7 +1,7 @@
 //! Applies a checked edit, with a fixed number of passes over the marks however long the edit is.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -9,9 +9,10 @@ use core::ops::Range;
 
 use super::RichText;
 use super::mark::{Expand, Mark, Style};
+use super::plan::{End, Plan, Planned};
 use super::spans::{Spans, Styles};
 use crate::causal::{Dot, DotFun, Edit};
-use crate::sequence::Text;
+use crate::sequence::{Bias, Text};
 
 pub(super) const CHECKED: &str = "the positions are within the text";
 
@@ -19,7 +20,7 @@ pub(super) const CHECKED: &str = "the positions are within the text";
 pub(super) enum Step {
     Format(Vec<Style>),
     /// Inserts text with exactly these styles. The range is empty.
-    Insert(String, Vec<Style>),
+    Insert(String, Vec<Style>, End),
     /// Replaces the range with text that inherits its styles.
     Replace(String),
 }
@@ -35,7 +36,7 @@ impl Edit<'_, RichText> {
             let start = range.start + shift;
             let text = match step {
                 Step::Format(_) => "",
-                Step::Insert(text, _) | Step::Replace(text) => text,
+                Step::Insert(text, ..) | Step::Replace(text) => text,
             };
             self.pair().first().insert(start, text).expect(CHECKED);
             shift += text.chars().count();
@@ -50,9 +51,12 @@ impl Edit<'_, RichText> {
         let spans = Spans::new(&placed, first.start.saturating_sub(1)..last.end + 1);
         for (new, old, step) in shifted {
             match step {
-                Step::Format(styles) => styles.iter().for_each(|it| plan.format(&spans, &old, it)),
-                Step::Insert(_, styles) => plan.correct(&spans, &new, styles.iter()),
-                Step::Replace(_) => plan.correct(&spans, &new, inherited(&spans, new.start, &old)),
+                Step::Format(styles) => plan.format(self, &spans, &old, styles),
+                Step::Insert(_, styles, end) => plan.correct(&spans, &new, styles.iter(), *end),
+                Step::Replace(_) => {
+                    let styles = inherited(&spans, new.start, &old);
+                    plan.correct(&spans, &new, styles, End::Fenced);
+                }
             }
         }
         let unused = placed.iter().filter(|it| {
@@ -74,10 +78,20 @@ impl Edit<'_, RichText> {
         }
         let time = self.latest_time().saturating_add(1);
         let author = self.parts().2.next_dot().replica;
+        let planned = Vec::from_iter(plan.0.into_values().flatten());
+        let fenced = planned.iter().filter(|it| it.end == End::Fenced);
+        for at in BTreeSet::from_iter(fenced.map(|it| it.range.end)) {
+            self.pair().first().insert(at, " ").expect(CHECKED);
+            self.pair().first().remove(at..=at).expect(CHECKED);
+        }
         let mut marks = Vec::new();
-        for (range, style) in plan.0.into_values().flatten() {
+        for Planned { range, style, end } in planned {
+            let mut biases = style.biases();
+            if end == End::Closed {
+                biases.1 = Bias::Left;
+            }
             // Deleted characters beside the range keep their formats, because an undo can restore them.
-            let [start, end] = self.cursors_around(range, style.biases());
+            let [start, end] = self.cursors_around(range, biases);
             marks.push(Mark {
                 time,
                 author,
@@ -130,53 +144,4 @@ fn inherited<'a>(
         Expand::Inside => *next.value(it.key()) == *it.value,
         Expand::Never => false,
     })
-}
-
-/// The marks to add for each key, by ascending position.
-#[derive(Default)]
-struct Plan(BTreeMap<Option<String>, Vec<(Range<usize>, Style)>>);
-
-impl Plan {
-    fn format(&mut self, spans: &Spans<'_>, range: &Range<usize>, style: &Style) {
-        for (part, styles) in spans.within(range.clone()) {
-            // Clearing the headings of a long text must not add a mark to every character.
-            let stays_absent = style.value.is_null() && styles.value(style.key()).is_null();
-            if !(stays_absent && style.expand == Expand::Never) {
-                self.add(part, style);
-            }
-        }
-    }
-
-    /// Gives new text exactly the styles `wanted`.
-    fn correct<'a>(
-        &mut self,
-        spans: &Spans<'_>,
-        new: &Range<usize>,
-        wanted: impl Iterator<Item = &'a Style>,
-    ) {
-        let wanted = Styles(wanted.map(|style| (style.key(), style)).collect());
-        for (part, found) in spans.within(new.clone()) {
-            for (key, style) in &wanted.0 {
-                if *found.value(*key) != *style.value {
-                    self.add(part.clone(), style);
-                }
-            }
-            for (key, style) in &found.0 {
-                if key.is_some() && !wanted.0.contains_key(key) {
-                    self.add(part.clone(), &style.removal());
-                }
-            }
-        }
-    }
-
-    fn add(&mut self, range: Range<usize>, style: &Style) {
-        let marks = self.0.entry(style.key.clone()).or_default();
-        match marks.last_mut() {
-            _ if style.expand == Expand::Never => {
-                marks.extend(range.map(|at| (at..at + 1, style.clone())));
-            }
-            Some((last, same)) if last.end == range.start && same == style => last.end = range.end,
-            _ => marks.push((range, style.clone())),
-        }
-    }
 }

@@ -19,13 +19,17 @@ impl Undo for RichText {
             return Inverse::default();
         }
         let characters = self.text().inverse(old, dots);
-        let [mut removed, added] = [old, self].map(|it| {
+        let [mut removed, mut added] = [old, self].map(|it| {
             let touched = it.marks().iter().filter(|(dot, _)| dots.knows(*dot));
             BTreeSet::from_iter(touched.map(|(_, mark)| Mark::clone(mark)))
         });
         let covers_only_new_text =
             |mark: &&Mark| covered_by(mark, self).all(|it| !is_visible(old, it));
         let typed = BTreeSet::from_iter(added.iter().filter(covers_only_new_text).cloned());
+        // Another user may be typing into the step's plain text, and rely on its removal of a format.
+        added.retain(|mark| {
+            !(mark.style.ends_a_format() && !mark.is_clock() && typed.contains(mark))
+        });
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let (mut covered, latest) = (Vec::new(), edit.latest_time());
             for mark in edit.marks().values().map(Box::as_ref) {

@@ -4,9 +4,10 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use serde_json::Value;
 
+use super::plan::End;
 use super::spans::{Placed, Spans, Styles};
 use super::steps::CHECKED;
-use super::{EMBED, RichText, RichTextError};
+use super::{EMBED, Expand, RichText, RichTextError, quill};
 use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::sequence::diff::Hunk;
 use crate::sequence::{Text, Unit};
@@ -29,10 +30,14 @@ impl View for RichText {
         if json.is_string() {
             return Text::write_json(&mut edit.pair().first(), json);
         }
-        edit.apply_delta(json).map_err(|error| match error {
+        // A template's ID depends on its events, so they must stay those of version 0.1.2.
+        let steps = quill::steps(edit, json, &Expand::for_key, End::Open);
+        let steps = steps.map_err(|error| match error {
             RichTextError::Value(error) => error,
             RichTextError::Position(_) => ViewError::new("expected only `insert` operations"),
-        })
+        })?;
+        edit.run(&steps);
+        Ok(())
     }
 
     fn diff(

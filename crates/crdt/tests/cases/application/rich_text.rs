@@ -1,6 +1,7 @@
 //! Tests of `RichText`.
 
 mod bytes;
+mod intent;
 mod laws;
 mod model;
 mod quill;

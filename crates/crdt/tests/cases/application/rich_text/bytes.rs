@@ -5,13 +5,14 @@ use crdt::Causal;
 
 use super::*;
 
+/// A template's ID depends on these events too.
 #[test]
 fn encoding_is_pinned() {
     const BYTES: &str = "\
         Q1JEVANXARpaToMIAtQBAwEBAQAMVGVhCu+/vPCfjbUKBAEIAQEBAQUBAQEFAAAM2dn3oWVpbWFnZWFh\
         AgABAQEBAQYBAQEHAQEEYm9sZATZ2ff1AAABAQEBAQQBAQEEAAEGaGVhZGVyBNnZ9wECAAEBAQEBBQEB\
         AQUAAQRsaW5rBdnZ92FiAQEBAQAKwNFYCQ==";
-    let state = replica(1).change(|it| it.apply_delta(&quill::article()));
+    let state = replica(1).change(|it| RichText::fill(it, &quill::article()));
     let bytes = crdt::encode(&state).unwrap();
     assert_eq!(BASE64_STANDARD.encode(&bytes), BYTES);
     assert_eq!(crdt::decode(&bytes, bytes.len()), Ok(state));

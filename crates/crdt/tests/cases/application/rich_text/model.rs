@@ -111,7 +111,18 @@ impl Model {
         }
     }
 
-    fn splice(&mut self, author: usize, range: Range<usize>, text: &[char]) {
+    /// Inserts `character` directly after `previous`.
+    fn insert(&mut self, author: usize, previous: Option<char>, character: char) {
+        let mut side = Edge::After(previous);
+        if self.children.contains_key(&side) {
+            side = Edge::Before(Some(self.order[self.index(side)]));
+        }
+        self.children.insert(side, [(author, character)].into());
+        self.order = self.traverse(None);
+    }
+
+    /// `fence` is the deleted character that ends a bold mark of the new text.
+    fn splice(&mut self, author: usize, range: Range<usize>, text: &[char], fence: char) {
         let removed = self.visible()[range.clone()].to_vec();
         let mut previous = self.at(range.start.wrapping_sub(1));
         let (source, next) = (removed.first().copied().or(previous), self.at(range.end));
@@ -120,12 +131,12 @@ impl Model {
             .filter(|it| self.value(next, "link") == Some(*it));
         let wanted = [self.value(source, "bold"), link, None];
         for &character in text {
-            let mut side = Edge::After(previous);
-            if self.children.contains_key(&side) {
-                side = Edge::Before(Some(self.order[self.index(side)]));
-            }
-            self.children.insert(side, [(author, character)].into());
-            (self.order, previous) = (self.traverse(None), Some(character));
+            self.insert(author, previous, character);
+            previous = Some(character);
+        }
+        if !text.is_empty() && self.value(previous, "bold") != wanted[0] {
+            self.insert(author, previous, fence);
+            self.deleted.insert(fence);
         }
         let stamp = (self.next_time(), author);
         for (key, value) in KEYS.into_iter().zip(wanted) {
@@ -189,7 +200,7 @@ fn run(seed: u64) -> usize {
             let range = start..real.len().min(start + choices.pick(3));
             let text = Vec::from_iter(unused.by_ref().take(choices.pick(4)));
             let _ = real.change(|it| it.splice(range.clone(), &String::from_iter(&text)));
-            model.splice(author, range, &text);
+            model.splice(author, range, &text, unused.next().unwrap());
         } else {
             let range = start..start + 1 + choices.pick(real.len() - start);
             let (key, value) = (KEYS[choices.pick(5) / 2], choices.pick(3).checked_sub(1));

@@ -128,6 +128,11 @@ pub(super) fn random_delta(mut old: &[Value], choices: &mut Choices) -> (Value, 
             _ => {
                 delta.push(json!({"retain": len, "attributes": attributes}));
                 for mut cell in passed.iter().cloned() {
+                    if cell["insert"] == "\n"
+                        && attributes.get("list").is_some_and(Value::is_number)
+                    {
+                        cell["attributes"]["header"] = Value::Null;
+                    }
                     cell["attributes"]
                         .as_object_mut()
                         .unwrap()

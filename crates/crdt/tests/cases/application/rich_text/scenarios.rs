@@ -92,14 +92,14 @@ fn own_key_expands_as_chosen() {
 }
 
 #[test]
-fn a_thousand_toggles_leave_one_mark() {
-    for (key, range) in [("bold", 1..3), ("link", 1..3), ("header", 3..4)] {
+fn a_thousand_toggles_leave_one_mark_for_each_key() {
+    for (key, range, keys) in [("bold", 1..3, 1), ("link", 1..3, 1), ("header", 3..4, 5)] {
         let [mut a, _] = copies("tea\n");
         for _ in 0..500 {
             a.change(|it| it.format(range.clone(), key, 1)).unwrap();
             a.change(|it| it.unformat(range.clone(), key)).unwrap();
         }
-        assert_eq!((show(&a).as_str(), marks(&a)), ("tea\n", 1));
+        assert_eq!((show(&a).as_str(), marks(&a)), ("tea\n", keys));
     }
 }
 
