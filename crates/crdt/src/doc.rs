@@ -255,6 +255,20 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
         history.redo(document)
     }
 
+    /// Returns the ID of the latest new undo step. Only for `crdt-client`.
+    #[doc(hidden)]
+    pub fn __last_step(&self) -> u32 {
+        self.history.as_ref().map_or(0, |it| it.last_id)
+    }
+
+    /// Undoes or redoes the last of the steps that `chooses` accepts, and returns its ID. Only for
+    /// `crdt-client`.
+    #[doc(hidden)]
+    pub fn __travel(&mut self, is_redo: bool, chooses: &dyn Fn(u32) -> bool) -> Option<u32> {
+        let (history, document) = self.parts();
+        history.travel(document, is_redo, chooses)
+    }
+
     /// Returns whether there is a step to undo. Other users may have removed its whole effect.
     pub fn can_undo(&self) -> bool {
         self.history.as_ref().is_some_and(|it| it.undo_len() > 0)

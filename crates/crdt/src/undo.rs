@@ -36,6 +36,7 @@
 //! | formatted text | restores the old formats, except where another user has formatted since |
 //! | switched the variant of a `OneOf` | restores the old variant with its fields, unless another user has switched since |
 //! | added to a counter | adds the opposite amount, unless the counter has been reset and this user has not changed it since |
+//! | reset or removed a counter | restores its totals once, even if several users undo; see the limits |
 //! | edited a [`Merged`](crate::Merged) field | leaves the field, unless the step also created a record around it; such an edit alone is no step |
 //! | moved an item | moves it back, unless another user has moved it; a concurrent move wins |
 //! | removed an item or entry | restores it with its ID, and with the content that others added concurrently |
@@ -57,8 +58,8 @@
 //! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.
 //! - If two users concurrently restore an item to different positions, one position wins.
 //! - A restored counter can count twice. If A removes B's total of 10 from a
-//!   [`Counter`](crate::Counter) and undoes, while B adds 1, the result is 21. If two users
-//!   concurrently restore a count of 10, the result is 20.
+//!   [`Counter`](crate::Counter) and undoes, while B adds 1, the result is 21.
+//!   Restoring a total also adds one replica ID to the document for good.
 
 mod history;
 mod watch;

@@ -1,5 +1,6 @@
 //! A local change in progress.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use core::ops::Deref;
@@ -49,6 +50,8 @@ pub struct Events {
     /// The format of the document that is changed, which limits what the change may write.
     #[cfg(feature = "postcard")]
     pub(crate) format: crate::codec::Format,
+    /// The replica's context with the claimed dots, if this change may [claim](Self::claim) dots.
+    pub(crate) known: Option<Box<CausalContext>>,
 }
 
 /// A range of dots that a change generated or made obsolete.
@@ -68,6 +71,7 @@ impl Events {
             seen,
             touched: SmallVec::new(),
             needs_delta: true,
+            known: None,
             #[cfg(feature = "postcard")]
             format: crate::codec::Format::default(),
         }
@@ -189,11 +193,28 @@ impl Events {
         self.touched.push(Touched { range, is_live });
     }
 
+    /// Takes a dot that several replicas can derive for one and the same event. The caller stores
+    /// that event if `is_live`, and otherwise cancels it in advance.
+    ///
+    /// Returns `Some(false)` if the dot is taken, and `None` if this change cannot know that.
+    #[cfg(feature = "json")]
+    pub(crate) fn claim(&mut self, dot: Dot, is_live: bool) -> Option<bool> {
+        let known = self.known.as_mut()?;
+        if known.contains(dot) {
+            return Some(false);
+        }
+        let range = dot.into();
+        known.insert_range(range);
+        self.touched.push(Touched { range, is_live });
+        Some(true)
+    }
+
     /// Returns the events for a trial run of the rest of this change on another store.
     #[cfg(feature = "json")]
     pub(crate) fn trial(&self) -> Self {
         Self {
             seen: None,
+            known: None,
             touched: SmallVec::new(),
             ..*self
         }
@@ -233,8 +254,16 @@ impl Events {
     /// If `delta` stores an event that this change did not generate.
     pub(crate) fn check_minted(&self, delta: &impl DotStore) {
         let minted = self.minted();
-        let strange = delta.dot_ranges().find(|run| !run.is_within(&minted));
-        if let Some(run) = strange {
+        let mut foreign = delta
+            .dot_ranges()
+            .filter(|run| !run.is_within(&minted))
+            .peekable();
+        if foreign.peek().is_none() {
+            return;
+        }
+        let live = self.touched.iter().filter(|it| it.is_live);
+        let claimed = CausalContext::from_iter(live.map(|it| it.range));
+        if let Some(run) = foreign.find(|run| !claimed.contains_range(*run)) {
             let generated = describe_minted(minted);
             panic!(
                 "I1: a change stored the dots {run} but generated {generated}; \
@@ -250,6 +279,9 @@ impl Events {
             delta.extend(self.touched.iter().map(|touched| touched.range));
         }
         whole.insert_range(self.minted());
+        if let Some(known) = &self.known {
+            whole.join(known);
+        }
     }
 }
 

@@ -21,10 +21,12 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// | increment, and reset or removal | the incrementing writer's **whole total** survives, including its earlier increments; the other totals are discarded |
 /// | two resets or removals | the totals that either observed are discarded |
 ///
-/// No increment is ever counted twice, and only a reset or removal that observed an increment
-/// discards it. A reset with a [read context](crate::CausalReplica::change_seen) observes only the
-/// increments that the read saw. It is concurrent with all later increments, including those of its
-/// own replica.
+/// Only a reset or removal that observed an increment discards it. A reset with a
+/// [read context](crate::CausalReplica::change_seen) observes only the increments that the read
+/// saw. It is concurrent with all later increments, including those of its own replica.
+///
+/// An increment can count twice after an undo of a reset or removal: if its writer has concurrently
+/// changed the counter again, or undone a reset too while the other user undid twice.
 ///
 /// # Which counter
 ///
@@ -53,19 +55,19 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// changes and joins are linear in the number of those IDs. A delta holds one total.
 ///
 /// ```
-/// use crdt::{CausalReplica, Counter, ObjectId, ReplicaId};
+/// use crdt::{Counter, Doc};
 ///
-/// let mut a = CausalReplica::<Counter>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<Counter>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|votes| votes.add(4)))?;
-/// a.join(&b.change(|votes| votes.add(10)))?;
-/// assert_eq!(a.value(), 14);
+/// let mut a = Doc::<Counter>::new()?;
+/// a.change(|votes| votes.add(4));
+/// let mut b = Doc::<Counter>::open(&a.save()?)?;
+/// b.change(|votes| votes.add(10));
+/// assert_eq!(b.value(), 14);
 /// // B resets the counter while A concurrently increments it.
-/// let (reset, more) = (b.change(|votes| votes.reset()), a.change(|votes| votes.add(1)));
-/// a.join(&reset)?;
-/// b.join(&more)?;
-/// assert_eq!((a.value(), b.value()), (5, 5), "A's total survives, and B's does not");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// b.change(|votes| votes.reset());
+/// a.change(|votes| votes.add(1));
+/// a.merge(&b.save()?)?;
+/// assert_eq!(a.value(), 5, "A's total survives, and B's does not");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **Serialisation.** A total is a pair of 64-bit integers `(low, high)` that stands for
@@ -152,7 +154,7 @@ impl Edit<'_, Counter> {
             }
             dot.replica != writer
         });
-        delta.totals.clear();
+        delta.totals.retain(|dot, _| dot.replica != writer);
         sum
     }
 

@@ -27,6 +27,13 @@ const MAX_CHANGES: usize = 10_000;
 /// Returns those of the dots that are live in the recorded part of a state, if that part exists.
 type Scope<T> = Box<dyn Fn(&T, &CausalContext) -> Option<CausalContext> + Send + Sync>;
 
+struct Step<T> {
+    /// Stays the same through undo and redo.
+    id: u32,
+    /// The inverses of the step's changes, oldest first.
+    inverses: Vec<Inverse<T>>,
+}
+
 /// Records local changes to one [`Document`] as steps, and undoes and redoes them.
 ///
 /// A change through [`Document::change`] is not recorded, so use that for imports and other edits
@@ -44,9 +51,11 @@ pub struct History<T> {
     pub(crate) seen: Follower<T>,
     /// Only the history of a [`Doc`](crate::Doc) has one.
     watch: Option<Watch<T>>,
-    /// The steps, oldest first, with the inverses of their changes.
-    done: VecDeque<Vec<Inverse<T>>>,
-    undone: Vec<Inverse<T>>,
+    /// The steps, oldest first.
+    done: VecDeque<Step<T>>,
+    undone: Vec<Step<T>>,
+    /// The ID of the latest new step.
+    pub(crate) last_id: u32,
     /// Whether `amend` continues the last step.
     is_open: bool,
     limit: usize,
@@ -60,6 +69,7 @@ impl<T: Crdt + Serialize> History<T> {
             watch: None,
             done: VecDeque::new(),
             undone: Vec::new(),
+            last_id: 0,
             is_open: false,
             limit: DEFAULT_STEPS,
             scope: None,
@@ -196,22 +206,12 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// The document stays the same if other users have overwritten or removed everything that the
     /// step wrote. [`Doc::undo`](crate::Doc::undo) then goes on to the next step.
     pub fn undo(&mut self, document: &mut Document<T>) -> bool {
-        let next = |it: &mut Self| Some(it.done.pop_back()?.into_iter().rev().collect());
-        let Some(redo) = self.travel(document, next) else {
-            return false;
-        };
-        self.undone.push(redo.into_iter().rev().collect());
-        true
+        self.travel(document, false, &|_| true).is_some()
     }
 
     /// Reverts the last undo. Returns `false` if there is none.
     pub fn redo(&mut self, document: &mut Document<T>) -> bool {
-        let Some(undo) = self.travel(document, |it| it.undone.pop()) else {
-            return false;
-        };
-        self.done.push_back(undo);
-        self.drop_oldest();
-        true
+        self.travel(document, true, &|_| true).is_some()
     }
 
     /// Discards all steps.
@@ -236,8 +236,16 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         self.advance(document, missing);
         if !inverse.is_empty() {
             match self.done.back_mut() {
-                Some(step) if self.is_open && step.len() < MAX_CHANGES => step.push(inverse),
-                _ => self.done.push_back(vec![inverse]),
+                Some(step) if self.is_open && step.inverses.len() < MAX_CHANGES => {
+                    step.inverses.push(inverse);
+                }
+                _ => {
+                    self.last_id = self.last_id.wrapping_add(1);
+                    self.done.push_back(Step {
+                        id: self.last_id,
+                        inverses: vec![inverse],
+                    });
+                }
             }
             self.is_open = true;
             self.undone.clear();
@@ -259,19 +267,30 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         !inspect(delta.store(), dots, Inspection::Read).is_empty()
     }
 
-    /// Applies the steps from `next` until one has an effect. Returns the inverses of what they did,
-    /// oldest first, or `None` if the steps run out.
-    fn travel(
+    /// Undoes or redoes the last of the steps whose ID `chooses` accepts, and further ones until one
+    /// has an effect. Returns the ID of that step.
+    pub(crate) fn travel(
         &mut self,
         document: &mut Document<T>,
-        next: fn(&mut Self) -> Option<Inverse<T>>,
-    ) -> Option<Vec<Inverse<T>>> {
+        is_redo: bool,
+        chooses: &dyn Fn(u32) -> bool,
+    ) -> Option<u32> {
         self.catch_up(document);
         self.is_open = false;
+        let is_chosen = |step: &Step<T>| chooses(step.id);
         let mut inverses = Vec::new();
-        loop {
-            let step = next(self)?;
-            document.change(|edit| step.apply(edit));
+        let id = loop {
+            let step = if is_redo {
+                self.undone.remove(self.undone.iter().rposition(is_chosen)?)
+            } else {
+                self.done.remove(self.done.iter().rposition(is_chosen)?)?
+            };
+            let inverse = Inverse::from_iter(step.inverses.into_iter().rev());
+            let known = Box::new(self.seen.state.context().clone());
+            document.change(|edit| {
+                edit.parts().2.known = Some(known);
+                inverse.apply(edit);
+            });
             let missing = self.seen.missing(document);
             let has_effect = missing
                 .iter()
@@ -279,9 +298,16 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             inverses.extend(self.inverse(document, missing.as_ref(), None));
             self.advance(document, missing);
             if has_effect {
-                return Some(inverses);
+                break step.id;
             }
+        };
+        if is_redo {
+            self.done.push_back(Step { id, inverses });
+            self.drop_oldest();
+        } else {
+            self.undone.push(Step { id, inverses });
         }
+        Some(id)
     }
 
     /// Without a watch every step counts, so that a caller can keep a stack beside the steps.

@@ -1,10 +1,18 @@
 //! Reverts additions and resets.
+//!
+//! Several users can restore one total concurrently. So a total of another writer returns under the
+//! *successor* of its dot, which every replica derives alike. Its own writer takes it back instead,
+//! so that it can undo its additions, and cancels the successor.
 
 use alloc::collections::BTreeMap;
+use twox_hash::XxHash3_64;
 
 use super::{Counter, Total};
-use crate::causal::{CausalContext, DotStore as _, Edit, ReplicaId};
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit, ReplicaId};
 use crate::traits::undo::{Inverse, Undo, is_untouched};
+
+/// The last total of each writer.
+type Totals = BTreeMap<ReplicaId, (Dot, i128)>;
 
 impl Undo for Counter {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -17,27 +25,88 @@ impl Undo for Counter {
             removed.remove(&dot.replica);
             added.remove(&dot.replica);
         }
-        Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            let (local, now) = (edit.parts().2.next_dot().replica, edit.by_writer());
-            if added.contains_key(&local) && !now.contains_key(&local) {
+        Inverse::new(move |edit: &mut Edit<'_, Self>| edit.revert(&removed, added, was_empty))
+    }
+}
+
+impl Edit<'_, Counter> {
+    fn revert(&mut self, removed: &Totals, mut added: Totals, was_empty: bool) {
+        let local = self.parts().2.next_dot().replica;
+        let now = self.by_writer();
+        let own = added.remove(&local);
+        for (dot, _) in added.into_values() {
+            self.remove_restored(dot);
+        }
+        if own.is_some() && !now.contains_key(&local) {
+            return;
+        }
+        let mut sum = self.take_own_total();
+        sum = sum.saturating_sub(own.map_or(0, |(_, total)| total));
+        let mut has_total = false;
+        for (writer, &(dot, total)) in removed {
+            let is_restored = if *writer == local {
+                own.is_none() && self.claim(dot, None, now.is_empty()) == Some(false)
+            } else {
+                // The new total of another writer includes its removed total.
+                now.contains_key(writer) || self.claim(dot, Some(total), now.is_empty()).is_some()
+            };
+            if !is_restored {
+                sum = sum.saturating_add(total);
+                has_total = true;
+            }
+        }
+        // A total of zero keeps the counter present in its map.
+        if sum != 0 || has_total || self.is_bottom() && !was_empty {
+            self.totals().add(Total::new(sum));
+        }
+    }
+
+    /// Claims the successor of `removed` for `total`, or cancels it. Returns `Some(false)` if
+    /// another user has restored the total, and `None` if this change cannot claim dots.
+    ///
+    /// If the counter is empty, a restored total was removed again, so the next successor follows.
+    fn claim(&mut self, removed: Dot, total: Option<i128>, is_empty: bool) -> Option<bool> {
+        let (counter, delta, events) = self.parts();
+        let mut dot = successor(removed);
+        while !events.claim(dot, total.is_some())? {
+            if !is_empty {
+                return Some(false);
+            }
+            dot = successor(dot);
+        }
+        if let Some(total) = total {
+            counter.totals.insert(dot, Total::new(total));
+            delta.totals.insert(dot, Total::new(total));
+        }
+        Some(true)
+    }
+
+    /// Removes a total that an undo has restored, even if it was removed and restored again.
+    fn remove_restored(&mut self, mut dot: Dot) {
+        let (counter, delta, events) = self.parts();
+        while !counter.is_live(dot) {
+            if !events.known.as_ref().is_some_and(|it| it.contains(dot)) {
                 return;
             }
-            // The new total of another writer includes its removed total.
-            removed.retain(|writer, _| *writer == local || !now.contains_key(writer));
-            let rest = (edit.take_own_total()).saturating_sub(*added.get(&local).unwrap_or(&0));
-            let sum = removed.values().copied().fold(rest, i128::saturating_add);
-            // A total of zero keeps the counter present in its map.
-            if sum != 0 || !removed.is_empty() || edit.is_bottom() && !was_empty {
-                edit.totals().add(Total::new(sum));
-            }
-        })
+            dot = successor(dot);
+        }
+        events.supersede(dot);
+        counter.totals.retain(|it, _| it != dot);
+        delta.totals.retain(|it, _| it != dot);
     }
 }
 
 impl Counter {
-    /// Returns the last total of each writer.
-    fn by_writer(&self) -> BTreeMap<ReplicaId, i128> {
+    fn by_writer(&self) -> Totals {
         let totals = self.totals.iter();
-        totals.map(|(dot, it)| (dot.replica, it.sum())).collect()
+        totals
+            .map(|(dot, it)| (dot.replica, (dot, it.sum())))
+            .collect()
     }
+}
+
+/// Returns the only dot of a writer that stands for the removed `dot`. All versions must agree.
+fn successor(dot: Dot) -> Dot {
+    let bytes = [dot.replica.0, dot.counter].map(u64::to_le_bytes);
+    Dot::new(ReplicaId(XxHash3_64::oneshot(bytes.as_flattened())), 1)
 }

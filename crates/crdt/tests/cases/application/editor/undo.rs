@@ -322,6 +322,40 @@ fn undo_of_a_reset_skips_the_total_that_its_writer_has_brought_back() {
 }
 
 #[test]
+fn count_that_two_users_reset_and_restore_counts_once() {
+    for (is_writer, syncs_first) in [(true, true), (true, false), (false, true), (false, false)] {
+        let [mut a, mut b, mut c] = users(&json!({}));
+        let writer = if is_writer { &mut b } else { &mut c };
+        writer.change(|book| book.votes().add(10));
+        sync(&mut b, &mut c);
+        sync(&mut a, &mut b);
+        a.change(|book| book.votes().reset());
+        b.change(|book| book.votes().reset());
+        a.undo();
+        if syncs_first {
+            sync(&mut a, &mut b);
+        }
+        b.undo();
+        assert_eq!(sync(&mut a, &mut b)["votes"], 10);
+    }
+}
+
+#[test]
+fn undo_of_a_reset_restores_a_count_that_another_user_has_restored_and_reset_again() {
+    let [mut a, mut b, mut c] = users(&json!({}));
+    b.change(|book| book.votes().add(10));
+    sync(&mut a, &mut b);
+    sync(&mut c, &mut b);
+    a.change(|book| book.votes().reset());
+    c.change(|book| book.votes().reset());
+    a.undo();
+    a.redo();
+    sync(&mut a, &mut c);
+    c.undo();
+    assert_eq!(sync(&mut a, &mut c)["votes"], 10);
+}
+
+#[test]
 fn undo_of_an_addition_does_nothing_after_another_user_has_reset_the_count() {
     let [mut a, mut b] = users(&json!({}));
     a.change(|book| book.votes().add(5));

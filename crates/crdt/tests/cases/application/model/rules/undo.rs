@@ -179,22 +179,47 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Adds the opposite amount, and the removed totals of the writers that now have none.
+    /// Adds the opposite amount. Restores the removed totals of the writers that now have none,
+    /// unless another user has done so.
     fn revert_counter(self, now: &mut Place, writer: &mut Writer) {
-        let has_total = |writer| now.live().any(|(id, _)| id.writer == writer);
-        let added = only_in(self.new, self.old);
-        if !added.is_empty() && !has_total(writer.id) {
+        let writers = BTreeSet::from_iter(now.live().map(|(id, _)| id.writer));
+        let mut added = Vec::new();
+        for (mut id, total) in self.new.live().filter(|it| !self.old.knows(it.0)) {
+            if id.writer == writer.id {
+                added.push(total.clone());
+            }
+            while id.writer != writer.id && now.knows(id) {
+                now.retract(|it, _| it == id);
+                id = id.successor();
+            }
+        }
+        if !added.is_empty() && !writers.contains(&writer.id) {
             return;
         }
-        let removed = self
-            .old
-            .live()
-            .filter(|it| self.new.live().all(|new| new != *it));
-        let lost = removed.filter(|(id, _)| id.writer == writer.id || !has_total(id.writer));
-        let lost = Vec::from_iter(lost.map(|(_, total)| total.clone()));
-        let total = sum(&now.retract(|id, _| id.writer == writer.id)) - sum(&added) + sum(&lost);
+        let mut own = now.retract(|id, _| id.writer == writer.id);
+        let mut is_kept = false;
+        for (id, total) in self.old.live() {
+            let mut next = id.successor();
+            while writers.is_empty() && now.knows(next) {
+                next = next.successor();
+            }
+            let is_taken = now.knows(next);
+            if self.new.live().any(|it| it.0 == id) {
+                continue;
+            }
+            if id.writer == writer.id && !(added.is_empty() && is_taken) {
+                if added.is_empty() {
+                    now.claim(next, None);
+                }
+                own.push(total.clone());
+                is_kept = true;
+            } else if !is_taken && !writers.contains(&id.writer) {
+                now.claim(next, Some(total.clone()));
+            }
+        }
+        let total = sum(&own) - sum(&added);
         // A total of zero would keep an entry present that the step created.
-        if total != 0 || !lost.is_empty() || (self.old.is_live() && !now.is_live()) {
+        if total != 0 || is_kept || (self.old.is_live() && !now.is_live()) {
             now.state(writer, Fact::Total(total));
         }
     }
