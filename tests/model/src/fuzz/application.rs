@@ -6,7 +6,7 @@ use crdt::laws::{
 };
 use crdt::{
     AddWinsSet, Causal, CausalContext, CausalReplica, Counter, Crdt, Document, Float, Json,
-    Lattice as _, List, ObjectId, OrMap, Register, ReplicaId, Text,
+    Lattice as _, List, ObjectId, OrMap, RecordJson, Register, ReplicaId, Text,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -42,6 +42,7 @@ pub fn application(bytes: &[u8]) {
     };
     script.steps.truncate(MAX_STEPS);
     match kind % 5 {
+        3 if kind >= 128 => check(&script, &damage, RecordJson::to_string),
         0 => check(&script, &damage, Text::to_string),
         1 => check(&script, &damage, List::<Register<u8>>::to_string),
         2 => check(&script, &damage, read_cards),

@@ -218,13 +218,15 @@ impl Edit<'_, RecordJson> {
 
 /// Checks that `value` can be stored `steps` steps from the root.
 fn check_depth(value: &Value, steps: usize) -> Result<(), JsonError> {
-    let extra = usize::from(marked_text(value).is_some());
-    match (MAX_DEPTH + extra)
-        .checked_sub(steps)
-        .map(|it| check(value, it))
-    {
-        None | Some(Err(JsonError::TooDeep { .. })) => Err(JsonError::TooDeep { limit: MAX_DEPTH }),
-        Some(result) => result,
+    if steps > MAX_DEPTH {
+        return Err(JsonError::TooDeep { limit: MAX_DEPTH });
+    }
+    let inner = |value| check_depth(value, steps + 1);
+    match value {
+        _ if marked_text(value).is_some() => Ok(()),
+        Value::Object(entries) => entries.values().try_for_each(inner),
+        Value::Array(items) => items.iter().try_for_each(inner),
+        _ => check(value, 0),
     }
 }
 
@@ -283,7 +285,7 @@ fn matches(held: Held<'_>, value: &Value) -> bool {
             let new = marked_text(value).or(value.as_str());
             new.is_some_and(|new| held.to_value() == new)
         }
-        (Held::Object(object), Value::Object(new)) => {
+        (Held::Object(object), Value::Object(new)) if marked_text(value).is_none() => {
             let is_kept =
                 |(key, it): (&Arc<str>, _)| new.get(&**key).is_some_and(|new| matches(it, new));
             object.iter().count() == new.len() && object.iter().all(is_kept)

@@ -2,6 +2,7 @@
 
 mod board;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use crdt::json::{JsonError, Step, text};
 use crdt::laws::check_document_script;
 use crdt::view::View as _;
@@ -325,4 +326,19 @@ fn ten_thousand_replacements_leave_the_document_as_small() {
     };
     let early = size_after(10);
     assert!(size_after(10_000) < early + 32);
+}
+
+/// A template's ID depends on these bytes too.
+#[test]
+fn encoding_is_pinned() {
+    const BYTES: &str = "\
+        Q1JEVARghwAAAOmhTczVIAnWMhpvd25lckHPTQuupfDDNwCAc2l6ZVEEBAAAAAAAAPi/CHRvZG/x8///\
+        DyESIQQBIfYHAAIXHwIBLAIAAC4iFoIQEqIRwgBDaWQhDiVhoHRpdGxlEBLyARHyAyAAACFPBXQByFBs\
+        YW51cmdlbnQhDw0BAAAAIB8P8hEhDxPiAAAiAV8RYQ8PiTHYeA==";
+    let mut doc = copy(1, &json!({"todo": [card()], "size": -1.5, "owner": null}));
+    doc.change(|it| it.set("/todo", &json!([card(), 7])))
+        .unwrap();
+    assert_eq!(BASE64_STANDARD.encode(doc.save().unwrap()), BYTES);
+    let file = BASE64_STANDARD.decode(BYTES).unwrap();
+    assert_eq!(*Doc::<RecordJson>::open(&file).unwrap(), *doc);
 }
