@@ -31,7 +31,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | a change, and removal of the struct from a map | the struct stays, with only that change |
 ///
 /// ```
-/// use crdt::{AddWinsSet, CausalReplica, Counter, Crdt, ObjectId, OrMap, Register, ReplicaId};
+/// use crdt::{AddWinsSet, Counter, Crdt, Doc, Register};
 ///
 /// #[derive(Crdt)]
 /// struct Card {
@@ -40,16 +40,13 @@ use syn::{DeriveInput, Error, parse_macro_input};
 ///     votes: Counter,
 /// }
 ///
-/// let mut a = CausalReplica::<OrMap<u32, Card>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<OrMap<u32, Card>>::new(ObjectId(1), ReplicaId(2));
-/// let named = a.change(|cards| cards.update(7, |card| card.title().set("Ship it")));
-/// let voted = b.change(|cards| cards.update(7, |card| card.votes().add(1)));
-/// a.join(&voted)?;
-/// b.join(&named)?;
-/// assert_eq!(a.state(), b.state());
-/// let card = a.get(&7).expect("both replicas wrote to the card");
-/// assert_eq!(card.title.get().map(String::as_str), Some("Ship it"));
-/// assert_eq!(card.votes.value(), 1);
+/// let mut a = Doc::<Card>::new()?;
+/// let mut b = Doc::<Card>::open(&a.save()?)?;
+/// a.change(|card| card.title().set("Ship it"));
+/// b.change(|card| card.votes().add(1));
+/// a.merge(&b.save()?)?;
+/// assert_eq!(a.title.get().map(String::as_str), Some("Ship it"));
+/// assert_eq!(a.votes.value(), 1);
 ///
 /// // In a test: checks the lattice, delta and convergence laws.
 /// crdt::laws::check::<Card>()?;

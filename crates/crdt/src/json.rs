@@ -73,26 +73,22 @@ const fn max_depth(is_compact: bool) -> usize {
 /// list update per step of its pointer, plus a comparison of the new value with the old one.
 ///
 /// ```
-/// use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+/// use crdt::{Doc, Json};
 /// use serde_json::json;
 ///
-/// let mut a = CausalReplica::<Json>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<Json>::new(ObjectId(1), ReplicaId(2));
-/// let card = json!({"title": "Tea", "tags": ["hot"]});
-/// b.join(&a.change(|doc| doc.set("", &card).expect("not too deep")))?;
-///
-/// let from_a = a.change(|doc| {
-///     doc.set("/title", &json!("Green tea")).expect("the root is an object");
-///     doc.push("/tags", &json!("green")).expect("the tags are an array");
-/// });
-/// let from_b = b.change(|doc| doc.set("/title", &json!(7)).expect("the root is an object"));
-/// a.join(&from_b)?;
-/// b.join(&from_a)?;
-/// assert_eq!(a.to_value(), json!({"title": 7, "tags": ["hot", "green"]}));
-/// let conflict = &b.conflicts()[0];
+/// let mut a = Doc::<Json>::new()?;
+/// a.change(|card| card.set("", &json!({"title": "Tea", "tags": ["hot"]})))?;
+/// let mut b = Doc::<Json>::open(&a.save()?)?;
+/// a.change(|card| card.set("/title", &json!("Green tea")))?;
+/// a.change(|card| card.push("/tags", &json!("green")))?;
+/// b.change(|card| card.set("/title", &json!(7)))?;
+/// a.merge(&b.save()?)?;
+/// // One title wins. The conflict lists both titles, with the winner first.
+/// let conflict = &a.conflicts()[0];
 /// assert_eq!(conflict.pointer, "/title");
-/// assert_eq!(conflict.values, [json!(7), json!("Green tea")]);
-/// # Ok::<(), crdt::IdentityReused>(())
+/// assert!(conflict.values.contains(&json!(7)) && conflict.values.contains(&json!("Green tea")));
+/// assert_eq!(a.to_value(), json!({"title": conflict.values[0], "tags": ["hot", "green"]}));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **Conversion.** A [`Value`] is stored without loss: `u64`, `i64` and `f64` numbers stay

@@ -4,7 +4,7 @@
 //! serde's traits implements `Merge` already.
 //!
 //! ```
-//! use crdt::{Crdt, Document, Merge, Merged, Text};
+//! use crdt::{Crdt, Doc, Merge, Merged, Text};
 //! use serde::{Deserialize, Serialize};
 //! use std::collections::BTreeSet;
 //!
@@ -27,13 +27,13 @@
 //!     guests: Merged<Guests>,
 //! }
 //!
-//! let mut ada = Document::<Party>::new()?;
-//! let mut ben = Document::<Party>::open(&ada.save()?)?;
+//! let mut ada = Doc::<Party>::new()?;
+//! let mut ben = Doc::<Party>::open(&ada.save()?)?;
 //! ada.change(|party| party.guests().update(|guests| guests.invited.insert(1)))?;
 //! ben.change(|party| party.guests().update(|guests| guests.banned.insert(2)))?;
 //! ada.merge(&ben.save()?)?;
 //! assert!(ada.guests.invited.contains(&1) && ada.guests.banned.contains(&2));
-//! # Ok::<(), crdt::document::DocumentError>(())
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
 mod edit;

@@ -34,7 +34,7 @@ use crate::traits::{Choices, Generate};
 /// | a losing switch, and a `clear` that observed only the winner | the losing variant appears |
 ///
 /// ```
-/// use crdt::{CausalReplica, Crdt, ObjectId, OneOf, Register, ReplicaId, Text};
+/// use crdt::{Crdt, Doc, OneOf, Register, Text};
 ///
 /// #[derive(Crdt)]
 /// enum Block {
@@ -43,15 +43,15 @@ use crate::traits::{Choices, Generate};
 ///     Image { url: Register<String>, caption: Text },
 /// }
 ///
-/// let mut block = CausalReplica::<OneOf<Block>>::new(ObjectId(1), ReplicaId(1));
-/// let _delta = block.change(|block| {
-///     block.set_image();
-///     assert!(block.paragraph().is_none());
-///     if let Some(mut url) = block.image_url() {
-///         url.set("cat.png");
-///     }
-/// });
-/// assert!(matches!(block.get(), Some(Block::Image { caption, .. }) if caption.is_empty()));
+/// let mut a = Doc::<OneOf<Block>>::new()?;
+/// a.change(|block| block.set_image());
+/// let mut b = Doc::<OneOf<Block>>::open(&a.save()?)?;
+/// a.change(|block| block.image_url().expect("the block is an image").set("cat.png"));
+/// b.change(|block| block.set_paragraph());
+/// a.merge(&b.save()?)?;
+/// assert!(matches!(a.get(), Some(Block::Paragraph(text)) if text.is_empty()), "the switch wins");
+/// assert!(a.change(|block| block.image_url().is_none()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// Variants and fields are stored by name, so you can add and reorder them. A program refuses data

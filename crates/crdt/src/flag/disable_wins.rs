@@ -26,19 +26,18 @@ use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
 /// every replica has seen it.
 ///
 /// ```
-/// use crdt::{CausalReplica, DisableWinsFlag, ObjectId, ReplicaId};
+/// use crdt::{DisableWinsFlag, Doc};
 ///
-/// let mut a = CausalReplica::<DisableWinsFlag>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<DisableWinsFlag>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|flag| flag.enable()))?;
-/// let (off, on) = (a.change(|flag| flag.disable()), b.change(|flag| flag.enable()));
-/// a.join(&on)?;
-/// b.join(&off)?;
-/// assert_eq!(a.state(), b.state());
+/// let mut a = Doc::<DisableWinsFlag>::new()?;
+/// a.change(|flag| flag.enable());
+/// let mut b = Doc::<DisableWinsFlag>::open(&a.save()?)?;
+/// a.change(|flag| flag.disable());
+/// b.change(|flag| flag.enable());
+/// a.merge(&b.save()?)?;
 /// assert!(!a.is_enabled(), "the enable had not seen the disable");
-/// b.join(&a.change(|flag| flag.enable()))?;
-/// assert!(b.is_enabled(), "the last enable had seen the disable");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// a.change(|flag| flag.enable());
+/// assert!(a.is_enabled(), "the last enable had seen the disable");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** If you disable very many flags and never purge, the tombstones

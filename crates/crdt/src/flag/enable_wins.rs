@@ -23,17 +23,16 @@ use crate::causal::{Clear, Crdt, DotSet, Edit, forward_store};
 /// that enabled the flag concurrently. A disabled flag stores nothing.
 ///
 /// ```
-/// use crdt::{CausalReplica, EnableWinsFlag, ObjectId, ReplicaId};
+/// use crdt::{Doc, EnableWinsFlag};
 ///
-/// let mut a = CausalReplica::<EnableWinsFlag>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<EnableWinsFlag>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|flag| flag.enable()))?;
-/// let (off, on) = (a.change(|flag| flag.disable()), b.change(|flag| flag.enable()));
-/// a.join(&on)?;
-/// b.join(&off)?;
-/// assert_eq!(a.state(), b.state());
+/// let mut a = Doc::<EnableWinsFlag>::new()?;
+/// a.change(|flag| flag.enable());
+/// let mut b = Doc::<EnableWinsFlag>::open(&a.save()?)?;
+/// a.change(|flag| flag.disable());
+/// b.change(|flag| flag.enable());
+/// a.merge(&b.save()?)?;
 /// assert!(a.is_enabled(), "the disable had not seen the second enable");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** If switching the flag off must take priority over concurrently switching

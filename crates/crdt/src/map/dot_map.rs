@@ -63,22 +63,19 @@ pub type OrMap<K, S> = DotMap<K, S>;
 /// one of them is modified (copy-on-write).
 ///
 /// ```
-/// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
+/// use crdt::{AddWinsSet, Doc, OrMap};
 ///
 /// type Tags = OrMap<String, AddWinsSet<String>>;
-/// let mut a = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(2));
-/// let first = a.change(|photos| photos.update("beach".into(), |tags| tags.add("sun".into())));
-/// b.join(&first)?;
+/// let mut a = Doc::<Tags>::new()?;
+/// a.change(|photos| photos.update("beach".into(), |tags| tags.add("sun".into())));
+/// let mut b = Doc::<Tags>::open(&a.save()?)?;
 /// // A removes the photo while B tags it.
-/// let removed = a.change(|photos| photos.remove("beach"));
-/// let tagged = b.change(|photos| photos.update("beach".into(), |tags| tags.add("sea".into())));
-/// a.join(&tagged)?;
-/// b.join(&removed)?;
-/// assert_eq!(a.state(), b.state());
+/// a.change(|photos| photos.remove("beach"));
+/// b.change(|photos| photos.update("beach".into(), |tags| tags.add("sea".into())));
+/// a.merge(&b.save()?)?;
 /// let tags = a.get("beach").expect("the concurrent tag keeps the photo");
 /// assert!(tags.contains("sea") && !tags.contains("sun"), "only the observed tag was removed");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** If the last write to a key should replace all concurrent writes, use

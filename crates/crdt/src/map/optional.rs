@@ -18,12 +18,17 @@ use crate::traits::{Choices, Generate};
 /// removal stays in the state, hidden, until the value is next created or removed.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, Optional, ReplicaId, Text};
+/// use crdt::{Doc, Optional, Text};
 ///
-/// let mut summary = CausalReplica::<Optional<Text>>::new(ObjectId(1), ReplicaId(1));
-/// assert!(summary.get().is_none());
-/// let _delta = summary.change(|summary| summary.update(|_text| ()));
-/// assert!(summary.get().is_some_and(Text::is_empty));
+/// let mut a = Doc::<Optional<Text>>::new()?;
+/// a.change(|summary| summary.update(|_text| ()));
+/// assert!(a.get().is_some_and(Text::is_empty));
+/// let mut b = Doc::<Optional<Text>>::open(&a.save()?)?;
+/// a.change(|summary| summary.remove());
+/// b.change(|summary| summary.update(|text| text.push_str("Draft")));
+/// a.merge(&b.save()?)?;
+/// assert!(a.get().is_none(), "the remove wins over the concurrent update");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** A [`Register`](crate::Register) can be empty, so an optional plain value

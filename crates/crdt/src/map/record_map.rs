@@ -30,16 +30,16 @@ use crate::traits::{Choices, Generate, Sample};
 /// [`len`](Self::len) and iteration have to skip the tombstones. Access by key takes O(log n) time.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, RecordMap, ReplicaId, Text};
+/// use crdt::{Doc, RecordMap, Text};
 ///
-/// let mut a = CausalReplica::<RecordMap<u32, Text>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<RecordMap<u32, Text>>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|notes| notes.update(7, |note| note.push_str("call Ada"))))?;
-/// let removed = a.change(|notes| notes.remove(&7));
-/// a.join(&b.change(|notes| notes.update(7, |note| note.push_str("!"))))?;
-/// b.join(&removed)?;
-/// assert!(a.is_empty() && b.is_empty());
-/// # Ok::<(), crdt::IdentityReused>(())
+/// let mut a = Doc::<RecordMap<u32, Text>>::new()?;
+/// a.change(|notes| notes.update(7, |note| note.push_str("call Ada")));
+/// let mut b = Doc::<RecordMap<u32, Text>>::open(&a.save()?)?;
+/// a.change(|notes| notes.remove(&7));
+/// b.change(|notes| notes.update(7, |note| note.push_str("!")));
+/// a.merge(&b.save()?)?;
+/// assert!(a.is_empty(), "the remove wins over the concurrent update");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "remove-wins map")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -21,17 +21,17 @@ use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 /// nothing for deleted values.
 ///
 /// ```
-/// use crdt::{CausalReplica, MvCell, ObjectId, ReplicaId};
+/// use crdt::{Doc, MvCell};
 ///
-/// let mut a = CausalReplica::<MvCell<&str>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<MvCell<&str>>::new(ObjectId(1), ReplicaId(2));
-/// let (tea, coffee) = (a.change(|v| v.set("tea")), b.change(|v| v.set("coffee")));
-/// a.join(&coffee)?;
-/// b.join(&tea)?;
-/// assert_eq!(a.values().collect::<Vec<_>>(), [&"tea", &"coffee"]);
-/// b.join(&a.change(|v| v.set("water")))?;
-/// assert_eq!(b.values().collect::<Vec<_>>(), [&"water"], "this write had seen both");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// let mut a = Doc::<MvCell<String>>::new()?;
+/// let mut b = Doc::<MvCell<String>>::open(&a.save()?)?;
+/// a.change(|drink| drink.set("tea".into()));
+/// b.change(|drink| drink.set("coffee".into()));
+/// a.merge(&b.save()?)?;
+/// assert_eq!(a.values().len(), 2, "the cell keeps both concurrent writes");
+/// a.change(|drink| drink.set("water".into()));
+/// assert!(a.values().eq(["water"]), "this write had seen both");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **Not for** readers that cannot handle more than one value. Use [`LwwCell`](crate::LwwCell)

@@ -37,21 +37,21 @@ use crate::traits::{Choices, Generate, Sample};
 /// one write does not allocate. Reads, writes and joins are linear in the concurrent writes.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, OrMap, Register, ReplicaId};
+/// use crdt::{Doc, OrMap, Register};
 ///
 /// type Titles = OrMap<u32, Register<String>>;
-/// let mut a = CausalReplica::<Titles>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<Titles>::new(ObjectId(1), ReplicaId(2));
-/// let tea = a.change(|titles| titles.update(7, |title| title.set("tea")));
-/// let coffee = b.change(|titles| titles.update(7, |title| title.set("coffee")));
-/// a.join(&coffee)?;
-/// b.join(&tea)?;
+/// let mut a = Doc::<Titles>::new()?;
+/// let mut b = Doc::<Titles>::open(&a.save()?)?;
+/// a.change(|titles| titles.update(7, |title| title.set("tea")));
+/// b.change(|titles| titles.update(7, |title| title.set("coffee")));
+/// a.merge(&b.save()?)?;
+/// b.merge(&a.save()?)?;
 /// let title = a.get(&7).expect("both replicas wrote it");
-/// assert_eq!(title.get().map(String::as_str), Some("coffee"));
-/// assert!(title.values().eq(["coffee", "tea"]));
-/// b.join(&a.change(|titles| titles.remove(&7)))?;
-/// assert!(b.is_empty());
-/// # Ok::<(), crdt::IdentityReused>(())
+/// assert_eq!(title.get(), b.get(&7).and_then(Register::get), "both pick the same winner");
+/// assert_eq!(title.values().len(), 2, "the register also keeps the losing write");
+/// a.change(|titles| titles.remove(&7));
+/// assert!(a.is_empty());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** For a value that is not nested in another CRDT, use

@@ -61,22 +61,18 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 /// them. Removing the whole list from its container removes them too.
 ///
 /// ```
-/// use crdt::{CausalReplica, List, ObjectId, ReplicaId, Text};
+/// use crdt::{Doc, List, Text};
 ///
-/// let mut a = CausalReplica::<List<Text>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<List<Text>>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|list| {
-///     list.push(|item| item.push_str("milk"));
-///     list.push(|item| item.push_str("tea"));
-/// }))?;
+/// let mut a = Doc::<List<Text>>::new()?;
+/// a.change(|list| list.push(|item| item.push_str("milk")));
+/// a.change(|list| list.push(|item| item.push_str("tea")));
+/// let mut b = Doc::<List<Text>>::open(&a.save()?)?;
 /// // A moves the tea to the front while B edits it.
-/// let moved = a.change(|list| list.move_item(1, 0));
-/// let edited = b.change(|list| list.update(1, |item| item.insert(0, "green ")));
-/// a.join(&edited)?;
-/// b.join(&moved)?;
-/// assert_eq!(a.state(), b.state());
-/// assert_eq!(a.state().store().to_string(), "[green tea, milk]");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// a.change(|list| list.move_item(1, 0))?;
+/// b.change(|list| list.update(1, |item| item.insert(0, "green ")))??;
+/// a.merge(&b.save()?)?;
+/// assert_eq!(a.to_string(), "[green tea, milk]");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** For records that must stay removed, use a

@@ -23,16 +23,16 @@ use crate::traits::{Choices, Generate};
 /// hidden, until the list is cleared or removed.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, RecordList, ReplicaId, Text};
+/// use crdt::{Doc, RecordList, Text};
 ///
-/// let mut a = CausalReplica::<RecordList<Text>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<RecordList<Text>>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|notes| notes.push(|note| note.push_str("call Ada"))))?;
-/// let removed = a.change(|notes| notes.remove(0));
-/// a.join(&b.change(|notes| notes.update(0, |note| note.push_str("!"))))?;
-/// b.join(&removed)?;
-/// assert!(a.is_empty() && b.is_empty());
-/// # Ok::<(), crdt::IdentityReused>(())
+/// let mut a = Doc::<RecordList<Text>>::new()?;
+/// a.change(|notes| notes.push(|note| note.push_str("call Ada")));
+/// let mut b = Doc::<RecordList<Text>>::open(&a.save()?)?;
+/// a.change(|notes| notes.remove(0))?;
+/// b.change(|notes| notes.update(0, |note| note.push_str("!")))?;
+/// a.merge(&b.save()?)?;
+/// assert!(a.is_empty(), "the remove wins over the concurrent update");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "remove-wins list")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -64,18 +64,16 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// cursors refer to them. Removing the whole text from its map or list removes them too.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
+/// use crdt::{Doc, Text};
 ///
-/// let mut a = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|text| text.push_str("buy tea")))?;
-/// let replaced = a.change(|text| text.splice(0..3, "brew"));
-/// let inserted = b.change(|text| text.insert(4, "green "));
-/// a.join(&inserted)?;
-/// b.join(&replaced)?;
-/// assert_eq!(a.state(), b.state());
-/// assert_eq!(a.state().store().to_string(), "brew green tea");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// let mut a = Doc::<Text>::new()?;
+/// a.change(|text| text.push_str("buy tea"));
+/// let mut b = Doc::<Text>::open(&a.save()?)?;
+/// a.change(|text| text.splice(0..3, "brew"))?;
+/// b.change(|text| text.insert(4, "green "))?;
+/// a.merge(&b.save()?)?;
+/// assert_eq!(a.to_string(), "brew green tea");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** For a string that is replaced as a whole, such as a name or a URL, use a

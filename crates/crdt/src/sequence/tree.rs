@@ -92,21 +92,19 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// removed.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, ReplicaId, Text, Tree};
+/// use crdt::{Doc, Text, Tree};
 ///
-/// let mut a = CausalReplica::<Tree<Text>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<Tree<Text>>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|tree| tree.push(None, |name| name.push_str("home"))))?;
-/// b.join(&a.change(|tree| tree.push(None, |name| name.push_str("work"))))?;
-/// let ids: Vec<_> = a.children(None).collect();
-/// let (home, work) = (ids[0], ids[1]);
+/// let mut a = Doc::<Tree<Text>>::new()?;
+/// let (home, ()) = a.change(|tree| tree.push(None, |name| name.push_str("home")))?;
+/// let (work, ()) = a.change(|tree| tree.push(None, |name| name.push_str("work")))?;
+/// let mut b = Doc::<Tree<Text>>::open(&a.save()?)?;
 /// // Each replica moves one folder into the other. Only one of the moves applies.
-/// let moved = a.change(|tree| tree.move_node(home, Some(work), 0));
-/// a.join(&b.change(|tree| tree.move_node(work, Some(home), 0)))?;
-/// b.join(&moved)?;
-/// assert_eq!(a.state(), b.state());
-/// assert_eq!((b.parent(home), b.parent(work)), (Some(work), None));
-/// # Ok::<(), crdt::IdentityReused>(())
+/// a.change(|tree| tree.move_node(home, Some(work), 0))?;
+/// b.change(|tree| tree.move_node(work, Some(home), 0))?;
+/// a.merge(&b.save()?)?;
+/// let parents = (a.parent(home), a.parent(work));
+/// assert!(parents == (Some(work), None) || parents == (None, Some(home)));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** If items never change their parent, nested

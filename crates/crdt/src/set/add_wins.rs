@@ -47,18 +47,17 @@ use crate::set::lookup::Lookup;
 ///   no space.
 ///
 /// ```
-/// use crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
+/// use crdt::{AddWinsSet, Doc};
 ///
-/// let mut a = CausalReplica::<AddWinsSet<&str>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<AddWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));
-/// b.join(&a.change(|tags| tags.extend(["sun", "sea"])))?;
+/// let mut a = Doc::<AddWinsSet<String>>::new()?;
+/// a.change(|tags| tags.extend(["sun", "sea"].map(String::from)));
+/// let mut b = Doc::<AddWinsSet<String>>::open(&a.save()?)?;
 /// // A clears the set while B adds one of its elements again.
-/// let (cleared, added) = (a.change(|tags| tags.clear()), b.change(|tags| tags.add("sea")));
-/// a.join(&added)?;
-/// b.join(&cleared)?;
-/// assert_eq!(a.state(), b.state());
-/// assert_eq!(a.iter().collect::<Vec<_>>(), [&"sea"], "the clear had not seen the second add");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// a.change(|tags| tags.clear());
+/// b.change(|tags| tags.add("sea".into()));
+/// a.merge(&b.save()?)?;
+/// assert!(a.iter().eq(["sea"]), "the clear had not seen the second add");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** If a remove must win over a concurrent add, use

@@ -37,19 +37,18 @@ use crate::map::dot_map::DotMapIter;
 /// once every replica has seen it.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, RemoveWinsSet, ReplicaId};
+/// use crdt::{Doc, RemoveWinsSet};
 ///
-/// let mut a = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(1));
-/// let mut b = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));
+/// let mut a = Doc::<RemoveWinsSet<String>>::new()?;
+/// let mut b = Doc::<RemoveWinsSet<String>>::open(&a.save()?)?;
 /// // A revokes a permission that Eve does not have yet, while B concurrently grants it.
-/// let (removed, added) = (a.change(|who| who.remove("eve")), b.change(|who| who.add("eve")));
-/// a.join(&added)?;
-/// b.join(&removed)?;
-/// assert_eq!(a.state(), b.state());
+/// a.change(|users| users.remove("eve".into()));
+/// b.change(|users| users.add("eve".into()));
+/// a.merge(&b.save()?)?;
 /// assert!(!a.contains("eve"), "the add had not seen the remove");
-/// let _ = a.change(|who| who.add("eve"));
+/// a.change(|users| users.add("eve".into()));
 /// assert!(a.contains("eve"), "the last add had seen the remove");
-/// # Ok::<(), crdt::IdentityReused>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// **When not to use it.** If you remove very many elements and never purge, the tombstones
