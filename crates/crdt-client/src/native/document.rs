@@ -2,6 +2,7 @@
 
 use crdt::document::cluster::internal::{Bytes, Synced};
 use crdt::document::cluster::{DocumentType, Status, SyncError};
+use crdt::sequence::Unit;
 use crdt::undo::Undo;
 use crdt::view::{Patch, View, ViewError};
 use crdt::{Doc, Document, Edit};
@@ -222,6 +223,18 @@ impl<T: DocumentType + View + Undo> SharedDocument<T> {
         self.input(|it| it.document.amend(change))
     }
 
+    /// Edits the local copy as a new undo step, but only if the closure succeeds, like
+    /// [`Doc::try_change`].
+    ///
+    /// # Errors
+    /// The error of the closure.
+    pub fn try_change<R, E>(
+        &self,
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        self.input(|it| it.document.try_change(change))
+    }
+
     /// Reverts this user's last step, like [`Doc::undo`]. Call [`with_undo`](Self::with_undo)
     /// first, or `change` records no steps.
     pub fn undo(&self) -> bool {
@@ -233,13 +246,31 @@ impl<T: DocumentType + View + Undo> SharedDocument<T> {
         self.input(|it| it.document.redo())
     }
 
+    /// Returns whether there is a step to undo.
+    pub fn can_undo(&self) -> bool {
+        self.slot().with(|it| it.document.can_undo())
+    }
+
+    /// Returns whether there is an undo to revert.
+    pub fn can_redo(&self) -> bool {
+        self.slot().with(|it| it.document.can_redo())
+    }
+
     /// Returns the changes to the view since the previous call, like [`Doc::patches`]. The first
     /// call sets the whole view.
     ///
     /// # Errors
     /// The errors of `Doc::patches`.
     pub fn patches(&self) -> Result<Vec<Patch>, ViewError> {
-        self.slot().with(|it| it.document.patches())
+        self.patches_in(Unit::Char)
+    }
+
+    /// Returns the [`patches`](Self::patches) with positions in `unit`, like [`Doc::patches_in`].
+    ///
+    /// # Errors
+    /// The errors of `Doc::patches`.
+    pub fn patches_in(&self, unit: Unit) -> Result<Vec<Patch>, ViewError> {
+        self.slot().with(|it| it.document.patches_in(unit))
     }
 }
 
