@@ -4,7 +4,13 @@ import globals from "globals";
 import typescript from "typescript-eslint";
 
 const markup = ["innerHTML", "outerHTML", "insertAdjacentHTML", "cssText"];
-const testPage = { app: "readonly", client: "readonly", doc: "readonly", view: "readonly" };
+const testPage = {
+  app: "readonly",
+  client: "readonly",
+  doc: "readonly",
+  view: "readonly",
+  quill: "readonly",
+};
 
 export default defineConfig(
   { ignores: ["dist"] },

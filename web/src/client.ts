@@ -14,7 +14,7 @@ export interface ClientOptions {
   token: Token;
   /** A name for the IndexedDB database, one per user and cluster. Without it, nothing is kept. */
   storage?: string;
-  /** Your own module, in place of the one with `Json` and `RichText`. */
+  /** Your own module, in place of the one with this package's types. */
   wasm?: WasmModule;
 }
 

@@ -13,7 +13,7 @@ import type { SharedDocument } from "./document.js";
 
 const plugins = Facet.define<ViewPlugin<Binding>>();
 
-/** Reverts this user's last step. Use it in place of the command of `@codemirror/commands`. */
+/** Reverts this user's last edit of this text. It replaces the command of `@codemirror/commands`. */
 export const undo: Command = (view) => travel(view, "undo");
 
 /** Reverts the last undo. */

@@ -1,4 +1,4 @@
-import { checkArgument, CrdtError } from "./error.js";
+import { checkArgument, CrdtError, reportLater } from "./error.js";
 import { isRecord } from "./json.js";
 import type { Slot } from "./slot.js";
 import type { Events, HistoryMode, JsonObject, JsonValue, Status } from "./types.js";
@@ -18,6 +18,9 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   readonly #shared: Slot;
   readonly #listeners: Listeners = { change: new Set(), status: new Set(), presence: new Set() };
   readonly #waiters = new Set<() => void>();
+  readonly #subscribers = new Set<() => void>();
+  /** Whether the subscribers have yet to hear of an event. */
+  #hasNews = false;
   #closedStatus?: Status;
 
   /** @internal */
@@ -38,7 +41,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return !this.#shared.users.has(this);
   }
 
-  /** The contents, as frozen plain data. The object stays the same until the next change. */
+  /** The contents, as frozen plain data. A part that has not changed remains the same object. */
   get value(): Value {
     return this.#slot.value as Value;
   }
@@ -98,6 +101,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
       return edits();
     } finally {
       slot.mode = outer;
+      slot.notify();
     }
   }
 
@@ -108,12 +112,12 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Reverts this client's last step. Returns `false` if there is none. */
   undo(): boolean {
-    return this.#slot.travel("undo");
+    return this.travel("undo") !== null;
   }
 
   /** Reverts the last undo. Returns `false` if there is none. */
   redo(): boolean {
-    return this.#slot.travel("redo");
+    return this.travel("redo") !== null;
   }
 
   /** Shows up to 4 KiB of JSON to the other clients. It is never stored. `null` removes it. */
@@ -141,6 +145,18 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     };
     return this.observe(event, defer);
   }
+
+  /**
+   * Calls `listener` when the value, the status or the presence may have changed, and returns a
+   * function that stops the calls. After a local edit, it runs before the edit or its `change`
+   * returns, as a controlled input needs. Pass it unbound to React's `useSyncExternalStore`.
+   */
+  readonly subscribe = (listener: () => void): (() => void) => {
+    checkArgument(typeof listener === "function", "`subscribe` takes a function");
+    const subscriber = () => listener();
+    this.#subscribers.add(subscriber);
+    return () => void this.#subscribers.delete(subscriber);
+  };
 
   /** Waits until the document has caught up with a node. Offline, this waits indefinitely. */
   synced(): Promise<void> {
@@ -182,6 +198,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     this.#closedStatus = Object.freeze({ ...slot.status, online: false, error });
     slot.release();
     for (const listeners of Object.values(this.#listeners)) listeners.clear();
+    this.#subscribers.clear();
     this.settle();
   }
 
@@ -194,6 +211,31 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   /** @internal */
   emit<K extends keyof Events>(event: K, value: Events[K]): void {
     for (const observer of this.#listeners[event]) observer(value);
+    if (!this.#hasNews) queueMicrotask(() => this.notify());
+    this.#hasNews = true;
+  }
+
+  /** @internal */
+  notify(): void {
+    if (!this.#hasNews) return;
+    this.#hasNews = false;
+    for (const subscriber of [...this.#subscribers]) {
+      try {
+        if (this.#subscribers.has(subscriber)) subscriber();
+      } catch (error) {
+        reportLater(error);
+      }
+    }
+  }
+
+  /** @internal Returns the ID of the step. With `pointer`, only the edits of that text count. */
+  travel(direction: "undo" | "redo", pointer?: string): number | null {
+    return this.#slot.travel(direction, pointer);
+  }
+
+  /** @internal The ID of the latest new undo step. */
+  get lastStep(): number {
+    return this.#slot.lastStep;
   }
 
   /** @internal */

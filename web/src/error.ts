@@ -40,3 +40,10 @@ export function withCode<T>(code: ErrorCode, call: () => T): T {
 export function checkArgument(isValid: boolean, message: string): asserts isValid {
   if (!isValid) throw new CrdtError("invalidArgument", message);
 }
+
+/** @internal Reports an error as uncaught, without interrupting the caller. */
+export function reportLater(error: unknown): void {
+  queueMicrotask(() => {
+    throw error;
+  });
+}

@@ -3,14 +3,20 @@ import type { Copy, Database } from "./database.js";
 import { checkArgument, CrdtError, type ErrorCode, withCode } from "./error.js";
 import { decode, encode, encodeArguments } from "./json.js";
 import { Saver } from "./saver.js";
+import { Steps } from "./steps.js";
 import type { Change, Events, HistoryMode, JsonValue, Patch, Status } from "./types.js";
+import { patched, shared } from "./value.js";
 import type { Content, Link } from "./wasm.js";
+
+/** With more patches than this since the last read, the value is read whole. */
+const MAX_UNAPPLIED = 1000;
 
 type SyncStatus = Omit<Status, "error"> & { error: [ErrorCode, string] | null };
 
-/** A handle, as its slot sees it. No method runs the application's code before it returns. */
+/** A handle, as its slot sees it. Only `notify` runs the application's code before it returns. */
 export interface User {
   emit<K extends keyof Events>(event: K, value: Events[K]): void;
+  notify(): void;
   settle(): void;
   close(): void;
 }
@@ -30,8 +36,14 @@ export class Slot {
   /** The mode of the next edit within `SharedDocument.change`. */
   mode?: HistoryMode;
   #value: unknown;
+  /** The patches that `#value` lacks, if they are known. */
+  #unapplied?: Patch[];
+  /** The pointers that each undo step has written. */
+  readonly #steps = new Steps<Set<string>>();
   #viewError: CrdtError | null = null;
   #isPersistent: boolean;
+  /** A user's own struct can have the name of one of this package's types. */
+  readonly #hasRecords: boolean;
   #version = 0;
   #linkVersion: string;
   readonly #seen = { version: 0, revision: -1, others: "[]" };
@@ -44,6 +56,8 @@ export class Slot {
     private readonly connection: Connection,
   ) {
     this.link = content.link();
+    this.#hasRecords =
+      /^(RecordJson|Tree)$/.test(type) && this.call<string[]>("edits").includes("moveItem");
     this.#linkVersion = this.link.version();
     this.#isPersistent = storage.isPersistent;
     this.saver = new Saver(this, storage.database, storage.copy, storage.error);
@@ -51,7 +65,17 @@ export class Slot {
   }
 
   get value(): unknown {
-    return (this.#value ??= this.call("value", [], "incompatible"));
+    if (this.#unapplied?.length === 0) return this.#value;
+    const next = this.#unapplied && patched(this.#value, this.#unapplied);
+    this.#value = next ?? shared(this.#value, this.call("value", [], "incompatible"));
+    // A whole value may include changes whose patches have yet to be published.
+    const isPublished = next === this.#value || this.version === this.#seen.version;
+    this.#unapplied = isPublished ? [] : undefined;
+    return this.#value;
+  }
+
+  get lastStep(): number {
+    return this.call("lastStep");
   }
 
   /** A number that grows whenever the contents have changed since it was last read. */
@@ -67,28 +91,49 @@ export class Slot {
   }
 
   /** Calls a method that may change the document, even if it fails. */
-  write<T>(origin: Change["origin"], method: string, values?: unknown[]): T {
+  write<T>(origin: Change["origin"], method: string, values: unknown[] = []): T {
     try {
       return this.call(method, values);
     } finally {
-      this.#publish(origin);
+      const patches = this.#publish(origin);
+      if (patches.length > 0 && (method === "step" || method === "amend")) {
+        const pointers = this.#steps.get(this.lastStep) ?? new Set();
+        for (const it of patches) if (!/(Item|Node)$/.test(it.action)) pointers.add(it.pointer);
+        // The pointer of an edit can select an item by ID, unlike that of its patch.
+        if (values[0] === null || values[0] === "setText") pointers.add(values[1] as string);
+        this.#steps.set(this.lastStep, pointers);
+      }
       this.touch();
+      this.notify();
     }
   }
 
-  /** Undoes or redoes a step. */
-  travel(direction: "undo" | "redo"): boolean {
+  /** Runs the subscribers, unless a group of edits is in progress. */
+  notify(): void {
+    if (!this.mode) [...this.users].forEach((user) => user.notify());
+  }
+
+  /** Undoes or redoes a step, and returns its ID. With `pointer`, it must have changed that value. */
+  travel(direction: "undo" | "redo", pointer?: string): number | null {
     this.#checkAccess();
-    return this.write("undo", direction);
+    if (pointer === undefined) return this.write("undo", direction);
+    // A step that has replaced an enclosing value hides the earlier edits of this one.
+    const reaches = (written: string) => `${pointer}/`.startsWith(`${written}/`);
+    const steps = [...this.#steps].filter(([, pointers]) => [...pointers].some(reaches));
+    return this.write("undo", direction, [steps.map(([id]) => id)]);
   }
 
   /** Runs a named edit, or a splice. */
-  edit(name: string | null, values: unknown[]): void {
+  edit(name: string | null, values: unknown[]): unknown {
     this.#checkAccess();
-    // No edit of `Json` has an optional argument, so `undefined` would be written as null.
-    checkArgument(this.type !== "Json" || !values.includes(undefined), "an argument is undefined");
-    this.write("local", this.mode ?? "step", [name, ...values]);
+    // In the edits of this package's JSON types, `undefined` would be written as null.
+    const isStrict = this.type === "Json" || this.#hasRecords;
+    const required = name === "addNode" || name === "moveNode" ? values.slice(0, 2) : values;
+    const missing = isStrict ? required.indexOf(undefined) : -1;
+    checkArgument(missing < 0, `argument ${missing + 1} of \`${name ?? "splice"}\` is undefined`);
+    const result = this.write("local", this.mode ?? "step", [name, ...values]);
     if (this.mode === "step") this.mode = "amend";
+    return result ?? undefined;
   }
 
   setPresence(value: unknown): void {
@@ -141,23 +186,25 @@ export class Slot {
     throw new CrdtError("readOnly", `the token allows only reading the document "${this.name}"`);
   }
 
-  #publish(origin: Change["origin"]): void {
+  /** Emits the events that are due, and returns the new patches. */
+  #publish(origin: Change["origin"]): Patch[] {
     this.#seen.revision = this.link.revision();
-    if (this.#seen.version !== this.version) this.#publishChange(origin);
+    const patches = this.#seen.version === this.version ? [] : this.#publishChange(origin);
     const [status, others] = [this.#readStatus(), this.link.others()];
     if (describe(status) !== describe(this.status)) this.#emit("status", (this.status = status));
     if (others !== this.#seen.others) this.#emit("presence", (this.others = parseOthers(others)));
     this.#seen.others = others;
     for (const user of this.users) user.settle();
+    return patches;
   }
 
-  #publishChange(origin: Change["origin"]): void {
+  #publishChange(origin: Change["origin"]): Patch[] {
     this.#seen.version = this.version;
     if (origin !== "remote") this.editedVersion = this.#seen.version;
     let patches: Patch[] = [];
     try {
       const found = this.call<Patch[]>("patches", [], "incompatible");
-      if (found.length === 0 && !this.#viewError) return;
+      if (found.length === 0 && !this.#viewError) return [];
       // After an error, the patches repeat changes that a listener may have read as text.
       const read = () => this.call<JsonValue>("value", [], "incompatible");
       patches = this.#viewError ? [{ action: "set", pointer: "", value: read() }] : found;
@@ -166,8 +213,11 @@ export class Slot {
       if (!(error instanceof CrdtError)) throw error;
       this.#viewError = error;
     }
-    this.#value = undefined;
+    const count = (this.#unapplied?.length ?? 0) + patches.length;
+    if (this.#viewError || count > MAX_UNAPPLIED) this.#unapplied = undefined;
+    this.#unapplied?.push(...patches);
     this.#emit("change", { origin, patches });
+    return patches;
   }
 
   #readStatus(): Status {

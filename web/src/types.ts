@@ -38,6 +38,43 @@ export interface JsonEdits {
   move(array: string, from: number, to: number): void;
 }
 
+/**
+ * The edits of `recordJson`. Each takes a JSON Pointer, and changes nothing if it throws. In an
+ * array, the token `id=x` selects the object whose field `id` is `x`.
+ */
+export interface RecordEdits {
+  /** Replaces a value, and drops the concurrent edits in it. Its parent must exist. */
+  set(pointer: string, value: unknown): void;
+  /** Writes a string in which concurrent edits merge. Only the differing characters change. */
+  setText(pointer: string, text: string): void;
+  remove(pointer: string): void;
+  insert(array: string, index: number, value: unknown): void;
+  push(array: string, value: unknown): void;
+  moveItem(item: string, to: number): void;
+}
+
+/** The edits of `tree`. A pointer into a node starts with `/nodes/ID/value`. */
+export interface TreeEdits extends RecordEdits {
+  /** Adds an object as a child of `parent`, by default as the last. Returns the new node's ID. */
+  addNode(parent: string | null, value: object, index?: number): string;
+  /** Moves a node with its subtree, by default to the end. Concurrent edits follow it. */
+  moveNode(id: string, parent: string | null, index?: number): void;
+  /** Removes a node with its subtree, even the nodes that others move out of it concurrently. */
+  removeNode(id: string): void;
+}
+
+export interface TreeNode<Value> {
+  readonly parent: string | null;
+  readonly children: readonly string[];
+  readonly value: Value;
+}
+
+/** The value of a `tree`. */
+export interface TreeValue<Value> {
+  readonly roots: readonly string[];
+  readonly nodes: Readonly<Record<string, TreeNode<Value>>>;
+}
+
 /** An operation of a Quill delta. */
 export interface DeltaOp {
   insert?: string | Record<string, unknown>;
@@ -58,6 +95,18 @@ export const Json = documentType<JsonValue, JsonEdits>("Json");
 
 /** Rust's `crdt::RichText`. It reads as a Quill delta, and its text has the pointer `""`. */
 export const RichText = documentType<{ ops: DeltaOp[] }, RichTextEdits>("RichText");
+
+/**
+ * Rust's `crdt::RecordJson`: an object in which a removal wins. A new document reads as `{}`, so
+ * give it the fields of `Value` with `fillTemplate`. Nothing checks `Value` at run time.
+ */
+export const recordJson = <Value = JsonObject>() => documentType<Value, RecordEdits>("RecordJson");
+
+/** Rust's `crdt::Tree<RecordJson>`: objects of the type `Value` that can move between parents. */
+export const tree = <Value = JsonObject>() => documentType<TreeValue<Value>, TreeEdits>("Tree");
+
+/** Marks a string as editable text, in a value or template for `recordJson` or `tree`. */
+export const text = (string: string) => ({ $text: string });
 
 /** The place of a node in a tree. */
 export type Place = { parent: string | null; index: number };

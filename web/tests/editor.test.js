@@ -51,6 +51,37 @@ for (const [prefix, pointer] of [
   });
 }
 
+test("undo restores the selections that a deletion had", async () => {
+  const [a] = await editors();
+  await a.evaluate(() => {
+    doc.fillTemplate("one two three");
+  });
+  await show([a], "one two three");
+  const ranges = [
+    { anchor: 0, head: 3 },
+    { anchor: 13, head: 8 },
+  ];
+  await a.evaluate((ranges) => {
+    view.dispatch({ selection: view.state.selection.constructor.fromJSON({ ranges, main: 1 }) });
+  }, ranges);
+  await a.keyboard.press("Backspace");
+  await show([a], " two ");
+  await a.keyboard.press("ControlOrMeta+z");
+  await show([a], "one two three");
+  await gives(a, () => view.state.selection.toJSON(), { ranges, main: 1 });
+});
+
+test("Ctrl+Z in an editor leaves the edits of other fields", async () => {
+  const [a] = await editors(newName("lists"), "/body");
+  await a.keyboard.type("x");
+  await a.evaluate(() => doc.edit.set("/stars", 4));
+  await a.keyboard.press("ControlOrMeta+z");
+  await a.keyboard.press("ControlOrMeta+z");
+  await until(a, () => [view.state.doc.toString(), doc.value.stars], ["", 4]);
+  await a.keyboard.press("ControlOrMeta+Shift+Z");
+  await until(a, () => doc.value, { body: "x", stars: 4 });
+});
+
 test("a composition survives a remote edit of its line, and is one undo step", async () => {
   const [a, b] = await editors();
   await a.keyboard.type("tea");

@@ -1,4 +1,4 @@
-// The packed tarball in a scratch project, whose program is the first example of the README.
+// The packed tarball in a scratch project, whose programs are the examples of the README.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -14,19 +14,50 @@ import { cluster, eventually, newPage, port, rustDevice, scratch, test } from ".
 const root = join(scratch, "project");
 const run = async (program, ...args) =>
   (await promisify(execFile)(program, args, { cwd: root })).stdout;
-const install = (what) => run("npm", "install", "--prefer-offline", "--no-audit", what);
+const install = (...what) => run("npm", "install", "--prefer-offline", "--no-audit", ...what);
 const address = { host: "127.0.0.1", port, strictPort: true };
 const config = { root, configFile: false, logLevel: "error", server: address, preview: address };
 
-const example = /```ts\n(.*?)```/s.exec(readFileSync(join(web, "README.md"), "utf8"))[1];
-const program = example.replace(/ws:[^"]*/, cluster.urls[0]).replace("secret", "writer");
+const readme = readFileSync(join(web, "README.md"), "utf8");
+const example = (language) =>
+  RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, "s")
+    .exec(readme)[1]
+    .replace(/ws:[^"]*/, cluster.urls[0]);
+const html = (id, script) =>
+  `<link rel="icon" href="data:,"><div id="${id}"></div><script type="module" src="${script}"></script>`;
 const files = {
   "package.json": '{"type": "module"}',
-  "index.html": '<link rel="icon" href="data:,"><script type="module" src="main.ts"></script>',
-  "main.ts": `${program}
+  "index.html": html("editor", "main.ts"),
+  "board.html": html("root", "board.tsx"),
+  "tsconfig.json": JSON.stringify({
+    compilerOptions: { strict: true, jsx: "react-jsx", module: "preserve", target: "es2022" },
+  }),
+  "board.tsx": example("tsx"),
+  "controlled.html": html("root", "controlled.tsx"),
+  "controlled.tsx": `
+    import { Client, recordJson, text } from "crdt-client";
+    import { useSyncExternalStore } from "react";
+    import { createRoot } from "react-dom/client";
+    const client = await Client.open({ urls: ["${cluster.urls[0]}"], token: "writer" });
+    const card = await client.document(recordJson<{ title: string }>(), "records/card");
+    card.fillTemplate({ title: text("Plan") });
+    function Title() {
+      const { title } = useSyncExternalStore(card.subscribe, () => card.value);
+      return <input value={title} onChange={(e) => card.edit.setText("/title", e.target.value)} />;
+    }
+    createRoot(document.getElementById("root")!).render(<Title />);`,
+  "main.ts": `${example("ts")}
     document.title = "stored";
     // @ts-expect-error An index is a number.
-    export const wrong = () => list.edit.move("/items", "0", 1);`,
+    export const wrong = () => list.edit.moveItem("/items/0", "1");
+    // @ts-expect-error An item has no such field.
+    export const missing = () => list.value.items[0].title;`,
+  "code.ts": `
+    import { EditorView } from "codemirror";
+    import { Client, Json } from "crdt-client";
+    import { sharedText } from "crdt-client/codemirror";
+    const client = await Client.open({ urls: [], token: "" });
+    new EditorView({ extensions: sharedText(await client.document(Json, "lists/a"), "/body") });`,
   "worker.js": `
     import { Client, Json } from "crdt-client";
     async function store() {
@@ -52,12 +83,12 @@ const files = {
 mkdirSync(root);
 for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
 await install(join(target, "web/crdt-client.tgz"));
-await install("codemirror@6");
+await install("codemirror@6", "quill@2", "react@19", "react-dom@19", "@types/react-dom@19");
 
 async function checkPage(word) {
   const page = await newPage();
   await eventually(() => page.title(), "stored");
-  await page.locator(".cm-content").pressSequentially(word);
+  await page.locator(".ql-editor").pressSequentially(word);
   const rust = rustDevice("notes/today");
   await eventually(async () => JSON.stringify(await rust.append("")).includes(word), true);
 }
@@ -72,9 +103,39 @@ test("under Node.js, the package needs no browser global, and lets the process e
   assert.equal(await run("node", "--eval", binding), "sharedText\n");
 });
 
-test("the example and the declarations pass a strict type check", async () => {
-  const options = ["--noEmit", "--strict", "--module", "nodenext", "--target", "es2022"];
-  assert.equal(await run(join(web, "node_modules/.bin/tsc"), ...options, "main.ts"), "");
+test("the examples and the declarations pass a strict type check", async () => {
+  const tsc = (...options) => run(join(web, "node_modules/.bin/tsc"), "--noEmit", ...options);
+  assert.equal(await tsc(), "");
+  assert.equal(await tsc("--strict", "--module", "nodenext", "--target", "es2022", "code.ts"), "");
+});
+
+test("the React board keeps the caret while typing, moves a card, and undoes", async (context) => {
+  const server = await createServer({ ...config, optimizeDeps: { entries: ["*.html"] } });
+  context.after(() => server.close());
+  await server.listen();
+  const [a, b] = [await newPage({ path: "/board.html" }), await newPage({ path: "/board.html" })];
+  const column = (page, index) => page.locator("section").nth(index).locator("input");
+  await a.getByText("Add").first().click();
+  await column(a, 0).press("Home");
+  await a.keyboard.type("My ");
+  assert.equal(await column(a, 0).inputValue(), "My Plan");
+  await eventually(() => column(b, 0).inputValue(), "My Plan");
+  await column(b, 0).press("End");
+  await Promise.all([
+    a.keyboard.type("own ", { delay: 50 }),
+    b.keyboard.type("1234", { delay: 50 }),
+  ]);
+  await eventually(() => column(a, 0).inputValue(), "My own Plan1234");
+  await a.keyboard.press("ControlOrMeta+z");
+  await b.getByText("Move").click();
+  await eventually(() => column(a, 1).inputValue(), "My ownPlan1234");
+  await b.getByText("Undo").click();
+  await eventually(() => column(a, 0).inputValue(), "My ownPlan1234");
+
+  const page = await newPage({ path: "/controlled.html" });
+  await page.locator("input").press("Home");
+  await page.keyboard.type("My ");
+  assert.equal(await page.locator("input").inputValue(), "My Plan");
 });
 
 test("the example syncs in Vite's development server, without plug-ins", async (context) => {

@@ -58,7 +58,7 @@ export function test(title, body) {
 export const newName = (prefix = "notes") => `${prefix}/${(names += 1)}`;
 
 /** Opens the site on a new device, or in another tab beside the page `beside`. */
-export async function newPage({ beside, prepare } = {}) {
+export async function newPage({ beside, prepare, path = "" } = {}) {
   const page = await (beside?.context() ?? (await browser.newContext())).newPage();
   page.setDefaultTimeout(TIMEOUT_MS);
   page.on("pageerror", (error) => errors.push(error.stack));
@@ -67,7 +67,7 @@ export async function newPage({ beside, prepare } = {}) {
     if (isError) errors.push(message.text());
   });
   if (prepare) await page.addInitScript(prepare);
-  await page.goto(origin);
+  await page.goto(origin + path);
   return page;
 }
 

@@ -49,8 +49,8 @@ pub use tokio_rustls::rustls;
 ///
 /// JavaScript reads the type's [view](crdt::view), and calls `card.edit.rate(4)`.
 ///
-/// - `texts` is optional. It names the `Text`, `RichText` and `Json` fields that get `splice`,
-///   cursors and editors. Write `header.title` for a field of a nested struct.
+/// - `texts` is optional. It names the `Text`, `RichText`, `Json` and `RecordJson` fields that get
+///   `splice`, cursors and editors. Write `header.title` for a field of a nested struct.
 /// - An edit gets an [`Edit`](crdt::Edit), and then arguments that implement `Deserialize`. It can
 ///   use `?` on any error that implements `Display`. An error does not undo the changes that the
 ///   edit has already made, so validate the arguments before you change anything. An edit must not
@@ -58,8 +58,9 @@ pub use tokio_rustls::rustls;
 ///
 /// If the struct is in another module, import its derived trait too, here `CardEdit`.
 ///
-/// Call the macro once for each type. `export_document!(Json)` and `export_document!(RichText)` add
-/// the package's own types to your module. `web/README.md` has the build commands.
+/// Call the macro once for each type. `export_document!(Json)` adds one of the package's own types
+/// to your module; the others are `RichText`, `RecordJson` and `Tree`. `web/README.md` has the
+/// build commands.
 #[cfg(feature = "web")]
 #[macro_export]
 macro_rules! export_document {
@@ -92,6 +93,12 @@ macro_rules! export_document {
             );
         };
     };
+    (RecordJson) => {
+        $crate::export_document!(@open RecordJson $crate::web::RECORD_JSON);
+    };
+    (Tree) => {
+        $crate::export_document!(@open Tree $crate::web::TREE);
+    };
     ($type:ident { texts: [$($($field:ident).+),* $(,)?] $(, $($edits:tt)*)? }) => {
         $crate::export_document!(@type $type [$([$($field)+])*] $($($edits)*)?);
     };
@@ -102,31 +109,34 @@ macro_rules! export_document {
         $(#[doc = $doc:literal])*
         fn $edit:ident($target:ident $(, $argument:ident: $kind:ty)* $(,)?) $body:block
     )*) => {
+        $crate::export_document!(@open $type $crate::web::Exports::<$type> {
+            texts: &[$((
+                &[$(stringify!($field)),*],
+                |it, pointer| $crate::web::Texts::text_at(&(*it)$(.$field)*, pointer),
+                |it, at, range, text| {
+                    $crate::web::Texts::splice(&mut (*it)$(.$field())*, at, range, text)
+                },
+            )),*],
+            edits: &[$((stringify!($edit), |$target, arguments| {
+                $(let $argument: $kind = arguments.take(stringify!($argument))?;)*
+                arguments.finish()?;
+                $body;
+                Ok(())
+            })),*],
+        });
+    };
+    (@open $name:ident $exports:expr) => {
         const _: () = {
             use $crate::web::wasm_bindgen as __bindgen;
 
-            #[__bindgen::prelude::wasm_bindgen(wasm_bindgen = __bindgen, js_name = $type)]
+            #[__bindgen::prelude::wasm_bindgen(wasm_bindgen = __bindgen, js_name = $name)]
             pub fn __open(
                 name: &str,
                 random: u64,
                 chunks: &[u8],
                 marks: u8,
             ) -> ::core::result::Result<$crate::web::Content, $crate::web::Failure> {
-                let exports = $crate::web::Exports::<$type> {
-                    texts: &[$((
-                        &[$(stringify!($field)),*],
-                        |it, pointer| $crate::web::Texts::text_at(&(*it)$(.$field)*, pointer),
-                        |it, at, range, text| {
-                            $crate::web::Texts::splice(&mut (*it)$(.$field())*, at, range, text)
-                        },
-                    )),*],
-                    edits: &[$((stringify!($edit), |$target, arguments| {
-                        $(let $argument: $kind = arguments.take(stringify!($argument))?;)*
-                        arguments.finish()?;
-                        $body;
-                        Ok(())
-                    })),*],
-                };
+                let exports = $exports;
                 exports.open(name, random, chunks, marks)
             }
         };

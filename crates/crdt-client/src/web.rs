@@ -11,9 +11,11 @@
 mod content;
 mod device;
 mod marks;
+mod records;
 mod texts;
 
 pub use content::{Arguments, Content, Exports};
+pub use records::{RECORD_JSON, TREE};
 pub use texts::Texts;
 pub use {serde_json, wasm_bindgen};
 

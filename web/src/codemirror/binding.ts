@@ -1,9 +1,19 @@
-import { Annotation, ChangeSet, type ChangeSpec, type Text, Transaction } from "@codemirror/state";
+import {
+  Annotation,
+  ChangeSet,
+  type ChangeSpec,
+  EditorSelection,
+  type Text,
+  Transaction,
+} from "@codemirror/state";
 import { type EditorView, logException, type ViewUpdate } from "@codemirror/view";
+import { difference } from "../difference.js";
 import type { SharedDocument } from "../document.js";
 import { wellFormed } from "../json.js";
+import { type Ends, shareSelection, toCursors, toPositions } from "../selections.js";
+import { Steps } from "../steps.js";
 import type { Change, HistoryMode } from "../types.js";
-import { shareSelection, showCursors } from "./cursors.js";
+import { showCursors } from "./cursors.js";
 
 /** A longer pause in typing starts a new undo step. */
 const GROUP_MS = 500;
@@ -29,6 +39,8 @@ export class Binding {
   #hasShared = false;
   /** The last edit, while the next one can continue its undo step. */
   #last?: { time: number; kind?: string };
+  /** The selection before each undo step. */
+  readonly #selections = new Steps<{ ranges: Ends<string>[]; mainIndex: number }>();
   readonly #subscriptions: (() => void)[];
 
   constructor(
@@ -71,17 +83,27 @@ export class Binding {
     setTimeout(() => this.#schedule(), COMPOSITION_END_MS);
   }
 
-  /** Undoes or redoes a step, and moves the cursor to it. */
+  /** Undoes or redoes a step of this text, and moves the selection to it. */
   travel(direction: "undo" | "redo"): void {
-    if (this.document.closed) return;
+    const { document, pointer } = this;
+    if (document.closed) return;
     this.#flush();
-    this.document[direction]();
-    let anchor: number | undefined;
-    this.#pending.iterChangedRanges((_from, _to, _start, end) => (anchor = end));
-    this.#flush(anchor);
+    const step = document.travel(direction, pointer);
+    if (step === null || document.closed) return;
+    const before = direction === "undo" ? this.#selections.get(step) : undefined;
+    const restored = before?.ranges.flatMap((it) => toPositions(document, pointer, it) ?? []);
+    const ranges = (restored ?? []).map((it) => EditorSelection.range(it.anchor, it.head));
+    if (ranges.length === 0) {
+      this.#pending.iterChangedRanges((...ends) => ranges.push(EditorSelection.cursor(ends[3])));
+    }
+    const mainIndex = Math.min(before?.mainIndex ?? Infinity, ranges.length - 1);
+    this.#flush(ranges.length > 0 ? EditorSelection.create(ranges, mainIndex) : undefined);
   }
 
   #write(transaction: Transaction): void {
+    const mode = this.#mode(transaction);
+    const { ranges, mainIndex } = transaction.startState.selection;
+    const cursors = mode === "step" ? ranges.flatMap((it) => this.#cursors(it) ?? []) : [];
     const typed = widen(transaction.changes, this.#shown);
     const changes = typed.map(this.#pending, true);
     this.#pending = this.#pending.map(typed);
@@ -92,15 +114,30 @@ export class Binding {
       isExact &&= text === inserted.toString();
       this.document.splice(this.pointer, start, start + to - from, text);
     };
-    this.#isWriting = true;
+    // The document's subscribers run after `write`, and their edits must be collected.
+    const write = () => {
+      const previous = this.document.lastStep;
+      this.#isWriting = true;
+      try {
+        changes.iterChanges(splice);
+      } finally {
+        this.#isWriting = false;
+      }
+      const step = this.document.lastStep;
+      if (step !== previous) this.#selections.set(step, { ranges: cursors, mainIndex });
+    };
     try {
-      this.document.change(() => changes.iterChanges(splice), this.#mode(transaction));
+      this.document.change(write, mode);
     } catch (error) {
       isExact = false;
       logException(transaction.state, error, "the document refused an edit");
     }
-    this.#isWriting = false;
     if (!isExact) this.#repair();
+  }
+
+  #cursors({ anchor, head }: Ends): Ends<string> | undefined {
+    const ends = { anchor: this.#pending.mapPos(anchor), head: this.#pending.mapPos(head) };
+    return toCursors(this.document, this.pointer, ends);
   }
 
   #mode(transaction: Transaction): HistoryMode {
@@ -118,7 +155,8 @@ export class Binding {
     if (this.#isWriting) return;
     if (origin !== "remote") this.#last = undefined;
     this.#schedule();
-    if (patches.length === 0) return this.#repair();
+    // Patches spell a pointer otherwise if it selects an item by ID, or has the raw ID of a node.
+    if (patches.length === 0 || /[=~]/.test(this.pointer)) return this.#repair();
     // A change to a container can put another text at the pointer.
     const relevant = patches.filter((it) => `${this.pointer}/`.startsWith(`${it.pointer}/`));
     for (const patch of relevant) {
@@ -136,12 +174,13 @@ export class Binding {
   }
 
   #compare(shown = this.#shown): ChangeSet {
+    let text = "";
     try {
-      return difference(shown.toString(), this.document.text(this.pointer));
+      text = this.document.text(this.pointer);
     } catch {
       // The document is closed, or another kind of value has replaced the text.
-      return difference(shown.toString(), "");
     }
+    return ChangeSet.of(difference(shown.toString(), text), shown.length, "\n");
   }
 
   #schedule(): void {
@@ -153,7 +192,7 @@ export class Binding {
     });
   }
 
-  #flush(anchor?: number): void {
+  #flush(selection?: EditorSelection): void {
     const { view, document, pointer } = this;
     const changes = this.#pending;
     const line = view.state.doc.lineAt(view.state.selection.main.head);
@@ -163,9 +202,9 @@ export class Binding {
     view.dispatch({
       changes,
       effects: view.compositionStarted ? [] : showCursors(document, pointer),
-      annotations: [fromDocument.of(true), Transaction.remote.of(anchor === undefined)],
+      annotations: [fromDocument.of(true), Transaction.remote.of(!selection)],
       filter: false,
-      ...(anchor !== undefined && { selection: { anchor }, scrollIntoView: true }),
+      ...(selection && { selection, scrollIntoView: true }),
     });
     if (view.hasFocus && this.#pending.empty) {
       shareSelection(document, pointer, view.state.selection.main);
@@ -186,17 +225,4 @@ function widen(changes: ChangeSet, old: Text): ChangeSet {
     widened.push(isValid ? { from: start, to: end, insert } : { from, to, insert: inserted });
   });
   return ChangeSet.of(widened, old.length, "\n");
-}
-
-/** Returns one replacement that turns `old` into `text`, and splits no surrogate pair. */
-function difference(old: string, text: string): ChangeSet {
-  const isInsidePair = (position: number) => (text.codePointAt(position - 1) ?? 0) > 0xffff;
-  const shorter = Math.min(old.length, text.length);
-  let [from, kept] = [0, 0];
-  while (from < shorter && old[from] === text[from]) from += 1;
-  if (isInsidePair(from)) from -= 1;
-  while (from + kept < shorter && old.at(-1 - kept) === text.at(-1 - kept)) kept += 1;
-  if (isInsidePair(text.length - kept)) kept -= 1;
-  const change = { from, to: old.length - kept, insert: text.slice(from, text.length - kept) };
-  return ChangeSet.of(change, old.length, "\n");
 }

@@ -1,13 +1,9 @@
-// Selections in the presence. All values from other clients are untrusted.
+// Shows the selections of the others.
 
-import { type SelectionRange, StateEffect, StateField } from "@codemirror/state";
+import { StateEffect, StateField } from "@codemirror/state";
 import { Decoration, type DecorationSet, EditorView, WidgetType } from "@codemirror/view";
 import type { SharedDocument } from "../document.js";
-import { CrdtError } from "../error.js";
-import { isRecord } from "../json.js";
-
-const DEFAULT_COLOR = "#64748b";
-const MAX_NAME_LENGTH = 40;
+import { otherSelections } from "../selections.js";
 
 const replace = StateEffect.define<DecorationSet>();
 
@@ -47,14 +43,7 @@ export const remoteCursors = [field, theme];
 /** Returns the effect that shows the selections of the others in the document's current text. */
 export function showCursors(document: SharedDocument, pointer: string): StateEffect<DecorationSet> {
   const ranges = [];
-  for (const other of document.presence.values()) {
-    if (!isRecord(other) || !isRecord(other.selection)) continue;
-    if (other.selection.pointer !== pointer) continue;
-    const anchor = document.resolve(pointer, other.selection.anchor);
-    const head = document.resolve(pointer, other.selection.head);
-    if (anchor === null || head === null) continue;
-    const name = typeof other.name === "string" ? other.name.slice(0, MAX_NAME_LENGTH) : "";
-    const color = isColor(other.color) ? other.color : DEFAULT_COLOR;
+  for (const { anchor, head, name, color } of otherSelections(document, pointer)) {
     ranges.push(Decoration.widget({ widget: new Caret(name, color), side: -1 }).range(head));
     if (anchor === head) continue;
     const attributes = { class: "cm-remoteSelection", style: `background-color: ${color}30` };
@@ -62,20 +51,6 @@ export function showCursors(document: SharedDocument, pointer: string): StateEff
     ranges.push(mark.range(Math.min(anchor, head), Math.max(anchor, head)));
   }
   return replace.of(Decoration.set(ranges, true));
-}
-
-export function shareSelection(document: SharedDocument, pointer: string, range: SelectionRange) {
-  try {
-    const [anchor, head] = [range.anchor, range.head].map((it) => document.cursor(pointer, it));
-    document.updatePresence({ selection: { pointer, anchor, head } });
-  } catch (error) {
-    // The text is gone, the selection splits a character, or the presence is full.
-    if (!(error instanceof CrdtError)) throw error;
-  }
-}
-
-function isColor(value: unknown): value is string {
-  return typeof value === "string" && /^#[0-9a-f]{6}$/i.test(value);
 }
 
 class Caret extends WidgetType {

@@ -7,8 +7,18 @@ import * as cards from "card-wasm";
 import { basicSetup, EditorView } from "codemirror";
 import * as crdt from "crdt-client";
 import { sharedText } from "crdt-client/codemirror";
+import { bindQuill } from "crdt-client/quill";
+import Quill from "quill";
+import "quill/dist/quill.core.css";
+import { playHistory } from "./histories.js";
 
-const TYPES = { notes: crdt.RichText, lists: crdt.Json, cards: crdt.documentType("Card") };
+const TYPES = {
+  notes: crdt.RichText,
+  lists: crdt.Json,
+  records: crdt.recordJson(),
+  boards: crdt.tree(),
+  cards: crdt.documentType("Card"),
+};
 
 export const app = {
   ...crdt,
@@ -16,6 +26,7 @@ export const app = {
   commands,
   Decoration,
   EditorView,
+  playHistory,
 
   /** Sets `client`, and opens `doc`. */
   async start(name, { offline, ...options }) {
@@ -39,6 +50,13 @@ export const app = {
     const extensions = [basicSetup, extension, sharedText(doc, pointer)];
     window.view = new EditorView({ parent: document.body, extensions });
     view.focus();
+  },
+
+  /** Sets `quill`. */
+  bindQuill(options) {
+    window.quill = new Quill(document.body.appendChild(document.createElement("div")), options);
+    app.unbind = bindQuill(quill, doc);
+    quill.focus();
   },
 
   /** Returns the code of the call's error. */

@@ -2,3 +2,5 @@
 
 crdt_client::export_document!(Json);
 crdt_client::export_document!(RichText);
+crdt_client::export_document!(RecordJson);
+crdt_client::export_document!(Tree);

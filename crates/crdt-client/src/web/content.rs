@@ -32,7 +32,11 @@ pub struct Exports<T: 'static> {
 }
 
 /// The remaining arguments of a call from JavaScript.
-pub struct Arguments(std::vec::IntoIter<Value>);
+pub struct Arguments {
+    rest: std::vec::IntoIter<Value>,
+    /// What an edit returns.
+    pub(super) result: Value,
+}
 
 /// A document of any exported type.
 #[wasm_bindgen(js_name = CrdtContent)]
@@ -114,13 +118,19 @@ impl<T: DocumentType + View + Undo> Exports<T> {
 impl Arguments {
     /// Deserialises the next argument, or `null` if none is left. Error messages call it `name`.
     pub fn take<A: DeserializeOwned>(&mut self, name: &str) -> Result<A, Failure> {
-        let value = serde_json::from_value(self.0.next().unwrap_or_default());
+        let value = serde_json::from_value(self.rest.next().unwrap_or_default());
         Ok(value.map_err(|error| format!("the argument `{name}` is invalid: {error}"))?)
     }
 
     /// Returns an error if JavaScript passed more arguments than the edit function has read.
     pub fn finish(&mut self) -> Edited {
-        (self.0.next()).map_or(Ok(()), |_| Err("the edit has too many arguments".into()))
+        (self.rest.next()).map_or(Ok(()), |_| Err("the edit has too many arguments".into()))
+    }
+
+    pub(super) fn take_last<A: DeserializeOwned>(&mut self, name: &str) -> Result<A, Failure> {
+        let last = self.take(name)?;
+        self.finish()?;
+        Ok(last)
     }
 
     fn position(&mut self, name: &str, text: &Text) -> Result<usize, Failure> {
@@ -139,7 +149,10 @@ impl Content {
         let Value::Array(arguments) = arguments.parse()? else {
             return Err("the arguments must be an array".into());
         };
-        let arguments = &mut Arguments(arguments.into_iter());
+        let arguments = &mut Arguments {
+            rest: arguments.into_iter(),
+            result: Value::Null,
+        };
         Ok(self.0.call(method, arguments)?.to_string())
     }
 
@@ -164,14 +177,20 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
     fn call(&mut self, method: &str, arguments: &mut Arguments) -> Result<Value, Failure> {
         let document = &mut self.synced.borrow_mut().document;
         // One type for all three uses keeps the module small.
-        let edit: &mut dyn FnMut(&mut Edit<'_, T>) -> Edited =
-            &mut |edit| self.exports.edit(edit, arguments);
+        let edit: &mut dyn FnMut(&mut Edit<'_, T>) -> Result<Value, Failure> = &mut |edit| {
+            self.exports.edit(edit, arguments)?;
+            Ok(arguments.result.take())
+        };
         Ok(match method {
-            "step" => document.change(edit).map(Value::from)?,
-            "amend" => document.amend(edit).map(Value::from)?,
-            "skip" => document.document_mut().change(edit).map(Value::from)?,
-            "undo" => document.undo().into(),
-            "redo" => document.redo().into(),
+            "step" => document.change(edit)?,
+            "amend" => document.amend(edit)?,
+            "skip" => document.document_mut().change(edit)?,
+            "lastStep" => document.__last_step().into(),
+            "undo" | "redo" => {
+                let steps: Value = arguments.take("steps")?;
+                let chooses = |id: u32| steps.as_array().is_none_or(|it| it.contains(&id.into()));
+                document.__travel(method == "redo", &chooses).into()
+            }
             "canUndo" => document.can_undo().into(),
             "canRedo" => document.can_redo().into(),
             "edits" => self.exports.edits.iter().map(|it| it.0).collect(),
