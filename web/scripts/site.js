@@ -10,7 +10,8 @@ export async function serve({ root, outDir, port, urls, alias }) {
     logLevel: "error",
     define: { NODE_URLS: JSON.stringify(urls) },
     resolve: { alias },
-    build: { outDir, emptyOutDir: true, minify: false },
+    // A service worker controls only the pages in its own directory.
+    build: { outDir, assetsDir: "", emptyOutDir: true, minify: false },
     preview: { host: "127.0.0.1", port, strictPort: true },
   };
   await build(config);

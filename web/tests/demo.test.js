@@ -6,11 +6,16 @@ await serveSite("demo");
 
 const SAVED = "Saved on the cluster";
 const indicates = (page, label) => eventually(() => page.textContent("#status"), label);
-const textOf = async (page) => (await page.locator(".cm-line").allTextContents()).join("\n");
-const plain = ({ ops }) => ops.map((it) => it.insert).join("");
+const textOf = async (page) => (await page.locator(".ql-editor > *").allTextContents()).join("\n");
+const plain = ({ ops }) =>
+  ops
+    .map((it) => it.insert)
+    .join("")
+    .replace(/\n$/, "");
 
 async function type(page, text) {
-  await page.locator(".cm-content").press("ControlOrMeta+End");
+  await page.locator(".ql-editor").waitFor();
+  await page.locator(".ql-editor").press("ControlOrMeta+End");
   await page.keyboard.type(text);
 }
 
@@ -26,8 +31,60 @@ test("names, titles and notes with markup stay text", async () => {
   await b.getByRole("link", { name: markup }).click();
   await eventually(() => textOf(b), markup);
   assert.equal(await b.textContent("#people li"), markup);
-  assert.equal(await b.getAttribute(".cm-remoteCursor", "data-name"), markup);
+  assert.equal(await b.textContent(".ql-remote-cursor"), markup);
   assert.equal(await b.locator("#x").count(), 0);
+});
+
+test("a title that two devices edit has both edits, also after a reload without a network", async () => {
+  const [a, b] = [await newPage(), await newPage()];
+  await a.click("#new");
+  await eventually(() => a.inputValue("#title"), "");
+  await a.fill("#title", "Plan");
+  await type(a, "tea");
+  await b.getByRole("link", { name: "Plan" }).click();
+  await eventually(() => textOf(b), "tea");
+  await a.evaluate(() => navigator.serviceWorker.ready.then(() => {}));
+  await a.context().setOffline(true);
+  await a.fill("#title", "Plan B");
+  await b.fill("#title", "Our Plan");
+  await indicates(a, "Offline, kept on this device");
+  await a.reload();
+  await eventually(() => textOf(a), "tea");
+  await a.context().setOffline(false);
+  for (const page of [a, b]) await eventually(() => page.inputValue("#title"), "Our Plan B");
+});
+
+test("a deleted note leaves every list, and its user can restore it", async () => {
+  const [a, b] = [await newPage(), await newPage()];
+  const isListed = (page, count) =>
+    eventually(() => page.getByRole("link", { name: "Old", exact: true }).count(), count);
+  await a.click("#new");
+  await eventually(() => a.inputValue("#title"), "");
+  await a.fill("#title", "Old");
+  await isListed(b, 1);
+  await a.click("#delete");
+  await isListed(b, 0);
+  await a.click("#restore");
+  await isListed(b, 1);
+});
+
+test("a card moves with the title that another user types meanwhile", async () => {
+  const [a, b] = [await newPage(), await newPage()];
+  const titles = (page) =>
+    page
+      .locator("section")
+      .evaluateAll((all) => all.map((it) => it.querySelector("input")?.value ?? ""));
+  for (const page of [a, b]) await page.getByRole("link", { name: "Board" }).click();
+  await a.getByText("Add a card").first().click();
+  await a.keyboard.type("Plan");
+  await eventually(() => titles(b), ["Plan", "", ""]);
+  await b.getByLabel("Move right").click();
+  await eventually(() => titles(a), ["", "Plan", ""]);
+  await a.keyboard.type(" B");
+  await b.locator("#board li label").dragTo(b.locator("section").last());
+  await eventually(() => titles(b), ["", "", "Plan B"]);
+  await b.keyboard.press("ControlOrMeta+z");
+  await eventually(() => titles(a), ["", "Plan B", ""]);
 });
 
 test("without a quorum, the indicator does not say saved until the nodes return", async () => {
@@ -70,7 +127,7 @@ test("a note that does not open shows its error in place of the editor", async (
   });
   await indicates(page, "Not syncing");
   assert.notEqual(await page.textContent("#problem"), "");
-  assert.equal(await page.locator(".cm-content").count(), 0);
+  assert.ok(await page.isHidden(".ql-editor"));
   await page.goBack();
   await indicates(page, SAVED);
 });
