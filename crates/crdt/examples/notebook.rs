@@ -10,9 +10,10 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::Path;
 
 use crdt::sequence::Unit;
+use crdt::view::View as _;
 use crdt::{Crdt, Doc, Register, RichText, Tree, Value};
 use serde_json::json;
 
@@ -32,68 +33,45 @@ struct Note {
     status: Register<Status>,
 }
 
-struct App {
-    notes: Doc<Tree<Note>>,
-    /// What the editor shows. Only patches change it.
-    buffer: serde_json::Value,
-    path: PathBuf,
-}
+type Notes = Doc<Tree<Note>>;
 
-impl App {
-    fn new(notes: Doc<Tree<Note>>, path: PathBuf) -> Result<Self> {
-        let mut app = Self {
-            notes,
-            buffer: serde_json::Value::Null,
-            path,
-        };
-        app.refresh()?;
-        Ok(app)
+/// Brings what the editor shows, and the file, up to date. Call this after each change.
+fn refresh(notes: &mut Notes, buffer: &mut serde_json::Value, path: &Path) -> Result {
+    for patch in notes.patches_in(Unit::Utf16)? {
+        patch.apply(buffer)?;
     }
-
-    /// Brings the buffer and the file up to date. Call this after each local or remote change.
-    fn refresh(&mut self) -> Result {
-        for patch in self.notes.patches_in(Unit::Utf16)? {
-            patch.apply(&mut self.buffer)?;
+    let len = fs::metadata(path).map_or(0, |file| file.len());
+    let read = || Ok(fs::read(path)?);
+    notes.autosave(len, read, |chunk| {
+        let write = |mut to: File| to.write_all(&chunk.bytes).and_then(|()| to.sync_data());
+        if !chunk.is_whole {
+            return Ok(write(File::options().append(true).open(path)?)?);
         }
-        let path = &self.path;
-        let len = fs::metadata(path).map_or(0, |file| file.len());
-        let read = || -> Result<Vec<u8>> { Ok(fs::read(path)?) };
-        self.notes.autosave(len, read, |chunk| {
-            let write = |mut to: File| to.write_all(&chunk.bytes).and_then(|()| to.sync_data());
-            if chunk.is_whole {
-                let temporary = path.with_extension("new");
-                write(File::create(&temporary)?)?;
-                fs::rename(temporary, path)?; // on Unix, then fsync the directory
-            } else {
-                write(File::options().append(true).open(path)?)?;
-            }
-            Ok(())
-        })
-    }
+        write(File::create(path.with_extension("new"))?)?;
+        Ok(fs::rename(path.with_extension("new"), path)?) // on Unix, then fsync the directory
+    })
 }
 
 fn main() -> Result {
-    let mut notes = Doc::<Tree<Note>>::new()?;
-    let setup = notes.document_mut(); // its changes are not undo steps
+    let mut ada = Notes::new()?;
+    let setup = ada.document_mut(); // its changes are not undo steps
     let (home, ()) = setup.change(|tree| tree.push(None, |it| it.title().set("Home")))?;
     let (trash, ()) = setup.change(|tree| tree.push(None, |it| it.title().set("Trash")))?;
     let (list, ()) = setup.change(|tree| tree.push(Some(home), |it| it.body().set("buy ")))?;
-    let path = std::env::temp_dir().join(format!("{}.notes", notes.id()));
-    let mut ada = App::new(notes, path.clone())?;
+    let path = std::env::temp_dir().join(format!("{}.notes", ada.id()));
+    let mut buffer = serde_json::Value::Null;
 
     // Ada types a word, which is one undo step.
     for key in ["t", "e", "a"] {
-        ada.notes
-            .amend(|tree| tree.update(list, |note| note.body().push_str(key)))?;
-        ada.refresh()?;
+        ada.amend(|tree| tree.update(list, |note| note.body().push_str(key)))?;
+        refresh(&mut ada, &mut buffer, &path)?;
         println!("typed {key}: {} bytes saved", fs::metadata(&path)?.len());
     }
 
     // She deletes the folder while Ben edits the note in it. Unlike a removal, a move to the trash
     // would also keep a note that Ben moves out of the folder.
-    let mut ben = Doc::<Tree<Note>>::open(&fs::read(&path)?)?;
-    ada.notes
-        .change(|tree| tree.move_node(home, Some(trash), 0))?;
+    let mut ben = Notes::open(&fs::read(&path)?)?;
+    ada.change(|tree| tree.move_node(home, Some(trash), 0))?;
     ben.change(|tree| {
         tree.update(list, |note| {
             let reason = "the shop is closed".into();
@@ -101,20 +79,20 @@ fn main() -> Result {
             note.body().format(0..3, "bold", true)
         })
     })??;
-    ada.notes.merge(&ben.save()?)?;
+    ada.merge(&ben.save()?)?;
 
     // She undoes both of her steps. Ben's edits stay.
-    while ada.notes.undo() {
-        ada.refresh()?;
+    while ada.undo() {
+        refresh(&mut ada, &mut buffer, &path)?;
     }
-    let note = &ada.buffer["nodes"][list.to_string()]["value"];
+    let note = &buffer["nodes"][list.to_string()]["value"];
     println!("the editor shows {note}");
     let ops = json!([{"insert": "buy", "attributes": {"bold": true}}, {"insert": " "}]);
     assert_eq!(note["body"]["ops"], ops);
     assert_eq!(note["status"]["Blocked"]["reason"], "the shop is closed");
-    assert_eq!(ada.notes.parent(home), None);
+    assert_eq!(ada.parent(home), None);
 
-    let restarted = App::new(Doc::open(&fs::read(&path)?)?, path.clone())?;
-    assert_eq!(restarted.buffer, ada.buffer);
+    let reopened = Notes::open(&fs::read(&path)?)?;
+    assert_eq!(reopened.to_json()?, buffer);
     Ok(fs::remove_file(path)?)
 }
