@@ -27,9 +27,11 @@ impl Undo for RichText {
             |mark: &&Mark| covered_by(mark, self).all(|it| !is_visible(old, it));
         let typed = BTreeSet::from_iter(added.iter().filter(covers_only_new_text).cloned());
         // Another user may be typing into the step's plain text, and rely on its removal of a format.
-        added.retain(|mark| {
-            !(mark.style.ends_a_format() && !mark.is_clock() && typed.contains(mark))
-        });
+        let stays = |mark: &Mark| {
+            let is_new = typed.contains(mark) && mark.range(old).is_none();
+            is_new && mark.style.ends_a_format() && !mark.is_clock()
+        };
+        added.retain(|mark| !stays(mark));
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let (mut covered, latest) = (Vec::new(), edit.latest_time());
             for mark in edit.marks().values().map(Box::as_ref) {

@@ -191,3 +191,14 @@ fn notes_in_a_tree_have_only_the_formats_that_their_writers_gave() {
         }
     }
 }
+
+#[test]
+fn undo_of_a_step_that_unbolds_and_deletes_a_word_restores_it_in_bold() {
+    let [a, _] = copies(json!([{"insert": "tea", "attributes": {"bold": true}}, {"insert": "!"}]));
+    let mut a = crdt::Doc::from(a);
+    a.change(|it| it.unformat(..3, "bold").map(|()| it.remove(..3)))
+        .unwrap()
+        .unwrap();
+    a.undo();
+    assert_eq!(show(&a), "<bold:tea>!");
+}
