@@ -25,8 +25,8 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// [read context](crate::CausalReplica::change_seen) observes only the increments that the read
 /// saw. It is concurrent with all later increments, including those of its own replica.
 ///
-/// An increment can count twice after an undo of a reset or removal: if its writer has concurrently
-/// changed the counter again, or undone a reset too while the other user undid twice.
+/// An increment can count twice after an undo of a reset or removal, if its writer has concurrently
+/// incremented again. Undos and redos of concurrent resets can also double or drop a total.
 ///
 /// # Which counter
 ///
