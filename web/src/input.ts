@@ -1,6 +1,7 @@
 import { difference } from "./difference.js";
 import type { SharedDocument } from "./document.js";
 import { wellFormed } from "./json.js";
+import { type Ends, toCursors, toPositions } from "./selections.js";
 
 type Field = HTMLInputElement | HTMLTextAreaElement;
 
@@ -13,10 +14,7 @@ const lastEdits = new WeakMap<Field, { step: number; caret: number; kind: string
  * Ctrl+Z in the field reverts only the edits of this text.
  */
 export function bindInput(field: Field, document: SharedDocument, pointer: string): () => void {
-  const show = (mode: SelectionMode = "preserve") => {
-    const { from, to, insert } = difference(field.value, displayed(field, document, pointer));
-    if (from < to || insert) field.setRangeText(insert, from, to, mode);
-  };
+  const mirror = new Mirror(field, document, pointer);
   let isTravelling = false;
   const travel = (event: Event, direction: "undo" | "redo") => {
     event.preventDefault();
@@ -38,7 +36,7 @@ export function bindInput(field: Field, document: SharedDocument, pointer: strin
       write(field, document, pointer, event as InputEvent);
     } finally {
       // This reverts a refused edit. A subscriber may have bound the field to another text.
-      if (!listening.signal.aborted) show();
+      if (!listening.signal.aborted) mirror.show();
     }
   });
   listen("keydown", (event) => {
@@ -50,12 +48,49 @@ export function bindInput(field: Field, document: SharedDocument, pointer: strin
     else if (event.inputType === "historyRedo") travel(event, "redo");
     else if (document.status.readOnly) event.preventDefault();
   });
-  const stop = document.observe("change", () => show(isTravelling ? "end" : "preserve"));
-  show();
+  const stop = document.observe("change", () => mirror.show(isTravelling));
+  listen("selectionchange", () => mirror.noteSelection());
+  mirror.show();
   return () => {
     listening.abort();
     stop();
   };
+}
+
+/** Shows a text in a field, and keeps the selection between the same characters. */
+class Mirror {
+  #selection?: { positions: Ends; cursors?: Ends<string> };
+
+  constructor(
+    private readonly field: Field,
+    private readonly document: SharedDocument,
+    private readonly pointer: string,
+  ) {}
+
+  noteSelection(): void {
+    const { field, document, pointer } = this;
+    const positions = { anchor: field.selectionStart ?? 0, head: field.selectionEnd ?? 0 };
+    this.#selection = { positions, cursors: toCursors(document, pointer, positions) };
+  }
+
+  /** With `follows`, the caret goes to the end of the change. */
+  show(follows = false): void {
+    const { field, document, pointer } = this;
+    const { from, to, insert } = difference(field.value, displayed(field, document, pointer));
+    if (from < to || insert) {
+      const { positions, cursors } = this.#selection ?? {};
+      const isNoted =
+        positions?.anchor === field.selectionStart && positions.head === field.selectionEnd;
+      const isCaret = field.selectionStart === field.selectionEnd;
+      const ends = isNoted && cursors && !follows && toPositions(document, pointer, cursors);
+      const direction = field.selectionDirection ?? undefined;
+      field.setRangeText(insert, from, to, follows ? "end" : "preserve");
+      if (ends) field.setSelectionRange(ends.anchor, ends.head, direction);
+      // A caret inside the change would select it.
+      else if (isCaret) field.selectionStart = field.selectionEnd;
+    }
+    this.noteSelection();
+  }
 }
 
 /** Returns the text without the line ends that the field would drop, but with the same positions. */

@@ -193,3 +193,18 @@ test("an editor follows the text of a node, whose ID can be escaped or not", asy
   });
   await until(page, () => view.state.doc.toString(), "Plan B");
 });
+
+test("the caret of an input stays in place through a change on both sides of it", async () => {
+  const page = await open(newName("records"));
+  await page.evaluate(() => {
+    doc.edit.setText("/title", "hello");
+    app.bindInput(document.body.appendChild(document.createElement("input")), doc, "/title");
+  });
+  await page.locator("input").press("End");
+  await page.keyboard.type(" world");
+  await page.keyboard.press("ControlOrMeta+ArrowLeft");
+  await page.keyboard.type("big");
+  await page.evaluate(() => doc.edit.setText("/title", "Xhello bigworldY"));
+  await page.keyboard.type(" ");
+  await gives(page, () => doc.value.title, "Xhello big worldY");
+});
