@@ -50,8 +50,13 @@ fn first_seeds_of_every_store_pass_and_form_batches() {
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn many_seeds_of_every_store_pass_and_take_its_paths() {
     for system in System::ALL {
-        // A gossip seed has many more nodes, and takes as long as eight others.
-        let end = if system == System::Gossip { 20 } else { 150 };
+        let end = match system {
+            // A gossip seed has many more nodes, and takes as long as eight others.
+            System::Gossip => 20,
+            // Few of its seeds roll a disk back during a request.
+            System::Causal => 250,
+            _ => 150,
+        };
         let mut missing = run_seeds(system, 0..end).missing(system);
         missing.retain(|path| !TOO_RARE.contains(path));
         assert!(missing.is_empty(), "{system:?} has not reached {missing:?}");
