@@ -1,10 +1,12 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|store|server|counts|sync|plots`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|ageing|store|server|counts|sync|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
     allow(dead_code, reason = "the other commands need it")
 )]
 
+#[cfg(feature = "ageing")]
+mod ageing;
 #[cfg(any(feature = "documents", feature = "peers"))]
 mod alloc;
 #[cfg(feature = "peers")]
@@ -40,8 +42,11 @@ Runs the data types or the store beside the crates of others, in this process; o
 
 usage: cargo bench-peers types|store|server|counts|sync [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
+       cargo bench-peers ageing [--quick] [--json] [--only <part of a row's name>] [--out <folder>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
 
+`ageing` measures documents with a long history beside yrs and loro. If a row of the note runs, it
+writes ageing.svg and updates points.csv.
 `plots` measures the servers and writes latency.svg, keys.svg, nodes.svg and points.csv. It needs
 redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
 `counts` runs three nodes under valgrind and reports their work per request. It keeps the profiles
@@ -51,7 +56,8 @@ crates/bench/target. `server`, `counts` and `plots` build replicad unless REPLIC
 
   --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and
             friendsforever, each as <name>.json.gz, from https://github.com/josephg/editing-traces
-  --quick   fewer repetitions, nothing of 1,000,000 elements, no automerge on long traces
+  --quick   fewer repetitions, nothing of 1,000,000 elements, no automerge on long traces;
+            for `ageing`, a tenth of the sessions, pastes, formatted words, nodes and moves
   --json    one object per row, and a last one with the number of rows
   --only    the rows or plots whose name has this part
   --out     the folder for the plots; the default is docs/benchmarks in the repository
@@ -94,8 +100,8 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         }
         return Ok(plots(&options, out));
     }
-    if out.is_some() {
-        return Err("only `plots` takes --out".into());
+    if out.is_some() && command.as_deref() != Some("ageing") {
+        return Err("only `ageing` and `plots` take --out".into());
     }
     let mut report = Report::new(options);
     match (command.as_deref(), traces) {
@@ -107,13 +113,20 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
             )?;
             json::rows(&mut report);
         }
-        (Some("types" | "store" | "server" | "counts" | "sync"), Some(_)) => {
+        (Some("types" | "ageing" | "store" | "server" | "counts" | "sync"), Some(_)) => {
             return Err("only `text` takes --traces".into());
         }
         (Some("types"), None) => {
             #[cfg(feature = "peers")]
             rows::types(&mut report);
             persistent::rows(&mut report);
+        }
+        #[cfg(feature = "ageing")]
+        (Some("ageing"), None) => {
+            if let Err(error) = ageing::rows(&mut report, &plot_directory(out)) {
+                eprintln!("{error}");
+                return Ok(ExitCode::FAILURE);
+            }
         }
         #[cfg(feature = "peers")]
         (Some("store"), None) => store::rows(&mut report),
@@ -133,10 +146,14 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+fn plot_directory(out: Option<PathBuf>) -> PathBuf {
+    let default = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/benchmarks");
+    out.unwrap_or_else(|| default.into())
+}
+
 /// Runs the command `plots`. Its failures are reported without the usage text.
 fn plots(options: &Options, out: Option<PathBuf>) -> ExitCode {
-    let default = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/benchmarks");
-    match server::plots::write(options, &out.unwrap_or_else(|| default.into())) {
+    match server::plots::write(options, &plot_directory(out)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");

@@ -9,24 +9,30 @@ mod points;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use self::points::{Point, Recorder};
+pub use self::points::Point;
+use self::points::Recorder;
 use super::systems::{self, System};
 use crate::Fallible;
 use crate::report::Options;
 
 const POINTS_FILE: &str = "points.csv";
-const PLOTS: [Plot; 3] = [latency::PLOT, cost::KEYS_PLOT, cost::NODES_PLOT];
+const PLOTS: [(Plot, Measure); 3] = [
+    (latency::PLOT, latency::measure),
+    (cost::KEYS_PLOT, cost::against_keys),
+    (cost::NODES_PLOT, cost::against_nodes),
+];
+
+type Measure = fn(&Run, &mut Recorder) -> Result<(), String>;
 
 /// One SVG file.
-struct Plot {
+pub struct Plot {
     /// The file name without its extension.
-    name: &'static str,
-    title: &'static str,
+    pub name: &'static str,
+    pub title: &'static str,
     /// The conditions of the measurement, shown below the title.
-    conditions: &'static str,
-    is_x_logarithmic: bool,
-    is_y_logarithmic: bool,
-    measure: fn(&Run, &mut Recorder) -> Result<(), String>,
+    pub conditions: &'static str,
+    pub is_x_logarithmic: bool,
+    pub is_y_logarithmic: bool,
 }
 
 /// The settings that all measurements share.
@@ -59,24 +65,23 @@ impl Run {
 /// If `options` select no plot, `directory` is unusable, or any plot fails.
 pub fn write(options: &Options, directory: &Path) -> Fallible<()> {
     let only = options.only.as_deref().unwrap_or_default();
-    let selected: Vec<&Plot> = PLOTS
+    let selected: Vec<_> = PLOTS
         .iter()
-        .filter(|plot| plot.file().contains(only))
+        .filter(|(plot, _)| plot.file().contains(only))
         .collect();
     if selected.is_empty() {
-        let files = PLOTS.map(|plot| plot.file()).join(", ");
+        let files = PLOTS.map(|(plot, _)| plot.file()).join(", ");
         return Err(format!("--only {only:?} matches none of {files}").into());
     }
-    let failure = |error| format!("cannot use {}: {error}", directory.display());
-    std::fs::create_dir_all(directory).map_err(failure)?;
-    let mut all = points::read(&directory.join(POINTS_FILE))?;
+    // An unusable directory must fail before the measurements.
+    stored_points(directory)?;
     let run = Run {
         program: systems::program()?,
         quick: options.quick,
     };
     let mut failed = Vec::new();
-    for plot in selected {
-        if let Err(error) = plot.update(&run, directory, &mut all) {
+    for (plot, measure) in selected {
+        if let Err(error) = plot.update(*measure, &run, directory) {
             eprintln!("{} failed: {error}", plot.file());
             failed.push(plot.file());
         }
@@ -92,17 +97,33 @@ impl Plot {
         format!("{}.svg", self.name)
     }
 
-    /// Measures this plot, replaces its points in `all`, and writes both files.
-    fn update(&self, run: &Run, directory: &Path, all: &mut Vec<Point>) -> Fallible<()> {
+    fn update(&self, measure: Measure, run: &Run, directory: &Path) -> Fallible<()> {
         let mut recorder = Recorder::new(self.name);
-        (self.measure)(run, &mut recorder)?;
-        points::replace(all, self.name, recorder.points());
-        points::write(&directory.join(POINTS_FILE), all)?;
-        let file = directory.join(self.file());
-        std::fs::write(&file, draw::svg(self, recorder.points(), run.quick)?)?;
+        measure(run, &mut recorder)?;
+        let file = self.save(recorder.points(), directory, run.quick)?;
         println!("wrote {}", file.display());
         Ok(())
     }
+
+    /// Replaces this plot's points in the CSV file, writes the SVG file, and returns its path.
+    ///
+    /// # Errors
+    /// If `directory` is unusable, or a point does not fit the scale of its axis.
+    pub fn save(&self, measured: &[Point], directory: &Path, quick: bool) -> Fallible<PathBuf> {
+        let mut all = stored_points(directory)?;
+        points::replace(&mut all, self.name, measured);
+        points::write(&directory.join(POINTS_FILE), &all)?;
+        let file = directory.join(self.file());
+        std::fs::write(&file, draw::svg(self, measured, quick)?)?;
+        Ok(file)
+    }
+}
+
+/// Creates `directory` if it is missing, and returns the points of all plots in it.
+fn stored_points(directory: &Path) -> Result<Vec<Point>, String> {
+    let failure = |error| format!("cannot use {}: {error}", directory.display());
+    std::fs::create_dir_all(directory).map_err(failure)?;
+    points::read(&directory.join(POINTS_FILE))
 }
 
 /// Turns a peer that did not start into an error, because a plot must not lack a series.

@@ -15,7 +15,6 @@ pub(super) const KEYS_PLOT: Plot = Plot {
                  pipelined. Memory is the growth over an empty process. Both axes are logarithmic.",
     is_x_logarithmic: true,
     is_y_logarithmic: true,
-    measure: against_keys,
 };
 
 pub(super) const NODES_PLOT: Plot = Plot {
@@ -25,7 +24,6 @@ pub(super) const NODES_PLOT: Plot = Plot {
                  with 16 pipelined, spread over all nodes. From five nodes on, 20 partitions per node.",
     is_x_logarithmic: false,
     is_y_logarithmic: false,
-    measure: against_nodes,
 };
 
 const NODES: [usize; 5] = [1, 3, 5, 7, 9];
@@ -58,7 +56,7 @@ impl Cost {
     }
 }
 
-fn against_keys(run: &Run, recorder: &mut Recorder) -> Result<(), String> {
+pub(super) fn against_keys(run: &Run, recorder: &mut Recorder) -> Result<(), String> {
     use Cost::{BytesPerKey, Get, Set};
     // The systems run one after the other, because each takes gigabytes at the largest size.
     let mut add = |name, costs: &[Cost], system: Result<System, String>| {
@@ -102,7 +100,7 @@ fn grow(
     Ok(())
 }
 
-fn against_nodes(run: &Run, recorder: &mut Recorder) -> Result<(), String> {
+pub(super) fn against_nodes(run: &Run, recorder: &mut Recorder) -> Result<(), String> {
     NODES.into_iter().try_for_each(|nodes| {
         cluster(run, recorder, nodes).map_err(|error| format!("{nodes} nodes: {error}"))
     })

@@ -33,11 +33,7 @@ pub fn svg(plot: &Plot, points: &[Point], quick: bool) -> Fallible<String> {
         let image = SVGBackend::with_string(&mut text, IMAGE_PIXELS).into_drawing_area();
         image.fill(&WHITE)?;
         let (header, body) = image.split_vertically(HEADER_PIXELS);
-        let note = if quick {
-            " (quick run with few keys)"
-        } else {
-            ""
-        };
+        let note = if quick { " (quick run)" } else { "" };
         header.draw_text(
             &format!("{}{note}", plot.title),
             &(FONT, 24).into(),
@@ -108,10 +104,11 @@ fn panel(
     Ok(())
 }
 
-/// Returns the series of a plot with their colours. The series of `replicad` are first, in blue.
+/// Returns the series of a plot with their colours. Our series are first, in blue.
 fn coloured_series(points: &[Point]) -> Vec<(&str, RGBColor)> {
     let names = distinct(points, |point| &point.series).into_iter();
-    let (ours, peers): (Vec<_>, Vec<_>) = names.partition(|name| name.starts_with("replicad"));
+    let is_ours = |name: &&str| name.starts_with("replicad") || *name == "crdt";
+    let (ours, peers): (Vec<_>, Vec<_>) = names.partition(is_ours);
     let ours = ours.into_iter().zip(OUR_COLOURS.into_iter().cycle());
     let peers = peers.into_iter().zip(PEER_COLOURS.into_iter().cycle());
     ours.chain(peers).collect()

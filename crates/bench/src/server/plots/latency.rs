@@ -15,7 +15,6 @@ pub(super) const PLOT: Plot = Plot {
                  connections. replicad and etcd have three nodes. Both axes are logarithmic.",
     is_x_logarithmic: true,
     is_y_logarithmic: true,
-    measure,
 };
 
 const CONNECTIONS: [usize; 5] = [1, 4, 16, 64, 256];
@@ -28,7 +27,7 @@ const fn panel(title: &'static str) -> Panel {
     }
 }
 
-fn measure(run: &Run, recorder: &mut Recorder) -> Result<(), String> {
+pub(super) fn measure(run: &Run, recorder: &mut Recorder) -> Result<(), String> {
     let requests = |work| Load {
         keys: run.keys(),
         warm_up: run.duration() / 5,

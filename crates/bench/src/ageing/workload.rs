@@ -1,0 +1,64 @@
+//! The kinds of documents, and their edits in each library.
+
+pub mod cards;
+pub mod keys;
+pub mod note;
+pub mod outline;
+
+use crdt::{Edit, Shape, undo::Undo, view::View};
+use loro::LoroDoc;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+use yrs::{DeepObservable, RootRef, Transaction, TransactionMut};
+
+use crate::Fallible;
+
+/// The name of the root container in yrs and loro.
+pub const ROOT: &str = "root";
+
+/// One kind of document in all three libraries. Each open document has its own value of this type.
+///
+/// Only the workloads with a [`Script`] have views.
+pub trait Workload: Default {
+    type Edit;
+    type Ours: View + Undo + Shape + Serialize + DeserializeOwned;
+    type Yrs: RootRef + DeepObservable;
+
+    fn edit_ours(&mut self, ours: &mut Edit<'_, Self::Ours>, edit: &Self::Edit) -> Fallible<()>;
+
+    fn edit_yrs(root: &Self::Yrs, txn: &mut TransactionMut, edit: &Self::Edit) -> Fallible<()>;
+
+    fn edit_loro(&mut self, doc: &LoroDoc, edit: &Self::Edit) -> Fallible<()>;
+
+    fn view_ours(_ours: &Self::Ours) -> Fallible<Value> {
+        Ok(Value::Null)
+    }
+
+    fn view_yrs(_root: &Self::Yrs, _txn: &Transaction) -> Value {
+        Value::Null
+    }
+
+    fn view_loro(_doc: &LoroDoc) -> Fallible<Value> {
+        Ok(Value::Null)
+    }
+}
+
+/// An endless, seeded series of edits that keeps a document at a steady size.
+pub trait Script: Clone {
+    type Edit;
+
+    /// Returns the edits that fill an empty document with `view`.
+    fn fill(view: &Value) -> Vec<Self::Edit>;
+
+    /// Returns the part of `view` on which all libraries must agree.
+    fn comparable(view: &Value) -> Value {
+        view.clone()
+    }
+
+    fn next_edit(&mut self) -> Self::Edit;
+
+    /// Returns the next edit of the kind that is timed.
+    fn next_timed_edit(&mut self) -> Self::Edit {
+        self.next_edit()
+    }
+}
