@@ -18,6 +18,9 @@ pub(super) const INDEX_FROM: usize = 32;
 /// A scan that visits this many nested entries without a hit builds the index, even for few keys.
 const MAX_MISSES: usize = 128;
 
+/// Events that are under at most this many keys are looked up, however many they are.
+const FEW_KEYS: usize = 32;
+
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// Iterates over the entries that may have a live event in `events`, in ascending order. For a
     /// few events in a large map, it visits no others.
@@ -97,7 +100,10 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 
     /// Returns the keys that a join with `other` can change, or `None` if that may be most of them.
     pub(super) fn keys_of(&self, other: &Self, theirs: &CausalContext) -> Option<Vec<K>> {
-        if !self.is_small(theirs) {
+        let is_small_part =
+            self.len() >= INDEX_FROM.max(16 * other.len()) && self.has_large_values();
+        let is_local = || other.len() <= FEW_KEYS && self.is_local(theirs);
+        if !(is_small_part || self.are_few(theirs) || is_local()) {
             return None;
         }
         let mut keys: Vec<&K> = other.keys().collect();
@@ -109,9 +115,32 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 
     /// Returns `true` if looking up each of `events` in the index is faster than a scan.
     fn is_small(&self, events: &CausalContext) -> bool {
+        self.are_few(events) || self.is_local(events)
+    }
+
+    fn are_few(&self, events: &CausalContext) -> bool {
         let index = self.keys_by_dot.get().filter(|_| is_brief(events));
         let size = index.map_or(0, KeyIndex::size).max(self.len());
         size >= INDEX_FROM && events.event_count() < size as u64 / 4
+    }
+
+    /// Returns `true` if the index has `events` under a few keys, as after a paste into one text.
+    fn is_local(&self, events: &CausalContext) -> bool {
+        let index = self.keys_by_dot.get();
+        let Some(index) = index.filter(|it| it.size() >= INDEX_FROM) else {
+            return false;
+        };
+        let mut previous = None;
+        let mut keys = 0;
+        let runs = events.ranges().flat_map(|range| index.overlapping(range));
+        for (count, (_, key)) in runs.enumerate() {
+            keys += usize::from(previous != Some(key));
+            previous = Some(key);
+            if keys > FEW_KEYS || count >= index.size() / 4 {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns `true` if the values are of a type that is built to be large. Only those keep a
@@ -121,7 +150,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     }
 
     fn note_misses(&self, events: &CausalContext, misses: usize) {
-        if misses >= MAX_MISSES && is_brief(events) && events.event_count() < misses as u64 / 4 {
+        let is_local = || events.event_count() < misses as u64 / 4 || self.has_large_values();
+        if misses >= MAX_MISSES && is_brief(events) && is_local() {
             self.keys_by_dot.get_or_make(|| index(self));
         }
     }

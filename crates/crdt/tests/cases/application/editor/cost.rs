@@ -5,7 +5,7 @@ use crdt::view::{Observer, View, ViewError};
 use crdt::{Cell, Dot, DotSet, DotStore, InvalidBytes, Knows, Shape, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Crdt, Document, Edit, List, OrMap, Value};
+use super::{Crdt, Document, Edit, List, OrMap, Text, Value};
 
 thread_local! {
     static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
@@ -141,4 +141,27 @@ fn remote_edit_in_nested_small_maps_visits_few_values() {
         assert!(round < 2 || VISITS.get() < 1_000, "{}", VISITS.get());
     }
     assert_eq!(*sender, *receiver);
+}
+
+#[test]
+fn remote_paste_in_one_note_visits_no_other_notes() {
+    type Notes = Document<OrMap<u32, (Text, Counted)>>;
+    let [few, many] = [200, 2_000].map(|count| {
+        let mut sender = Notes::new().unwrap();
+        for key in 0..count {
+            sender.change(|notes| notes.update(key, |note| write(&mut note.second())));
+        }
+        let mut receiver = Notes::open(&sender.save().unwrap()).unwrap();
+        let mut observer = Observer::new(&receiver, Unit::Char);
+        for _ in 0..3 {
+            let page = "tea ".repeat(1_250);
+            VISITS.set(0);
+            let paste = |text: &mut Edit<'_, Text>| text.splice(.., &page).unwrap();
+            sender.change(|notes| notes.update(7, |note| paste(&mut note.first())));
+            sync([&mut sender, &mut receiver]);
+            assert_eq!(observer.patches(&receiver).unwrap().len(), 1);
+        }
+        VISITS.get()
+    });
+    assert_eq!(few, many);
 }
