@@ -137,8 +137,9 @@ fn lines_that_are_added_after_a_concurrently_bolded_line_are_plain() {
 fn notes_in_a_tree_have_only_the_formats_that_their_writers_gave() {
     for seed in 0..cases(40, 10_000) {
         let has_undo = seed % 2 == 1;
-        // An undo takes a format from the text that is typed into its step concurrently. If that
-        // format returns, it also covers the text that was typed there meanwhile.
+        let has_deletions = seed % 4 > 0;
+        // An undo or a deletion takes a format from the text that is typed into it concurrently. If
+        // an undo restores that format, it also covers the text that was typed there meanwhile.
         let mut has_lost_format = false;
         let choices = &mut Choices::new(seed);
         let mut users = [1, 2, 3].map(|id| {
@@ -169,7 +170,7 @@ fn notes_in_a_tree_have_only_the_formats_that_their_writers_gave() {
                     let len = doc.get(id).unwrap().len();
                     let at = choices.pick(len + 1);
                     let op = match choice {
-                        13 | 14 => json!({"delete": (len - at).min(2)}),
+                        13 | 14 if has_deletions => json!({"delete": (len - at).min(2)}),
                         15..=19 => json!({"insert": "rr", "attributes": red()}),
                         _ => json!({"insert": "pp"}),
                     };
@@ -185,8 +186,12 @@ fn notes_in_a_tree_have_only_the_formats_that_their_writers_gave() {
             for cell in doc.iter().flat_map(|(_, note)| quill::cells(&ops(note))) {
                 let is_red = cell["attributes"] == red();
                 let was_given = cell["insert"] == "r";
-                has_lost_format |= has_undo && was_given && !is_red;
-                assert!(is_red == was_given || has_lost_format, "seed {seed}");
+                has_lost_format |= was_given && !is_red;
+                assert!(has_deletions || !has_lost_format, "seed {seed}");
+                assert!(
+                    was_given || !is_red || (has_undo && has_lost_format),
+                    "seed {seed}"
+                );
             }
         }
     }
