@@ -64,6 +64,11 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return this.#slot.call("canRedo");
   }
 
+  /** Measures the whole document. The server limits its content and its history separately. */
+  sizes(): { contentBytes: number; historyBytes: number } {
+    return this.#slot.call("sizes");
+  }
+
   /** Returns the characters of a text. */
   text(pointer = ""): string {
     return this.#slot.call("text", [pointer]);

@@ -96,6 +96,18 @@ test("undo reverts grouped edits together, and keeps skipped ones", async () => 
   await gives(page, () => [doc.value, doc.canUndo, doc.canRedo], [{ kept: 1 }, false, true]);
 });
 
+test("deleted text leaves the content's size, and its position stays in the history", async () => {
+  const page = await open(newName());
+  const [full, empty] = await page.evaluate(() => {
+    doc.splice("", 0, 0, "tea ".repeat(100));
+    const full = doc.sizes();
+    doc.splice("", 1, 400, "");
+    return [full, doc.sizes()];
+  });
+  assert.ok(full.contentBytes > 400 && empty.contentBytes < 10);
+  assert.ok(empty.historyBytes > full.historyBytes);
+});
+
 test("two offline devices that fill one template get one copy of it", async () => {
   const name = newName("lists");
   const pages = [await open(name, { offline: true }), await open(name, { offline: true })];

@@ -348,6 +348,7 @@ mod wire {
     use super::Causal;
     use crate::causal::{CausalContext, DotStore};
     use crate::codec::InvalidBytes;
+    use crate::codec::wire::History;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -359,7 +360,8 @@ mod wire {
 
     impl<S: Serialize> Serialize for Causal<S> {
         fn serialize<R: Serializer>(&self, serializer: R) -> Result<R::Ok, R::Error> {
-            let (store, context) = (&self.store, &self.context);
+            let store = &self.store;
+            let context = History::new(&self.context);
             Wire { store, context }.serialize(serializer)
         }
     }

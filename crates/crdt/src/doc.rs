@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::causal::{Crdt, Edit, ObjectId};
 use crate::codec::Shape;
-use crate::document::{Chunk, Document, DocumentError, Format, Path, SavePoint};
+use crate::document::{Chunk, Document, DocumentError, Format, Path, SavePoint, Sizes};
 use crate::sequence::Unit;
 use crate::traits::undo::Undo;
 use crate::traits::view::{Patch, View, ViewError};
@@ -117,6 +117,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// The errors of [`Document::save`].
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         self.document.save()
+    }
+
+    /// Measures the content and the history, which a sync server limits.
+    ///
+    /// # Errors
+    /// The errors of [`Document::encoded_sizes`].
+    pub fn encoded_sizes(&self) -> Result<Sizes, DocumentError> {
+        self.document.encoded_sizes()
     }
 
     /// Brings a file up to date, usually by appending under 100 bytes for a keystroke.

@@ -108,6 +108,10 @@ mod log;
 #[cfg(feature = "derive")]
 pub(crate) mod one_of;
 #[cfg(feature = "postcard")]
+mod sizes;
+#[cfg(feature = "postcard")]
+mod sketch;
+#[cfg(feature = "postcard")]
 mod sync;
 #[cfg(feature = "json")]
 mod template;
@@ -123,3 +127,5 @@ pub use crate::map::optional::Optional;
 pub use chunks::{Chunk, SavePoint};
 #[cfg(feature = "derive")]
 pub use one_of::OneOf;
+#[cfg(feature = "postcard")]
+pub use sizes::Sizes;

@@ -2,7 +2,7 @@
 
 use crdt::document::Format;
 use crdt::document::cluster::internal::{
-    Operation, Syncable as _, ToDevice, check_name, object_id,
+    Operation, Syncable as _, ToDevice, check_name, copy_file, object_id,
 };
 use crdt::document::cluster::{DocumentType, SyncError};
 use crdt::view::View;
@@ -19,8 +19,9 @@ use crate::node::documents::{Budget, Membership, Recipient, Registry};
 use crate::node::{Builder, Call, Error, Node, Value, key};
 use crate::system::random;
 
-/// A key can be this many times the size limit of its document before it is compacted.
-const CELL_FACTOR: usize = 16;
+/// A document with its history can be 33 times its size limit, and its key three times as large
+/// before it is compacted.
+const CELL_FACTOR: usize = 128;
 const MIN_CELL_BYTES: usize = 256 << 10;
 
 /// A value type that stores a CRDT [`Document`] under each key. Use it to replicate a struct with
@@ -52,10 +53,11 @@ const MIN_CELL_BYTES: usize = 256 << 10;
 /// ```
 ///
 /// A document's key is its name, so [`Node::subscribe`] and [`Node::local_keys`] report names.
-/// [`max_value_bytes`](replica::Config::max_value_bytes) limits a document's encoded size. A
-/// document is stored as a series of changes, which can be larger than the document until they are
-/// compacted. The node therefore raises the size limit of a key's state, `max_cell_bytes`, to at
-/// least 16 times `max_value_bytes`. Reads and writes use [`Level::Quorum`](crate::Level::Quorum),
+/// [`max_value_bytes`](replica::Config::max_value_bytes) limits the encoded size of a document's
+/// [content](crdt::document::Sizes), and its history may be 16 times as large. A document is stored
+/// as a series of changes, which can be larger than the document until they are compacted. The node
+/// therefore raises the size limit of a key's state, `max_cell_bytes`, to at least 128 times
+/// `max_value_bytes`. Reads and writes use [`Level::Quorum`](crate::Level::Quorum),
 /// so a gossip cluster refuses them.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -149,7 +151,8 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     /// nothing changes.
     ///
     /// # Errors
-    /// The errors of [`read`](Self::read), and [`SyncError::TooLarge`]. After
+    /// The errors of [`read`](Self::read), and [`SyncError::TooLarge`] or
+    /// [`SyncError::OverLimit`] beyond the limit on content or on history. After
     /// [`Error::Unconfirmed`], or if the future is dropped, the change may still take effect.
     pub async fn change<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> Result<R, Error> {
         let change = |edit: &mut Edit<'_, T>| Ok::<_, Infallible>(change(edit));
@@ -191,12 +194,34 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         let compare = |state: &Causal<T>| template.drop_repeated_template(state.context());
         visit.membership.read(compare).await?;
         let file = template.save().map_err(SyncError::from)?;
-        let unlimited = Budget {
-            document_bytes: usize::MAX,
-            total_bytes: usize::MAX,
-        };
-        visit.membership.change(unlimited, 0, file.into()).await;
-        visit.stored().await
+        visit.upload(file).await
+    }
+
+    /// Copies the content to the new document `name`, without the history, and returns the handle of
+    /// the copy once it is stored. Use this for a document that has reached its history limit.
+    ///
+    /// The original stays, and its later edits do not reach the copy. A template that the original
+    /// has is not added to the copy again. Items and nodes get new IDs, so stored IDs and cursors do
+    /// not refer to the copy. An `OrMap` loses a key whose counter, flag or map is empty. Do not
+    /// copy to one name in two concurrent calls.
+    ///
+    /// # Errors
+    /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if the document
+    /// `name` exists, if an `MvCell` has several values, or if JSON cannot hold a value.
+    pub async fn copy_to(&self, name: impl Into<String>) -> Result<Self, Error>
+    where
+        T: View,
+    {
+        let copy = self.node.document::<T>(name);
+        let original = self.visit().await?;
+        let write = |state: &Causal<T>| copy_file(state, &copy.name, random());
+        let file = original.membership.read(write).await?;
+        let mut visit = copy.visit().await?;
+        if visit.membership.exists().await {
+            return Err(SyncError::incompatible("the target of the copy exists already").into());
+        }
+        visit.upload(file.map_err(SyncError::from)?).await?;
+        Ok(copy)
     }
 
     async fn visit(&self) -> Result<Visit, Error> {
@@ -227,6 +252,16 @@ impl Recipient for mpsc::UnboundedSender<ToDevice> {
 }
 
 impl Visit {
+    /// Merges a saved file, and waits until it is stored.
+    async fn upload(&mut self, file: Vec<u8>) -> Result<(), Error> {
+        let unlimited = Budget {
+            document_bytes: usize::MAX,
+            total_bytes: usize::MAX,
+        };
+        self.membership.change(unlimited, 0, file.into()).await;
+        self.stored().await
+    }
+
     /// Waits for the reply to a change.
     async fn stored(&mut self) -> Result<(), Error> {
         match self.replies.recv().await {

@@ -194,6 +194,14 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
             "canUndo" => document.can_undo().into(),
             "canRedo" => document.can_redo().into(),
             "edits" => self.exports.edits.iter().map(|it| it.0).collect(),
+            "sizes" => {
+                let sizes = document.encoded_sizes()?;
+                let fields = [
+                    ("contentBytes", sizes.content_bytes),
+                    ("historyBytes", sizes.history_bytes),
+                ];
+                Value::from_iter(fields)
+            }
             "value" => T::to_json(document)?,
             "fillTemplate" => {
                 let template: Value = arguments.take("template")?;

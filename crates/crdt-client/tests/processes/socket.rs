@@ -93,6 +93,6 @@ pub(crate) fn open<T: DocumentType>(name: &str, token: &str, digest: Digest) -> 
         token: token.into(),
         name: name.into(),
         shape: Causal::<T>::SHAPE,
-        digest: Some(digest),
+        digest: Some(digest).into(),
     })))
 }

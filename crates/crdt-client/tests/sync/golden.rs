@@ -22,12 +22,12 @@ const ENTRY: Entry = Entry {
 
 #[test]
 fn messages_to_a_node_have_frozen_bytes() {
-    let open = |digest| {
+    let open = |digest: Option<Digest>| {
         ToNode::Open(Box::new(Open {
             token: "t".into(),
             name: "n".into(),
             shape: 300,
-            digest,
+            digest: digest.into(),
         }))
     };
     assert_eq!(PROTOCOL, "crdt-sync.1");
@@ -55,6 +55,8 @@ fn messages_to_a_device_have_frozen_bytes() {
     assert_message(&ToDevice::Refused(5, SyncError::ReadOnly), "04 09 04 05 02");
     assert_message(&ToDevice::Presence(Entry::default()), "05 09 05 00 00 00");
     assert_message(&ToDevice::Replicas(vec![(1, 300)]), "06 09 08 01 01ac02");
+    assert_message(&ToDevice::Protocol2, "02 09 09");
+    assert_message(&ToDevice::Difference(None), "03 09 0a 00");
     assert_message(&ToDevice::Expired, "02 09 06");
     assert_message(&ToDevice::Closed(SyncError::Denied), "03 09 07 01");
     assert_message(&opened, "12 09 01 01 010702000001000107010002 026162");

@@ -271,7 +271,7 @@ fn open_values(name: &str) -> ToNode {
         token: String::new(),
         name: name.into(),
         shape: blank::<Values>(1).shape(),
-        digest: Some(Digest::default()),
+        digest: Some(Digest::default()).into(),
     }))
 }
 

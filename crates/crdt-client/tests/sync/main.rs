@@ -9,6 +9,7 @@ mod authorisation;
 mod budgets;
 mod client;
 mod golden;
+mod history;
 mod isolation;
 mod keeping;
 mod many;

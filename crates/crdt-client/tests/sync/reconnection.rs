@@ -102,6 +102,7 @@ async fn replicas_go_to_a_device_without_documents_and_again_when_they_change() 
     let before = agreed_replicas(&cluster).await;
     let server = server(cluster.node(1)).limits(|it| it.heartbeat = Duration::from_secs(1));
     let mut raw = connect(&Endpoint::start(server)).await;
+    assert_matches!(raw.receive().await.1, ToDevice::Protocol2);
     assert_matches!(raw.receive().await.1, ToDevice::Replicas(_));
     raw.send(1, &open_request(NAME, "read")).await;
     // This node has no directory, so it gets a new incarnation.

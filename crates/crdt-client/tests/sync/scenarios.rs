@@ -93,7 +93,7 @@ async fn reader_with_an_edit_that_its_new_node_lacks_keeps_receiving() -> TestRe
 #[tokio::test]
 async fn change_past_the_size_limit_is_refused_until_the_user_removes_the_excess() -> TestResult {
     // The node refuses the first paste. The second fits no message, so the device refuses it.
-    for paste in [2 * LIMIT_BYTES, 20 * LIMIT_BYTES] {
+    for paste in [2 * LIMIT_BYTES, 50 * LIMIT_BYTES] {
         let cluster = small_cluster().await;
         let note = device(&serve(cluster.node(1)).url, "write").await?;
         push(&note, "!");

@@ -231,7 +231,7 @@ async fn node_refuses_an_insertion_a_pure_removal_and_a_file_from_a_reader() -> 
     ] {
         let mut request = open_request(NAME, "read");
         if let ToNode::Open(open) = &mut request {
-            open.digest = digest;
+            open.digest = digest.into();
         }
         let mut raw = RawSocket::connect(&endpoint).await;
         raw.send(1, &request).await;

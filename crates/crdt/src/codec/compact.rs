@@ -42,7 +42,7 @@ use core::ops::RangeInclusive;
 use crate::codec::EnvelopeError;
 
 pub(crate) use decoder::{decode, decode_postcard};
-pub(crate) use encoder::encode;
+pub(crate) use encoder::{encode, encode_counting};
 pub(crate) use tables::Tables;
 
 /// The maximum nesting depth of a value inside [`Deep`]. The deepest JSON value takes 260 levels.

@@ -380,6 +380,13 @@ macro_rules! __impl_view {
                     __view::write_json(edit, "", json)
                 }
 
+                fn copy_contents(
+                    &self,
+                    edit: &mut $crate::causal::Edit<'_, Self>,
+                ) -> __view::Viewed {
+                    __view::copy(self, "", edit)
+                }
+
                 fn diff(
                     &self,
                     old: &Self,

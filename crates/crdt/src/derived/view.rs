@@ -66,6 +66,17 @@ fn write_field<S: ViewFields>(
     )
 }
 
+/// Copies the fields to an empty value.
+pub fn copy<S: ViewFields>(this: &S, variant: &str, edit: &mut Edit<'_, S>) -> Viewed {
+    let edit = project(edit, |all| all);
+    fold!(ViewVisitor, [this: &'a S, variant: &'a str, edit: Edit<'a, S>],
+        result: Viewed = Ok(()),
+        |field: View| if field.variant == *variant && result.is_ok() {
+            *result = field.of(this).copy_contents(&mut project(edit, field.get_mut));
+        }
+    )
+}
+
 /// Records the patches of the fields.
 pub fn diff<S: ViewFields>(
     [old, new]: [&S; 2],
@@ -115,6 +126,13 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
                 "expected the name of a variant, or an object with one key",
             )),
         }
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Viewed {
+        let Some(index) = self.index() else {
+            return Ok(());
+        };
+        copy(&self.store.1, E::NAMES[index], &mut select(edit, index))
     }
 
     fn diff(&self, old: &Self, dots: &CausalContext, patches: &mut Patches) -> Viewed {

@@ -7,7 +7,7 @@ use crate::causal::{CausalContext, Digest, ObjectId};
 use crate::document::cluster::DocumentType;
 use crate::document::cluster::internal::Synced;
 use crate::document::cluster::syncable::{Delta, Syncable, Version};
-use crate::document::{Chunk, Document, DocumentError, SavePoint};
+use crate::document::{Chunk, Document, DocumentError, SavePoint, Sizes};
 use crate::undo::History;
 
 impl<T: DocumentType> Synced<Doc<T>> {
@@ -60,8 +60,8 @@ impl<T: DocumentType> Syncable for Doc<T> {
         Syncable::version(&self.document)
     }
 
-    fn encoded_size(&self) -> usize {
-        self.document.encoded_size()
+    fn sizes(&self) -> Sizes {
+        Syncable::sizes(&self.document)
     }
 
     fn summary(&self) -> Option<Digest> {

@@ -10,9 +10,12 @@ mod cache;
 mod company;
 mod connection;
 mod contents;
+#[cfg(feature = "json")]
+mod copy;
 mod device;
 mod error;
 mod estimate;
+mod limits;
 mod link;
 mod outbox;
 mod presence;
@@ -33,8 +36,11 @@ pub use syncable::DocumentType;
 #[doc(hidden)]
 pub mod internal {
     pub use super::cache::{Cache, Member, Output};
-    pub use super::contents::{default_memory_limit, is_same_type};
+    pub use super::contents::is_same_type;
+    #[cfg(feature = "json")]
+    pub use super::copy::copy_file;
     pub use super::device::{Action, Device};
+    pub use super::limits::default_memory_limit;
     pub use super::presence::{Announcement, Entry};
     pub use super::shelf::{Handle, Name};
     pub use super::storage::{Job, Outcome};
@@ -43,8 +49,10 @@ pub mod internal {
     pub use super::synced::{Marks, Synced};
     pub use super::wire::{
         CONNECTION, Decoder, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, OpenRequest,
-        PROTOCOL, PROTOCOL_2, ToDevice, ToNode, check_name, encode, max_message_bytes, object_id,
+        PROTOCOL, PROTOCOL_2, Summary, ToDevice, ToNode, check_name, encode, max_message_bytes,
+        max_message_bytes_2, object_id,
     };
     pub use crate::causal::inspect::find_violation;
+    pub use crate::document::sketch::{Difference, Sketch};
     pub use bytes::Bytes;
 }

@@ -25,6 +25,7 @@ mod compact;
 mod compatible;
 mod packet;
 
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -131,6 +132,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// | overhead of a message | about 12 bytes; 70 while connecting | up to about 60 bytes |
     /// | a change is sent again | when a reply shows its loss | in each call, until confirmed |
     /// | equal copies reconnect with | hashes | digests |
+    /// | the bytes of other reconnections follow | the difference | the document |
     /// | a server can open a handle per request | yes | no |
     ///
     /// After a restart, or if the peer is far behind, copies that differ exchange
@@ -340,6 +342,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             return Err(DocumentError::ReplicaIdReused { replica });
         }
         let known = self.replica.state().context();
+        let digest = match &header.content {
+            Content::CatchUp(digest) => Some(Cow::Borrowed(&**digest)),
+            Content::Sketch(sketch) => {
+                let own = self.replica.state().digest();
+                let difference = sketch.difference(&own);
+                difference.and_then(|it| it.apply(&own)).map(Cow::Owned)
+            }
+            _ => None,
+        };
+        let digest = digest.as_deref();
         let delta = match &header.content {
             Content::Pending => body.finish().map(|()| None),
             Content::Included => body.finish().map(|()| is_addressed.then(Causal::default)),
@@ -347,7 +359,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 let fits = is_addressed && *after <= received.filter(|_| remote == from);
                 body.finish().map(|delta| fits.then_some(delta))
             }
-            Content::CatchUp(digest) => body.finish().map(|events| digest.complete(events, known)),
+            Content::CatchUp(_) | Content::Sketch(_) => {
+                body.finish().map(|events| digest?.complete(events, known))
+            }
         };
         let paths = delta.and_then(|delta| delta.map(|delta| self.join(from, &delta)).transpose());
         let outcome = match &paths {
@@ -358,7 +372,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (link, _) = self.links.open(peer);
         (link.compatible, link.follows_refusal) = (None, false);
         let (compact, version) = (&mut link.compact, self.log.version());
-        compact.note_received(&packet, outcome, &self.replica, version, probes);
+        compact.note_received(&packet, digest, outcome, &self.replica, version, probes);
         let is_latest = paths.is_ok() && Some(header.version) >= received;
         if is_latest && let Some(chain) = packet.chain(bytes, body.tables) {
             compact.remote.received_chain = Some(chain);

@@ -87,6 +87,28 @@ pub(super) fn assign_text(node: &mut NodeEdit<'_>, new: &str, resolve: bool) {
     }
 }
 
+/// Gives the empty `node` the value of `source`, with texts where that has texts.
+pub(super) fn copy(source: &Node, node: &mut NodeEdit<'_>) {
+    let Some(head) = source.head() else {
+        return;
+    };
+    select(node, head.clone(), true);
+    match head {
+        Head::Object => {
+            for (key, child) in source.entries() {
+                edit_object(node, |it| it.update(Arc::clone(key), |it| copy(child, it)));
+            }
+        }
+        Head::Array => {
+            for item in source.items() {
+                edit_array(node, |array| array.push(|it| copy(item, it)));
+            }
+        }
+        Head::Text => assign_text(node, &source.text_string(), false),
+        _ => {}
+    }
+}
+
 /// Gives a container a head if only its contents imply one, so that it survives their removal.
 pub(super) fn keep_present(node: &mut NodeEdit<'_>) {
     if let (None, Some(head)) = (node.parts.0.get(), node.head().cloned()) {

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use serde_json::Value;
 
 use super::Json;
+use super::assign::copy;
 use super::node::{Head, Node};
 use crate::causal::{CausalContext, Edit};
 use crate::traits::view::{Patches, View, ViewError};
@@ -15,6 +16,15 @@ impl View for Json {
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         edit.set("", json).map_err(ViewError::new)
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        let (store, delta, events) = edit.parts();
+        copy(
+            &self.root,
+            &mut Edit::nested(&mut store.root, &mut delta.root, events),
+        );
+        Ok(())
     }
 
     fn diff(

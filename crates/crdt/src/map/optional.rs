@@ -37,7 +37,7 @@ use crate::traits::{Choices, Generate};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
-    derive(serde::Serialize, serde::Deserialize),
+    derive(serde::Deserialize),
     serde(transparent, bound(deserialize = "T: Crdt + serde::Deserialize<'de>"))
 )]
 pub struct Optional<T> {
@@ -133,5 +133,14 @@ impl<T: Generate> Generate for Optional<T> {
             1 => edit.update(|_| ()),
             _ => edit.update(|value| T::generate(value, choices)),
         }
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<T: serde::Serialize> serde::Serialize for Optional<T> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let current = self.current().map(|(generation, _)| generation);
+        let generations = self.store.with_history(|it, _| Some(*it) != current);
+        generations.serialize(serializer)
     }
 }

@@ -45,7 +45,7 @@ use crate::traits::{Choices, Generate, Sample};
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
-    derive(serde::Serialize, serde::Deserialize),
+    derive(serde::Deserialize),
     serde(
         transparent,
         bound(
@@ -170,5 +170,13 @@ impl<K, T> Default for RecordMap<K, T> {
     fn default() -> Self {
         let entries = DotMap::default();
         Self { entries }
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<K: serde::Serialize, T: serde::Serialize> serde::Serialize for RecordMap<K, T> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let entries = self.entries.with_history(|_, it| it.get().is_none());
+        entries.serialize(serializer)
     }
 }

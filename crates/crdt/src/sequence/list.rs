@@ -89,7 +89,7 @@ pub struct List<T> {
     pub(super) store: (Runs, Items<T>),
     index: Lazy<Index>,
     /// Whether an item without a dot in its dot set is hidden, as in a `RecordList`.
-    removal_wins: bool,
+    pub(super) removal_wins: bool,
 }
 
 impl<T> List<T> {

@@ -306,7 +306,12 @@ impl<T: fmt::Debug> fmt::Debug for Tree<T> {
 #[cfg(feature = "serde")]
 impl<T: serde::Serialize> serde::Serialize for Tree<T> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.store.serialize(serializer)
+        use crate::codec::wire::History;
+        let ((slots, registers), nodes) = &self.store;
+        let is_absent = |id: &Dot| self.get(*id).is_none();
+        let registers = registers.with_history(|id, _| is_absent(id));
+        let nodes = nodes.with_history(|_, (presence, _)| presence.is_empty());
+        ((History::new(slots), registers), nodes).serialize(serializer)
     }
 }
 

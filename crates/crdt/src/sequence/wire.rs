@@ -34,9 +34,9 @@ use super::list::Items;
 use super::run::{Anchor, BLOCK, Content, Run, Side, max_len, plus, split_chars};
 use super::runs::Runs;
 use super::{List, Text};
-use crate::causal::{Dot, DotStore, ReplicaId};
+use crate::causal::{Dot, DotSet, DotStore, ReplicaId};
 use crate::codec::InvalidBytes;
-use crate::codec::wire::{charged, has_tables};
+use crate::codec::wire::{History, charged, has_tables};
 use crate::collections::small_map::SmallMap;
 
 /// The largest accepted counter. The margin lets the code add a run's length without overflow.
@@ -74,7 +74,7 @@ const TRUNCATED: InvalidBytes = InvalidBytes::Sequence("the data ends inside a r
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Text")]
 struct TextWire {
-    #[serde(deserialize_with = "charged_runs")]
+    #[serde(serialize_with = "as_history", deserialize_with = "charged_runs")]
     runs: Packed,
     text: String,
 }
@@ -82,7 +82,7 @@ struct TextWire {
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "List")]
 struct ListWire<I> {
-    #[serde(deserialize_with = "charged_runs")]
+    #[serde(serialize_with = "as_history", deserialize_with = "charged_runs")]
     positions: Packed,
     items: I,
 }
@@ -118,7 +118,8 @@ impl<T: Serialize> Serialize for List<T> {
     /// Serialises the positions as a compact byte string, and the items in order of their IDs.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let positions = encode_for::<S::Error>(&self.store.0)?;
-        let items = &self.store.1;
+        let is_hidden = |presence: &DotSet| self.removal_wins && presence.is_empty();
+        let items = self.store.1.with_history(|_, item| is_hidden(&item.0));
         ListWire { positions, items }.serialize(serializer)
     }
 }
@@ -169,6 +170,10 @@ impl<'de> Deserialize<'de> for Packed {
         };
         Ok(Self { firsts, bytes })
     }
+}
+
+fn as_history<S: Serializer>(runs: &Packed, serializer: S) -> Result<S::Ok, S::Error> {
+    History::new(runs).serialize(serializer)
 }
 
 /// Reads encoded runs, and charges the memory that they take once they are decoded.

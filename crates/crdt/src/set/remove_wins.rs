@@ -59,17 +59,22 @@ use crate::map::dot_map::DotMapIter;
 #[doc(alias = "RW-Set")]
 #[doc(alias = "RWORSet")]
 #[derive(Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 #[cfg_attr(
     feature = "serde",
-    serde(bound(
-        serialize = "E: serde::Serialize",
-        deserialize = "E: Ord + Clone + Debug + Hash + serde::Deserialize<'de>"
-    ))
+    serde(bound(deserialize = "E: Ord + Clone + Debug + Hash + serde::Deserialize<'de>"))
 )]
 pub struct RemoveWinsSet<E> {
     pub(crate) elements: DotMap<E, RemoveWins>,
+}
+
+#[cfg(feature = "serde")]
+impl<E: serde::Serialize> serde::Serialize for RemoveWinsSet<E> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let elements = self.elements.with_history(|_, it| !it.is_present());
+        elements.serialize(serializer)
+    }
 }
 
 impl<E: Ord> RemoveWinsSet<E> {

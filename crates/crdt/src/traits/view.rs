@@ -69,6 +69,13 @@ pub trait View: Crdt {
     /// If `json` does not fit this type. A part of it may have been written.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError>;
 
+    /// Writes this value to an empty CRDT. Containers pass the call on, so that the copy also has
+    /// what the view does not show, such as which strings of a JSON value are texts.
+    #[doc(hidden)]
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        write(edit, &self.to_json()?)
+    }
+
     /// Records the patches from the view of `old` to this view. The two stores differ only in
     /// `dots`. The default assigns the whole view.
     #[doc(hidden)]

@@ -27,6 +27,11 @@ where
         })
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        self.iter()
+            .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
+    }
+
     fn diff(
         &self,
         old: &Self,
@@ -51,6 +56,11 @@ where
         })
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        self.iter()
+            .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
+    }
+
     fn diff(
         &self,
         old: &Self,
@@ -69,6 +79,11 @@ impl<T: View> View for Optional<T> {
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         edit.update(|value| write(value, json))
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        self.get()
+            .map_or(Ok(()), |value| edit.update(|it| value.copy_contents(it)))
     }
 
     fn diff(
@@ -96,6 +111,11 @@ impl<A: View, B: View> View for (A, B) {
         let [first, second]: [Value; 2] = from_json(json)?;
         write(&mut edit.first(), &first).map_err(|it| it.inside(0))?;
         write(&mut edit.second(), &second).map_err(|it| it.inside(1))
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        self.0.copy_contents(&mut edit.first())?;
+        self.1.copy_contents(&mut edit.second())
     }
 
     fn diff(

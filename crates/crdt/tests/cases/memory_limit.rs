@@ -1,8 +1,9 @@
-//! The limit on the memory of decoded input, in a handle and in a node's cache.
+//! The limits on the size of a document and on the memory of decoded input.
 
 mod cache;
 mod estimate;
 mod handle;
+mod sizes;
 
 use crdt::document::Format;
 use crdt::document::cluster::SyncError;

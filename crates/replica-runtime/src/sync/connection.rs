@@ -23,21 +23,18 @@ struct Writer {
     server: Arc<Server>,
     output: Arc<Output>,
     sink: SplitSink<WebSocket, Message>,
-    /// Whether the device understands [`ToDevice::Replicas`].
-    lists_replicas: bool,
 }
 
 pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) {
     let _counted = Share::new(&server.resources().connections, 1);
-    let lists_replicas = socket.protocol().is_some_and(|it| it == PROTOCOL_2);
+    let is_protocol_2 = socket.protocol().is_some_and(|it| it == PROTOCOL_2);
     let (sink, frames) = socket.split();
-    let output = Arc::new(Output::new(&server));
+    let output = Arc::new(Output::new(&server, is_protocol_2));
     let close = |output: &Output, error| output.push(CONNECTION, &ToDevice::Closed(error));
     let mut writer = Writer {
         server: Arc::clone(&server),
         output: Arc::clone(&output),
         sink,
-        lists_replicas,
     };
     // In a task of its own, a write does not poll the reading half.
     let writer = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -61,6 +58,9 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
 
 impl Writer {
     async fn run(&mut self) -> Result<(), axum::Error> {
+        if self.output.is_protocol_2 {
+            self.send(&ToDevice::Protocol2).await?;
+        }
         self.send(&self.output.heartbeat.clone()).await?;
         let mut listed = Vec::new();
         self.list_replicas(&mut listed).await?;
@@ -85,7 +85,7 @@ impl Writer {
     /// Sends the replicas if they have changed. This needs no authorisation, because a device whose
     /// documents are all closed must learn of a restore too. The list holds only hashes.
     async fn list_replicas(&mut self, listed: &mut Vec<(u64, u64)>) -> Result<(), axum::Error> {
-        if !self.lists_replicas {
+        if !self.output.is_protocol_2 {
             return Ok(());
         }
         let replicas = self.server.node.engine.replicas();

@@ -10,8 +10,8 @@ use crate::system::lock;
 /// The limits of a [`Server`](super::Server). All apply to each connection, except for
 /// `connections` and those on memory and buffers. None applies to server code or to replication.
 ///
-/// The size limit of a document is the node's
-/// [`max_value_bytes`](replica::Config::max_value_bytes).
+/// The size limit of a document's content is the node's
+/// [`max_value_bytes`](replica::Config::max_value_bytes). Its history may be 16 times as large.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
@@ -34,8 +34,8 @@ pub struct Limits {
     /// MiB.
     pub bytes_per_second: u32,
     /// The maximum bytes that wait to be sent to a slow device. Beyond this, the device is
-    /// disconnected, and catches up when it reconnects. The default is 8 MiB; keep it above four
-    /// times the size limit of a document.
+    /// disconnected, and catches up when it reconnects. The default of a server is 36 times the
+    /// size limit of a document, which fits a document with a full history, and at least 8 MiB.
     pub queued_bytes: usize,
     /// The time between two heartbeats. Both ends drop a connection that has been silent for three
     /// heartbeat intervals. The authorisation hook also times out after three intervals. The
@@ -97,6 +97,7 @@ impl Limits {
         let defaults = Self::default();
         let document = default_memory_limit(max_bytes);
         Self {
+            queued_bytes: defaults.queued_bytes.max(max_bytes.saturating_mul(36)),
             document_memory_bytes: document,
             total_memory_bytes: defaults.total_memory_bytes.max(document.saturating_mul(4)),
             total_buffer_bytes: defaults.total_buffer_bytes.max(document),

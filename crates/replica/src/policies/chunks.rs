@@ -170,7 +170,7 @@ fn to_compact(chunks: &DotFun<Bytes>, rank: usize) -> Vec<(Dot, Bytes)> {
         sizes().sum::<usize>(),
         sizes().fold(MIN_BASE_BYTES, usize::max),
     );
-    if chunks.len() < MAX_CHUNKS / 2 * (2 + rank) && total <= base * (2 + rank) {
+    if chunks.len() < MAX_CHUNKS / 2 * (2 + rank) && total <= 2 * base + base / 4 * rank {
         return Vec::new();
     }
     let mut chosen: Vec<_> = chunks.iter().map(|(dot, it)| (dot, it.clone())).collect();

@@ -182,7 +182,7 @@ const FAULT_PATHS: [&str; 6] = [
 ];
 
 /// The paths of devices and caches.
-pub(super) const DOCUMENT_PATHS: [&str; 14] = [
+pub(super) const DOCUMENT_PATHS: [&str; 16] = [
     "stored edits of devices",
     "stored edits of servers",
     "read-only edits refused",
@@ -193,6 +193,8 @@ pub(super) const DOCUMENT_PATHS: [&str; 14] = [
     "withheld edits of new writers",
     "devices gone once stored",
     "uploads of saved copies",
+    "sketches read",
+    "sketches that were too small",
     "failed caches",
     "compactions",
     "concurrent compactions",

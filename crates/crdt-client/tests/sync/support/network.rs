@@ -202,6 +202,6 @@ pub(crate) fn open_request(name: &str, token: &str) -> ToNode {
         token: token.into(),
         name: name.into(),
         shape: Causal::<Note>::SHAPE,
-        digest: Some(Digest::default()),
+        digest: Some(Digest::default()).into(),
     }))
 }

@@ -7,6 +7,7 @@ use serde::ser::{self, Serialize, Serializer};
 
 use super::{DEEP, ESCAPE, Error, FIRST_INDEX, Fault};
 use super::{LARGE, MAX_DEPTH, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
+use crate::codec::wire::history::HISTORY;
 
 type Name = &'static str;
 type Result<T = (), E = Error> = core::result::Result<T, E>;
@@ -17,6 +18,15 @@ pub(crate) fn encode<T: Serialize>(
     tables: &mut Tables,
     bytes: &mut Vec<u8>,
 ) -> Result<(), Fault> {
+    encode_counting(value, tables, bytes).map(drop)
+}
+
+/// Appends `value` as [`encode`] does, and returns the number of its bytes that are history.
+pub(crate) fn encode_counting<T: Serialize>(
+    value: &T,
+    tables: &mut Tables,
+    bytes: &mut Vec<u8>,
+) -> Result<usize, Fault> {
     let mut encoder = Encoder {
         bytes,
         tables,
@@ -24,10 +34,12 @@ pub(crate) fn encode<T: Serialize>(
         leader: None,
         depth: 0,
         limit: crate::codec::MAX_ENVELOPE_DEPTH,
+        history_nibbles: 0,
     };
     let result = value.serialize(&mut encoder);
+    let history_bytes = encoder.history_nibbles / 2;
     tables.trim();
-    result.map_err(|error| *error.0)
+    result.map(|()| history_bytes).map_err(|error| *error.0)
 }
 
 struct Encoder<'t> {
@@ -39,9 +51,14 @@ struct Encoder<'t> {
     leader: Option<usize>,
     depth: usize,
     limit: usize,
+    history_nibbles: usize,
 }
 
 impl<'t> Encoder<'t> {
+    const fn content_nibbles(&self) -> usize {
+        2 * self.bytes.len() - self.half_full.is_some() as usize - self.history_nibbles
+    }
+
     fn postcard(&mut self, scalar: impl Serialize) -> Result {
         // The longest scalar is a 128-bit integer.
         let mut buffer = [0; 19];
@@ -182,7 +199,13 @@ impl<'a, 't> Serializer for &'a mut Encoder<'t> {
         serialize_newtype_struct<T>(name: Name, value: &T) = {
             let outer = self.limit;
             self.limit = if name == DEEP { MAX_DEPTH } else { outer };
-            value.serialize(&mut *self).inspect(|()| self.limit = outer)
+            let content = self.content_nibbles();
+            value.serialize(&mut *self)?;
+            self.limit = outer;
+            if name == HISTORY {
+                self.history_nibbles += self.content_nibbles() - content;
+            }
+            Ok(())
         };
         serialize_tuple(_: usize) -> SerializeTuple = Ok(self.fields());
         serialize_tuple_struct(_: Name, _: usize) -> SerializeTupleStruct = Ok(self.fields());

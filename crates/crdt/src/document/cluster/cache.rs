@@ -17,7 +17,7 @@ use core::mem;
 use super::contents::{AnyContents, Contents};
 use super::presence::{Announcement, Entry, Presence};
 use super::store::{Operation, Reply, Request};
-use super::wire::{ToDevice, object_id};
+use super::wire::{Summary, ToDevice, object_id};
 use super::{DocumentType, SyncError};
 use crate::causal::{Causal, Digest, Dot, Edit};
 
@@ -60,6 +60,7 @@ struct Channel {
     is_watching: bool,
     /// False until the channel is open, and after a refusal, which later changes would build on.
     takes_changes: bool,
+    is_protocol_1: bool,
     presence: Option<Entry>,
 }
 
@@ -69,7 +70,7 @@ struct Requests {
     frontier: Vec<Dot>,
     in_flight: Option<Flight>,
     /// The members that wait for a read, with their digests.
-    opening: BTreeMap<Member, Option<Digest>>,
+    opening: BTreeMap<Member, Summary>,
     /// The number of each member's last change that waits for a write.
     unconfirmed: BTreeMap<Member, u64>,
     to_compact: Vec<(Dot, Bytes)>,
@@ -82,13 +83,13 @@ struct Requests {
 
 #[derive(Debug, Default)]
 struct Flight {
-    opening: BTreeMap<Member, Option<Digest>>,
+    opening: BTreeMap<Member, Summary>,
     unconfirmed: BTreeMap<Member, u64>,
     deletes: bool,
 }
 
 impl Cache {
-    /// Creates an empty cache for a document of at most `max_bytes`.
+    /// Creates an empty cache for a document whose content is at most `max_bytes`.
     pub fn new<T: DocumentType + Send>(name: &str, max_bytes: usize) -> Self {
         Self {
             contents: Box::new(Contents::<T>::new(object_id(name), max_bytes)),
@@ -136,10 +137,19 @@ impl Cache {
     ///
     /// The cache first reads the document from a quorum, in a request that starts after this call.
     /// It then sends [`ToDevice::Opened`] to the client.
-    pub fn open(&mut self, member: Member, digest: Option<Digest>, can_write: bool) {
-        self.announcement.wants_reply |= digest.is_some() && !self.is_watched();
+    pub fn open(&mut self, member: Member, summary: impl Into<Summary>, can_write: bool) {
+        let summary = summary.into();
+        self.announcement.wants_reply |= summary != Summary::None && !self.is_watched();
         self.members.entry(member).or_default().can_write = can_write;
-        self.requests.opening.insert(member, digest);
+        self.requests.opening.insert(member, summary);
+    }
+
+    /// Notes that `member` is a device of version 0.1.2. After a refusal for size, such a device
+    /// tries again once its content and history together are below the size in the refusal.
+    pub fn use_protocol_1(&mut self, member: Member) {
+        if let Some(channel) = self.members.get_mut(&member) {
+            channel.is_protocol_1 = true;
+        }
     }
 
     /// Removes a member and its presence. Its changes are still stored.
@@ -177,7 +187,13 @@ impl Cache {
         channel.takes_changes = channel.can_write && accepted.is_ok();
         match accepted {
             Ok(news) => self.note_accepted(member, number, news),
-            Err(error) => {
+            Err(mut error) => {
+                if let SyncError::TooLarge { size, .. } = &mut error
+                    && channel.is_protocol_1
+                {
+                    let history_bytes = self.contents.history_bytes() + bytes.len();
+                    *size = size.saturating_add(history_bytes as u64);
+                }
                 self.send(member, ToDevice::Refused(number, error));
             }
         }
@@ -273,7 +289,7 @@ impl Cache {
             self.send(member, ToDevice::Stored(number));
         }
         let mut opening = flight.opening.into_iter();
-        opening.try_for_each(|(member, digest)| self.serve(member, digest.as_ref()))
+        opening.try_for_each(|(member, summary)| self.serve(member, summary))
     }
 
     /// Closes the document for all clients with `error`, and empties the cache. If an
@@ -312,13 +328,32 @@ impl Cache {
         self.members.values().any(|channel| channel.is_watching)
     }
 
-    fn serve(&mut self, member: Member, theirs: Option<&Digest>) -> Result<(), SyncError> {
+    fn serve(&mut self, member: Member, summary: Summary) -> Result<(), SyncError> {
         let Some(channel) = self.members.get_mut(&member) else {
             return Ok(());
         };
-        let caught_up = theirs.map(|theirs| self.contents.catch_up(theirs));
-        let (digest, delta) = caught_up.transpose()?.unwrap_or_default();
-        (channel.takes_changes, channel.is_watching) = (true, theirs.is_some());
+        let is_upload = summary == Summary::None;
+        let mut digest = Digest::default();
+        let theirs = match summary {
+            Summary::None => None,
+            Summary::Digest(theirs) => {
+                digest = self.contents.digest();
+                Some(theirs)
+            }
+            Summary::Sketch(sketch) => {
+                let own = self.contents.digest();
+                let difference = sketch.difference(&own);
+                let theirs = difference.as_ref().and_then(|it| it.apply(&own));
+                let difference = difference.filter(|_| theirs.is_some()).map(Box::new);
+                let message = ToDevice::Difference(difference);
+                self.outputs.push_back(Output::Send(member, message));
+                theirs
+            }
+        };
+        let delta = theirs.as_ref().map(|it| self.contents.catch_up(it));
+        let delta = delta.transpose()?.unwrap_or_default();
+        channel.is_watching = theirs.is_some();
+        channel.takes_changes = channel.is_watching || is_upload;
         let opened = ToDevice::Opened {
             can_write: channel.can_write,
             digest: digest.into(),

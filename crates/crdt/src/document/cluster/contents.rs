@@ -9,38 +9,25 @@ use core::fmt::Debug;
 use core::mem;
 
 use super::error::DECODED;
-use super::estimate::Estimate;
+use super::estimate::{Estimate, decoded_bytes};
+use super::limits::{Limits, default_memory_limit};
 use super::wire::{decode_within, encode_delta};
 use super::{DocumentType, SyncError};
 use crate::causal::inspect::{Inspection, inspect};
 use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, Knows as _, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
-use crate::document::DocumentError;
 use crate::document::chunks::load;
 use crate::document::error::unreadable;
+use crate::document::{DocumentError, Sizes};
 use crate::lattice::{Difference as _, Lattice as _};
 
 /// The kinds of chunk: new changes, and the join of other chunks.
 const CHANGES: u8 = 0;
 const COMPACTED: u8 = 1;
 
-/// The bytes that a removal may add to a full document, because it can leave a tombstone.
-const TOMBSTONE_BYTES: usize = 64;
-const TOMBSTONE_MEMORY: usize = 1 << 10;
-
 /// A generous bound on the memory that one encoded byte of a built-in type decodes to.
 const MAX_EXPANSION: usize = 1 << 10;
-
-/// Returns the default memory limit of a document whose encoded size is at most `max_bytes`.
-pub const fn default_memory_limit(max_bytes: usize) -> usize {
-    const FACTOR: usize = 64;
-    const LEAST: usize = 16 << 20;
-    if max_bytes < LEAST / FACTOR {
-        return LEAST;
-    }
-    max_bytes.saturating_mul(FACTOR)
-}
 
 /// The encoded effective delta of a join, if the join changed the state.
 pub(super) type News = Result<Option<Bytes>, SyncError>;
@@ -53,8 +40,10 @@ pub(super) trait AnyContents: Any + Debug + Send {
     /// Joins stored chunks, and encodes the effect if `is_watched`.
     fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News;
 
-    /// Returns the digest of the state, and the changes that `theirs` lacks.
-    fn catch_up(&self, theirs: &Digest) -> Result<(Digest, Bytes), SyncError>;
+    fn digest(&self) -> Digest;
+
+    /// Returns the changes that `theirs` lacks.
+    fn catch_up(&self, theirs: &Digest) -> Result<Bytes, SyncError>;
 
     /// Returns a chunk with the changes that were accepted since the last call, if there are any.
     fn take_changes(&mut self) -> Result<Option<Bytes>, SyncError>;
@@ -71,6 +60,9 @@ pub(super) trait AnyContents: Any + Debug + Send {
     /// Returns the memory of the state alone.
     fn state_bytes(&self) -> usize;
 
+    /// Returns an upper bound of the size of the history.
+    fn history_bytes(&self) -> usize;
+
     /// See `Cache::may_measure`.
     fn may_measure(&self, change_bytes: usize) -> bool;
 
@@ -82,8 +74,7 @@ pub(super) trait AnyContents: Any + Debug + Send {
 #[derive(Debug)]
 pub(super) struct Contents<T> {
     id: ObjectId,
-    max_bytes: usize,
-    memory_limit: usize,
+    limits: Limits,
     pub(super) state: Causal<T>,
     estimate: Estimate,
     /// The accepted changes that no request has carried yet.
@@ -98,8 +89,10 @@ impl<T: DocumentType + Send> Contents<T> {
     pub(super) fn new(id: ObjectId, max_bytes: usize) -> Self {
         Self {
             id,
-            max_bytes,
-            memory_limit: default_memory_limit(max_bytes),
+            limits: Limits {
+                content_bytes: max_bytes,
+                memory: default_memory_limit(max_bytes),
+            },
             state: Causal::default(),
             estimate: Estimate::default(),
             unstored: Causal::default(),
@@ -151,58 +144,47 @@ impl<T: DocumentType + Send> Contents<T> {
         CausalReplica::restore(self.id, writer, self.state.clone()).map_err(SyncError::incompatible)
     }
 
-    /// Joins `news`, unless it takes the document beyond its size limit or beyond `memory_limit`.
-    fn accept_news(&mut self, news: Causal<T>, memory_limit: usize) -> News {
+    /// Joins `news`, unless it takes the document beyond a size limit or beyond `memory`.
+    fn accept_news(&mut self, news: Causal<T>, memory: usize) -> News {
         if news.context().is_empty() {
             return Ok(None);
         }
-        let bytes = encode_delta(&news)?;
+        let limits = Limits {
+            memory,
+            ..self.limits
+        };
+        let (bytes, Sizes { content_bytes, .. }) = Sizes::encode(&news)?;
         // A change is encoded less densely than a document, but not by this much.
-        if bytes.len() / 2 > self.max_bytes.max(self.estimate.encoded) {
-            return Err(SyncError::too_large(bytes.len(), self.max_bytes));
+        if content_bytes / 2 > limits.content_bytes.max(self.estimate.sizes.content_bytes) {
+            return Err(SyncError::too_large(content_bytes, limits.content_bytes));
         }
         let mut budget = Budget::unlimited();
         let _ = decode_within::<Causal<T>>(&bytes, &mut budget).map_err(unreadable)?;
         let estimate = self.estimate.with_change(bytes.len(), budget.spent);
-        if estimate.encoded <= self.max_bytes && estimate.memory <= memory_limit {
+        if limits.hold(&estimate) {
             self.estimate = estimate;
         } else {
-            self.estimate = self.measure_with(&news, memory_limit)?;
+            self.estimate = self.measure_with(&news, limits)?;
         }
         self.join(&news);
         absorb(&mut self.unstored, news);
-        Ok(Some(bytes))
+        Ok(Some(bytes.into()))
     }
 
-    /// Measures the document with a change, and checks the limits. Concurrent changes through
-    /// several nodes can exceed a limit, and such a document must be able to shrink.
-    fn measure_with(&self, news: &Causal<T>, memory_limit: usize) -> Result<Estimate, SyncError> {
-        let may_exceed = |size: usize, before: usize, limit: usize, tombstone: usize| {
+    /// Measures the document with a change, and checks the limits.
+    fn measure_with(&self, news: &Causal<T>, limits: Limits) -> Result<Estimate, SyncError> {
+        let after = Estimate::measure(&self.state.clone().joined(news))?;
+        if !limits.hold(&after) {
             let removed = news.context().intersection(self.state.context());
             let removes = removed.event_count() >= news.digest().live().event_count().max(1);
-            let may_grow = removes && size / 2 <= limit;
-            size <= before || (may_grow && size - before <= tombstone)
-        };
-        let bytes = encode_delta(&self.state.clone().joined(news))?;
-        if bytes.len() > self.max_bytes {
-            let before = encode_delta(&self.state)?.len();
-            if !may_exceed(bytes.len(), before, self.max_bytes, TOMBSTONE_BYTES) {
-                return Err(SyncError::too_large(bytes.len(), self.max_bytes));
-            }
-        }
-        let after = Estimate::measure::<T>(&bytes);
-        if after.memory > memory_limit {
-            let before = Estimate::measure::<T>(&encode_delta(&self.state)?).memory;
-            if !may_exceed(after.memory, before, memory_limit, TOMBSTONE_MEMORY) {
-                SyncError::check_limit(DECODED, after.memory, memory_limit)?;
-            }
+            limits.check(&Estimate::measure(&self.state)?, &after, removes)?;
         }
         Ok(after)
     }
 
     /// Decodes a device's delta or saved file within the memory limit.
     fn decode_input(&self, bytes: &[u8], is_file: bool) -> Result<Causal<T>, SyncError> {
-        let budget = &mut Budget::new(self.memory_limit);
+        let budget = &mut Budget::new(self.limits.memory);
         let decoded = if is_file {
             let held = (self.id, Default::default());
             load::<T>(bytes, Some(held), budget).map(|(file, _)| file.state)
@@ -220,9 +202,9 @@ impl<T: DocumentType + Send> Contents<T> {
         self.state.join(delta);
         self.draft.take_if(|draft| draft.join(delta).is_err());
         if self.estimate.is_stale()
-            && let Ok(bytes) = encode_delta(&self.state)
+            && let Ok(estimate) = Estimate::measure(&self.state)
         {
-            self.estimate = Estimate::measure::<T>(&bytes);
+            self.estimate = estimate;
         }
     }
 
@@ -255,7 +237,7 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             let draft = self.try_merges(&news)?;
             Ok((news, draft))
         })?;
-        let accepted = self.accept_news(news, self.memory_limit)?;
+        let accepted = self.accept_news(news, self.limits.memory)?;
         if draft.is_some() {
             self.draft = draft;
         }
@@ -274,7 +256,7 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             self.conflict = self.conflict.or_else(|| conflict(&self.state, &all));
         }
         if !is_watched && self.draft.is_none() && self.state.context().is_empty() {
-            self.estimate = Estimate::new(chunks.iter().map(Bytes::len).sum(), budget.spent);
+            self.estimate = Estimate::of_chunks(chunks.iter().map(Bytes::len).sum(), budget.spent);
             self.state = all;
             return Ok(None);
         }
@@ -283,15 +265,18 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             return Ok(None);
         }
         let bytes = encode_delta(&news)?;
-        let memory = Estimate::measure::<T>(&bytes).memory;
+        let memory = decoded_bytes::<T>(&bytes);
         self.estimate = self.estimate.with_change(bytes.len(), memory);
         self.join(&news);
         Ok(Some(bytes))
     }
 
-    fn catch_up(&self, theirs: &Digest) -> Result<(Digest, Bytes), SyncError> {
-        let delta = encode_delta(&self.state.delta_since(theirs))?;
-        Ok((self.state.digest(), delta))
+    fn digest(&self) -> Digest {
+        self.state.digest()
+    }
+
+    fn catch_up(&self, theirs: &Digest) -> Result<Bytes, SyncError> {
+        Ok(encode_delta(&self.state.delta_since(theirs))?)
     }
 
     fn take_changes(&mut self) -> Result<Option<Bytes>, SyncError> {
@@ -318,20 +303,24 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
         self.estimate.memory
     }
 
+    fn history_bytes(&self) -> usize {
+        self.estimate.sizes.history_bytes
+    }
+
     fn may_measure(&self, change_bytes: usize) -> bool {
         let memory = change_bytes.saturating_mul(MAX_EXPANSION);
         let worst = self.estimate.with_change(2 * change_bytes, memory);
-        worst.encoded > self.max_bytes || worst.memory > self.memory_limit
+        !self.limits.hold(&worst)
     }
 
     fn set_memory_limit(&mut self, bytes: usize) {
-        self.memory_limit = bytes;
+        self.limits.memory = bytes;
     }
 
     fn clear(&mut self) {
         *self = Self {
-            memory_limit: self.memory_limit,
-            ..Self::new(self.id, self.max_bytes)
+            limits: self.limits,
+            ..Self::new(self.id, 0)
         };
     }
 }

@@ -39,12 +39,12 @@ pub enum SyncError {
         "this name holds another type, or the server does not serve this type under its prefix"
     )]
     WrongType,
-    /// A change would take the document past its size limit. The device keeps receiving the changes
-    /// of others, and sends its own again once its copy has shrunk.
+    /// A change would take the document's content past its size limit. The device keeps receiving
+    /// the changes of others, and sends its own again once its content has shrunk.
     #[error("the document would take {size} bytes, but the limit is {limit}; remove some content")]
     #[non_exhaustive]
     TooLarge {
-        /// The encoded size of the document with the change, in bytes.
+        /// The encoded size of the content with the change, in bytes.
         size: u64,
         /// The limit in bytes.
         limit: u64,
@@ -58,8 +58,8 @@ pub enum SyncError {
         limit: u64,
     },
     /// A size limit was exceeded by a document name, an access token, a presence value (transient
-    /// data such as a cursor), a message, the output that a node has queued for the device, or the
-    /// memory of the decoded document.
+    /// data such as a cursor), a message, the output that a node has queued for the device, the
+    /// document's [history](crate::document::Sizes), or the memory of the decoded document.
     #[error("the {what} takes {size} bytes, but the limit is {limit}{}", remedy(.what))]
     #[non_exhaustive]
     OverLimit {
@@ -88,14 +88,19 @@ pub enum SyncError {
     Withheld,
 }
 
-/// The subject of a refusal for memory.
+/// The subjects of the refusals for memory and for history.
 pub(super) const DECODED: &str = "decoded document";
+pub(super) const HISTORY: &str = "document history";
 
 fn remedy(what: &str) -> &'static str {
-    if what != DECODED {
-        return "";
+    match what {
+        DECODED => {
+            "; decoding stopped there, so remove content, raise the server's \
+             `document_memory_bytes`, or leave the history behind with the server's `copy_to`"
+        }
+        HISTORY => "; copy the content to a new name with the server's `copy_to`",
+        _ => "",
     }
-    "; decoding stopped there, so remove content or raise the server's `document_memory_bytes`"
 }
 
 // The other crates of this project cannot construct the variants.

@@ -6,6 +6,7 @@
 //! change.** The first change on a channel answers the node's digest, and each later one has all
 //! local edits since. After a refusal, only a new channel carries changes again.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use bytes::Bytes;
@@ -13,12 +14,15 @@ use core::mem;
 
 use super::SyncError;
 use super::company::Company;
+use super::error::HISTORY;
+use super::limits::history_limit;
 use super::outbox::Outbox;
 use super::syncable::{Syncable, Version};
 use super::synced::{Marks, Synced};
-use super::wire::{Open, ToDevice, ToNode};
+use super::wire::{Open, Summary, ToDevice, ToNode};
 use crate::causal::Digest;
 use crate::document::DocumentError;
+use crate::document::sketch::{Difference, Sketch};
 
 /// The most changes that wait for the node. Further edits are joined into one change.
 const MAX_UNCONFIRMED: usize = 16;
@@ -59,6 +63,9 @@ pub(super) struct Link {
     pub(super) unreadable: Option<SyncError>,
     /// Whether the copy takes changes, which a saved file does not.
     is_watching: bool,
+    /// While a channel opens with a sketch: the device's digest, and then the node's.
+    sketched: Option<Box<Digest>>,
+    sketch_level: u32,
     pub(super) failures: u32,
     pub(super) denials: u32,
     pub(super) company: Company,
@@ -100,9 +107,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
             token: token.into(),
             name: self.link.name.clone(),
             shape: self.document.shape(),
-            digest: self.document.summary(),
+            digest: self.link.summarise(self.document.summary(), outbox),
         };
-        self.link.is_watching = open.digest.is_some();
         let channel = outbox.last_channel + 1;
         let send = |open: Open| self.send(channel, &ToNode::Open(open.into()), outbox);
         if let Err(error) = open.check().map(|()| open).and_then(send) {
@@ -125,7 +131,12 @@ impl<D: Syncable + ?Sized> Synced<D> {
                 can_write,
                 digest,
                 delta,
-            } => return self.start(can_write, &digest, &delta, outbox),
+            } => {
+                let theirs = link.sketched.take().unwrap_or(digest);
+                link.sketch_level = 0;
+                return self.start(can_write, &theirs, &delta, outbox);
+            }
+            ToDevice::Difference(difference) => link.note_difference(difference.as_deref()),
             ToDevice::Change(delta) => self.join(&delta, outbox),
             ToDevice::Stored(number) => {
                 link.note_stored(number);
@@ -140,7 +151,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
                 link.stop(Stage::Failed { retry_ms }, Some(error));
             }
             ToDevice::Closed(error) => link.stop(Stage::Ended { retry_ms: None }, Some(error)),
-            ToDevice::Ping { .. } | ToDevice::Replicas(_) => {}
+            ToDevice::Ping { .. } | ToDevice::Replicas(_) | ToDevice::Protocol2 => {}
         }
         false
     }
@@ -286,28 +297,45 @@ impl<D: Syncable + ?Sized> Synced<D> {
         if outbox.send(channel, message) {
             return Ok(());
         }
-        let size = self.document.encoded_size();
-        Err(SyncError::too_large(size, outbox.max_document_bytes))
+        let limit = outbox.max_document_bytes;
+        let size = self.limited_bytes(outbox);
+        if size <= limit {
+            let history_bytes = self.document.sizes().history_bytes;
+            SyncError::check_limit(HISTORY, history_bytes, history_limit(limit))?;
+        }
+        Err(SyncError::too_large(size, limit))
+    }
+
+    /// Measures what the node compares with its size limit. Version 0.1.2 counts the history too.
+    fn limited_bytes(&self, outbox: &Outbox) -> usize {
+        let sizes = self.document.sizes();
+        if outbox.is_protocol_2 {
+            return sizes.content_bytes;
+        }
+        sizes.total()
     }
 
     /// Opens a new channel if the node may now take the changes.
     fn review_refusal(&mut self, outbox: &mut Outbox) {
-        let link = &mut self.link;
-        let Stage::Refused { checked, retry_ms } = &mut link.stage else {
+        let link = &self.link;
+        let Stage::Refused { checked, retry_ms } = link.stage else {
             return;
         };
         let current = (link.noticed, link.edits);
-        if *checked == current || outbox.now_ms < *retry_ms {
+        if checked == current || outbox.now_ms < retry_ms {
             return;
         }
         let may_succeed = match link.error {
-            Some(SyncError::TooLarge { size, .. }) => (self.document.encoded_size() as u64) < size,
+            Some(SyncError::TooLarge { size, .. }) => (self.limited_bytes(outbox) as u64) < size,
             Some(SyncError::ReadOnly | SyncError::Withheld) => false,
             _ => checked.1 < link.edits,
         };
-        *checked = current;
-        // Measuring the document takes linear time, so it does not follow every keystroke.
-        *retry_ms = outbox.back_off(&mut 0);
+        let link = &mut self.link;
+        link.stage = Stage::Refused {
+            checked: current,
+            // Measuring the document takes linear time, so it does not follow every keystroke.
+            retry_ms: outbox.back_off(&mut 0),
+        };
         link.events += 1;
         if may_succeed {
             link.renew();
@@ -340,6 +368,8 @@ impl Link {
             error: None,
             unreadable: None,
             is_watching: false,
+            sketched: None,
+            sketch_level: 0,
             failures: 0,
             denials: 0,
             company: Company::new(noticed.0.0),
@@ -412,6 +442,28 @@ impl Link {
     pub(super) fn disconnect(&mut self, error: Option<&SyncError>) {
         if !matches!(self.stage, Stage::Ended { .. }) {
             self.stop(Stage::Closed, error.cloned());
+        }
+    }
+
+    /// Describes the copy for a new channel. A copy without a digest only uploads.
+    fn summarise(&mut self, digest: Option<Digest>, outbox: &Outbox) -> Summary {
+        self.is_watching = digest.is_some();
+        self.sketched = None;
+        let sketchable = digest.as_ref().filter(|_| outbox.is_protocol_2);
+        let Some(sketch) = sketchable.and_then(|it| Sketch::new(it, self.sketch_level)) else {
+            return digest.into();
+        };
+        self.sketched = digest.map(Box::new);
+        Summary::Sketch(sketch)
+    }
+
+    fn note_difference(&mut self, difference: Option<&Difference>) {
+        let known = self.sketched.take().zip(difference);
+        let theirs = known.and_then(|(own, difference)| difference.apply(&own));
+        self.sketched = theirs.map(Box::new);
+        if self.sketched.is_none() {
+            self.sketch_level = self.sketch_level.saturating_add(1);
+            self.renew();
         }
     }
 

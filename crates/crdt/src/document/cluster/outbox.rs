@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::wire::{ToNode, encode, max_message_bytes};
+use super::wire::{ToNode, encode, max_message_bytes, max_message_bytes_2};
 
 /// The bounds of the longest pause before a retry. It doubles with each failure.
 const FIRST_PAUSE_MS: u64 = 1_000;
@@ -14,6 +14,7 @@ pub(super) struct Outbox {
     pub(super) now_ms: u64,
     pub(super) random: u64,
     pub(super) max_document_bytes: usize,
+    pub(super) is_protocol_2: bool,
     pub(super) last_channel: u64,
 }
 
@@ -22,7 +23,11 @@ impl Outbox {
     pub(super) fn send(&mut self, channel: u64, message: &ToNode) -> bool {
         let start = self.stream.len();
         let size = encode(channel, message, &mut self.stream);
-        let fits = size <= max_message_bytes(self.max_document_bytes);
+        let fits = if self.is_protocol_2 {
+            size <= max_message_bytes_2(self.max_document_bytes)
+        } else {
+            size <= max_message_bytes(self.max_document_bytes)
+        };
         if !fits {
             self.stream.truncate(start);
         }

@@ -6,11 +6,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
-use super::wire::{decode_delta, encode_checked, encode_delta};
+use super::wire::{decode_delta, encode_checked};
 use crate::causal::{Causal, CausalContext, Crdt, Digest, ReplicaId};
 use crate::codec::{EnvelopeError, Shape};
 use crate::document::handle::Renamed;
-use crate::document::{Chunk, Document, DocumentError, SavePoint, frame};
+use crate::document::{Chunk, Document, DocumentError, SavePoint, Sizes, frame};
 use crate::lattice::{Difference as _, Lattice as _};
 
 /// The origin of the deltas from a node in a document's log.
@@ -36,8 +36,8 @@ pub trait Syncable {
     /// Returns a value that changes whenever the state does.
     fn version(&self) -> Version;
 
-    /// Returns the encoded size of the state.
-    fn encoded_size(&self) -> usize;
+    /// Returns the encoded sizes of the state.
+    fn sizes(&self) -> Sizes;
 
     /// Returns the digest of the state, or `None` if this copy only uploads and cannot join
     /// changes.
@@ -76,8 +76,8 @@ impl<T: DocumentType> Syncable for Document<T> {
         (self.replica.id(), self.log.version())
     }
 
-    fn encoded_size(&self) -> usize {
-        encode_delta(self.replica.state()).map_or(usize::MAX, |bytes| bytes.len())
+    fn sizes(&self) -> Sizes {
+        self.encoded_sizes().unwrap_or(content(usize::MAX))
     }
 
     fn summary(&self) -> Option<Digest> {
@@ -160,8 +160,8 @@ impl Syncable for SavedCopy {
         (NODE, 0)
     }
 
-    fn encoded_size(&self) -> usize {
-        self.bytes.len()
+    fn sizes(&self) -> Sizes {
+        content(self.bytes.len())
     }
 
     fn summary(&self) -> Option<Digest> {
@@ -194,5 +194,12 @@ impl Syncable for SavedCopy {
 
     fn join_delta(&mut self, _: &[u8]) -> Result<(), DocumentError> {
         Ok(())
+    }
+}
+
+const fn content(content_bytes: usize) -> Sizes {
+    Sizes {
+        content_bytes,
+        history_bytes: 0,
     }
 }

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::SyncError;
+use super::limits::history_limit;
 use super::presence::Entry;
 use crate::causal::{Digest, ObjectId};
 use crate::codec::budget::Budget;
@@ -20,11 +21,13 @@ use crate::codec::compact::{self, Fault, Tables};
 use crate::codec::{EnvelopeError, Shape};
 use crate::document::DocumentError;
 use crate::document::error::{refused, unreadable, unwritable};
+use crate::document::sketch::{Difference, Sketch};
 
 /// The name of the WebSocket subprotocol.
 pub const PROTOCOL: &str = "crdt-sync.1";
 
-/// The subprotocol that adds [`ToDevice::Replicas`]. Both ends prefer it to [`PROTOCOL`].
+/// The subprotocol that adds [`ToDevice::Replicas`], sketches and longer messages. Both ends prefer
+/// it to [`PROTOCOL`].
 pub const PROTOCOL_2: &str = "crdt-sync.2";
 
 /// The channel of the messages that concern no single document.
@@ -65,9 +68,27 @@ pub struct Open {
     pub name: String,
     /// The schema fingerprint ([`Shape`]) of the document's state.
     pub shape: u32,
-    /// The digest of the device's copy. `None` means that the device only uploads: it receives no
-    /// changes, and sends whole saved documents instead of deltas.
-    pub digest: Option<Digest>,
+    /// The summary of the device's copy.
+    pub digest: Summary,
+}
+
+/// The description of a device's copy, from which a node finds the changes that the device lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "its message is boxed")]
+pub enum Summary {
+    /// The device only uploads: it receives no changes, and sends whole saved documents instead of
+    /// deltas.
+    None,
+    /// The digest of the copy.
+    Digest(Digest),
+    /// A sketch of a large digest. Only for [`PROTOCOL_2`].
+    Sketch(Sketch),
+}
+
+impl From<Option<Digest>> for Summary {
+    fn from(digest: Option<Digest>) -> Self {
+        digest.map_or(Self::None, Self::Digest)
+    }
 }
 
 /// A [`ToNode`] as a node reads it, from the same bytes.
@@ -101,18 +122,18 @@ pub struct OpenRequest {
 /// A message from a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToDevice {
-    /// The heartbeat, and the first message on a connection.
+    /// The heartbeat. A device opens no document before the first one.
     Ping {
         /// The time between two heartbeats.
         interval_ms: u64,
-        /// The size limit of a document.
+        /// The size limit of a document's content.
         max_document_bytes: u32,
     },
     /// The document is open.
     Opened {
         /// Whether the node accepts changes from this device.
         can_write: bool,
-        /// The digest of the node's copy.
+        /// The digest of the node's copy. It is empty if the device has sent a sketch.
         digest: Box<Digest>,
         /// The changes that the device's digest lacks.
         delta: Bytes,
@@ -133,6 +154,11 @@ pub enum ToDevice {
     /// Lists some of the cluster's replicas, each as a lasting key and its current incarnation. A
     /// restored replica has a new incarnation. Only for [`PROTOCOL_2`].
     Replicas(Vec<(u64, u64)>),
+    /// The first message of a connection that uses [`PROTOCOL_2`].
+    Protocol2,
+    /// Precedes the [`Opened`](Self::Opened) for a sketch, with the difference between the digests.
+    /// After `None`, the channel is of no use, and the device opens another with a larger sketch.
+    Difference(Option<Box<Difference>>),
 }
 
 impl Open {
@@ -156,7 +182,7 @@ impl OpenRequest {
     }
 
     /// Decodes [`Open::digest`], unless it takes more than `memory_limit` bytes of memory.
-    pub fn decode_digest(&self, memory_limit: usize) -> Result<Option<Digest>, SyncError> {
+    pub fn decode_digest(&self, memory_limit: usize) -> Result<Summary, SyncError> {
         let decoded = compact::decode_postcard(&self.digest, &mut Budget::new(memory_limit));
         if let Err(Fault::OverBudget { size, limit }) = decoded {
             SyncError::check_limit("decoded digest", size, limit)?;
@@ -175,13 +201,20 @@ pub fn object_id(name: &str) -> ObjectId {
     ObjectId(twox_hash::XxHash3_64::oneshot(name.as_bytes()))
 }
 
-/// Returns the size limit of a device's message. The limit exceeds that of a document, because a
+/// Returns the size limit of a device's message in [`PROTOCOL`]. The limit exceeds that of a document, because a
 /// message can carry a saved file with a history of appended changes, which can be several times as
 /// large as the document's current state.
 pub const fn max_message_bytes(max_document_bytes: usize) -> usize {
     max_document_bytes
         .saturating_mul(4)
         .saturating_add(MAX_FRAME_BYTES)
+}
+
+/// Returns the size limit of a device's message in [`PROTOCOL_2`], which fits a saved file with a
+/// full history. Appended changes can double the size of such a file.
+pub const fn max_message_bytes_2(max_document_bytes: usize) -> usize {
+    let history_bytes = history_limit(max_document_bytes);
+    max_message_bytes(max_document_bytes).saturating_add(history_bytes.saturating_mul(2))
 }
 
 /// Appends a message to a stream, and returns its size in bytes without the length prefix.

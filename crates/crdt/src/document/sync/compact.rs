@@ -11,6 +11,11 @@
 //!   context. Any handle joins it if each live dot of the digest is in its own context or among
 //!   those events. Without a guess, the sender sends no events, so the catch-up is just a digest.
 //!
+//! A large digest travels as a [`Sketch`], if the receiver has asked for that. A handle that cannot
+//! read a sketch replies with its own of the next level, and each handle uses the highest level that
+//! it has met. The levels thus rise until both can read the other's digest, or until one handle
+//! finds its plain digest smaller and no longer asks for sketches.
+//!
 //! A handle numbers its *probes*, and the peer echoes them. A link is *confirmed* once the remote
 //! handle echoes a probe that was sent after the link began to name that handle. Only a confirmed
 //! link carries deltas. A server that opens a handle per request never confirms a link.
@@ -72,6 +77,7 @@ use crate::codec::Shape;
 use crate::codec::compact::printable;
 use crate::document::DocumentError::{self, RefusedByPeer};
 use crate::document::log::Log;
+use crate::document::sketch::Sketch;
 use crate::lattice::Lattice as _;
 
 /// The bounds of the back-off, in calls. The first is the reordering that costs no large resend.
@@ -95,8 +101,16 @@ pub(super) struct Link {
     echo: u64,
     /// The number of packets sent since one arrived.
     pub(super) unanswered: u64,
-    /// The hash of the local state at a version.
-    hash: Option<(u64, Hash)>,
+    fingerprint: Option<Fingerprint>,
+    sketch_level: u32,
+}
+
+/// The hash of the local digest at a version, and its number of ranges.
+#[derive(Debug, Clone, Copy)]
+struct Fingerprint {
+    version: u64,
+    hash: Hash,
+    ranges: usize,
 }
 
 /// The knowledge about the handle that the peer last sent from.
@@ -108,6 +122,7 @@ pub(super) struct Remote {
     is_confirmed: bool,
     /// Whether the previous handle never confirmed the link, so this one may be closed already.
     is_transient: bool,
+    wants_sketches: bool,
     /// The latest local version that the remote state includes.
     pub(super) included: Option<u64>,
     /// The latest local version that the handle has acknowledged explicitly.
@@ -197,13 +212,18 @@ impl Link {
             return reason.map_or(Ok(None), |reason| Err(RefusedByPeer { reason }));
         }
         let (content, delta) = self.content(state, log);
-        let remote = &mut self.remote;
-        let is_catch_up = matches!(content, Content::CatchUp(_));
+        let remote = &self.remote;
+        let is_catch_up = matches!(content, Content::CatchUp(_) | Content::Sketch(_));
         let is_known = remote.is_confirmed || (remote.id.is_some() && !remote.is_transient);
         let is_framed = is_catch_up || remote.owed.hello || !is_known;
         let is_only_delta = matches!(content, Content::Delta { after: None });
         let is_probe = is_framed || !remote.is_confirmed || !(is_quiet || is_only_delta);
         let is_bare = is_quiet && !is_probe && remote.owed.echo == Some(0);
+        let fingerprint = is_framed.then(|| self.fingerprint(state, version));
+        let fingerprint = fingerprint.transpose()?;
+        let wants_sketches =
+            fingerprint.is_some_and(|it| Sketch::pays(self.sketch_level, it.ranges));
+        let remote = &mut self.remote;
         let (document, from, to) = (local.object(), local.id(), remote.id);
         let chain = remote.sent_chain.take_if(|_| is_only_delta && !is_framed);
         let packet = Packet {
@@ -214,10 +234,10 @@ impl Link {
                 acknowledged: remote.owed.echo.and(remote.received),
                 version: if is_bare { 0 } else { version },
                 content,
-                is_chained: chain.is_some(),
+                is_chained: chain.is_some() || wants_sketches,
                 refusal: remote.refusing.clone(),
             },
-            hash: is_framed.then(|| self.hash(state, version)).transpose()?,
+            hash: fingerprint.map(|it| it.hash),
         };
         let (bytes, tables) = packet.encode(delta.as_ref(), chain)?;
         if delta.is_some() {
@@ -240,10 +260,12 @@ impl Link {
         Ok(Some(bytes))
     }
 
-    /// Records a packet, after which the state of `local` has `version`.
+    /// Records a packet, after which the state of `local` has `version`. A catch-up has a `digest`,
+    /// unless its sketch was too small.
     pub(super) fn note_received<T: DotStore>(
         &mut self,
         packet: &Packet,
+        digest: Option<&Digest>,
         outcome: Outcome<'_>,
         local: &CausalReplica<T>,
         version: u64,
@@ -257,7 +279,11 @@ impl Link {
             // The reply is stale. If its sender is open, it sends a newer echo or none.
             return;
         }
-        let is_equal = packet.hash.is_some() && packet.hash == self.hash(state, version).ok();
+        let is_own = |hash| {
+            self.fingerprint(state, version)
+                .is_ok_and(|it| it.hash == hash)
+        };
+        let is_equal = packet.hash.is_some_and(is_own);
         let has_sent = mem::take(&mut self.unanswered) > 0;
         let hellos_crossed = has_sent && self.remote.id.is_none() && route.to.is_none();
         if is_new {
@@ -265,6 +291,9 @@ impl Link {
         }
         self.echo = self.echo.max(echo);
         let (included, remote) = (self.remote.included, &mut self.remote);
+        if packet.hash.is_some() {
+            remote.wants_sketches = header.is_chained;
+        }
         remote.owed.hello |= (is_new || !is_addressed) && !hellos_crossed;
         if header.probe > 0 || matches!(header.content, Content::Delta { .. }) {
             remote.owed.echo = remote.owed.echo.max(Some(header.probe));
@@ -296,10 +325,13 @@ impl Link {
         } else if is_equal {
             self.guess = Some(state.context().clone());
         }
-        if let Content::CatchUp(digest) = &header.content
+        if matches!(header.content, Content::CatchUp(_) | Content::Sketch(_))
             && Some(header.version) >= self.remote.received
         {
-            self.note_digest(digest, outcome);
+            self.note_catch_up(&header.content, digest, outcome);
+        }
+        if self.is_quiet(version) && !self.remote.owed.digest && self.remote.refused.is_none() {
+            self.sketch_level = 0;
         }
         if is_new && self.is_quiet(version) {
             self.remote.owed = Owed::default();
@@ -337,7 +369,15 @@ impl Link {
             None => {
                 let guess = self.guess.as_ref().unwrap_or(state.context()).clone();
                 let events = state.delta_since(&Digest::new(CausalContext::default(), guess));
-                (Content::CatchUp(state.digest().into()), Some(events))
+                let digest = state.digest();
+                let sketch = remote
+                    .wants_sketches
+                    .then(|| Sketch::new(&digest, self.sketch_level));
+                let content = match sketch.flatten() {
+                    Some(sketch) => Content::Sketch(sketch.into()),
+                    None => Content::CatchUp(digest.into()),
+                };
+                (content, Some(events))
             }
         }
     }
@@ -386,11 +426,24 @@ impl Link {
         }
     }
 
-    fn note_digest(&mut self, digest: &Digest, outcome: Outcome<'_>) {
-        let guess = self.guess.replace(digest.context().clone());
-        if guess.is_some_and(|guess| !digest.context().includes(&guess)) {
-            // The last catch-up lacks events, so there is no point in waiting for it.
-            (self.flight, self.pause) = (None, 0);
+    fn note_catch_up(&mut self, content: &Content, digest: Option<&Digest>, outcome: Outcome<'_>) {
+        let mut is_in_vain = false;
+        if let Content::Sketch(sketch) = content {
+            let level = sketch.level() + u32::from(digest.is_none());
+            is_in_vain = level > self.sketch_level;
+            self.sketch_level = self.sketch_level.max(level);
+        } else {
+            // A peer that opens a handle per request learns its level only from this link.
+            self.sketch_level = u32::MAX;
+        }
+        if let Some(digest) = digest {
+            let guess = self.guess.replace(digest.context().clone());
+            is_in_vain |= guess.is_some_and(|guess| !digest.context().includes(&guess));
+        }
+        if is_in_vain {
+            // The last catch-up lacks events or cells, so there is no point in waiting for it.
+            self.flight = None;
+            self.pause = 0;
         }
         // The peer needs a digest, which only a payload has.
         self.remote.refused.take_if(|_| outcome == Outcome::Skipped);
@@ -403,11 +456,20 @@ impl Link {
         self.pause = self.backoff.min(bytes / BYTES_PER_PAUSE);
     }
 
-    fn hash(&mut self, state: &Causal<impl DotStore>, version: u64) -> Result<Hash, DocumentError> {
-        match self.hash {
-            Some((hashed, hash)) if hashed == version => Ok(hash),
-            _ => Ok(self.hash.insert((version, hash_of(&state.digest())?)).1),
+    fn fingerprint(
+        &mut self,
+        state: &Causal<impl DotStore>,
+        version: u64,
+    ) -> Result<Fingerprint, DocumentError> {
+        if let Some(known) = self.fingerprint.filter(|it| it.version == version) {
+            return Ok(known);
         }
+        let digest = state.digest();
+        Ok(*self.fingerprint.insert(Fingerprint {
+            version,
+            hash: hash_of(&digest)?,
+            ranges: digest.range_count(),
+        }))
     }
 }
 

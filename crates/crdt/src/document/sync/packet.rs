@@ -32,6 +32,7 @@ use crate::codec::compact::{self, Tables};
 use crate::codec::{EnvelopeError, Enveloped as _, Shape};
 use crate::document::error::{refused, unreadable, unwritable};
 use crate::document::format::{Message, check_size, unframe};
+use crate::document::sketch::Sketch;
 use crate::document::{DocumentError, frame};
 
 type Result<T> = core::result::Result<T, DocumentError>;
@@ -63,6 +64,8 @@ pub(super) struct Header {
     /// The sender's version. A bare acknowledgement has 0, which is shorter.
     pub(super) version: u64,
     pub(super) content: Content,
+    /// In a framed packet, which is never chained, this asks for sketches. Version 0.1.2 ignores it
+    /// there.
     pub(super) is_chained: bool,
     pub(super) refusal: Option<Refusal>,
 }
@@ -88,6 +91,8 @@ pub(super) enum Content {
     Delta { after: Option<u64> },
     /// The state has this digest, and the delta has the events that the receiver probably lacks.
     CatchUp(Box<Digest>),
+    /// A catch-up with a sketch for its digest. Only for a handle that has asked for sketches.
+    Sketch(Box<Sketch>),
 }
 
 pub(super) struct Packet {

@@ -3,7 +3,7 @@
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use serde::de::{Error as _, Unexpected};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use crate::causal::{CausalContext, Crdt, Edit, Paths, forward_store};
@@ -29,7 +29,7 @@ pub(super) type Container = (Register<Kind>, (Object, (Boxed<Array>, Boxed<Text>
 pub(super) type Array = RecordList<Node>;
 
 /// A key whose node holds nothing is a tombstone.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Object {
     pub(super) entries: DotMap<Arc<str>, Node>,
@@ -90,17 +90,24 @@ impl Object {
 
 impl Held<'_> {
     pub(super) fn to_value(self) -> Value {
+        self.to_value_with(|string| string.into())
+    }
+
+    /// Returns the value, with each text as `text` writes it.
+    pub(super) fn to_value_with(self, text: fn(&str) -> Value) -> Value {
         match self {
             Self::Scalar(head) => head.to_scalar(),
             Self::Object(object) => {
                 let entries = object.iter();
-                entries.map(|(key, it)| (&**key, it.to_value())).collect()
+                entries
+                    .map(|(key, it)| (&**key, it.to_value_with(text)))
+                    .collect()
             }
             Self::Array(array) => {
                 let items = array.into_iter().flat_map(|it| it.iter());
-                items.map(|it| it.as_item().to_value()).collect()
+                items.map(|it| it.as_item().to_value_with(text)).collect()
             }
-            Self::Text(text) => text.map(Text::to_string).unwrap_or_default().into(),
+            Self::Text(held) => text(&held.map(Text::to_string).unwrap_or_default()),
         }
     }
 
@@ -139,6 +146,13 @@ impl Crdt for Node {
                 text.locate(dots, paths);
             }
         }
+    }
+}
+
+impl Serialize for Object {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let entries = self.entries.with_history(|_, node| node.held().is_none());
+        entries.serialize(serializer)
     }
 }
 

@@ -17,6 +17,10 @@ impl View for RecordJson {
         edit.set("", json).map_err(ViewError::new)
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        Self::write_json(edit, &Held::Object(&self.root).to_value_with(super::text))
+    }
+
     fn diff(
         &self,
         old: &Self,

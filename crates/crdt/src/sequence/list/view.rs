@@ -20,6 +20,16 @@ impl<T: View> View for List<T> {
         each_item(json, |json| edit.push(|item| write(item, json)))
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        // A position keeps the key of an empty list in its map.
+        if self.is_empty() && !self.is_bottom() {
+            edit.push(|_| {});
+            edit.clear();
+        }
+        self.iter()
+            .try_for_each(|item| edit.push(|it| item.copy_contents(it)))
+    }
+
     fn diff(
         &self,
         old: &Self,
@@ -48,6 +58,10 @@ impl<T: View> View for RecordList<T> {
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         List::write_json(&mut edit.list(), json)
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        List::copy_contents(self, &mut edit.list())
     }
 
     fn diff(

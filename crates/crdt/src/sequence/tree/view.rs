@@ -55,6 +55,22 @@ impl<T: View> View for Tree<T> {
         })
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        // A slot keeps the key of an empty tree in its map.
+        if self.is_empty() && !self.is_bottom() {
+            edit.new_slot(0);
+        }
+        let mut copies = BTreeMap::new();
+        for (id, value) in self.iter() {
+            let parent = self.parent(id).and_then(|it| copies.get(&it).copied());
+            let pushed = edit.push(parent, |it| value.copy_contents(it));
+            let (copy, copied) = pushed.map_err(ViewError::new)?;
+            copied?;
+            copies.insert(id, copy);
+        }
+        Ok(())
+    }
+
     fn diff(
         &self,
         old: &Self,

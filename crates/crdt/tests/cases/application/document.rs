@@ -46,7 +46,9 @@ macro_rules! repeat {
         #[path = "document"]
         #[expect(clippy::duplicate_mod, reason = "the tests use other helpers here")]
         mod $name {
-            use super::{Doc, Format, ID, ObjectId, Tags, add, deliver, empty, keys, message};
+            use super::{
+                AddWinsSet, Doc, Format, ID, ObjectId, Tags, add, deliver, empty, keys, message,
+            };
             use super::{open, poll, printed, remove, save, state, sync, sync_as};
             devices!($first, $second);
             mod faults;

@@ -142,7 +142,8 @@ fn change_far_beyond_the_size_limit_is_refused_before_it_is_joined() {
     let Err(SyncError::TooLarge { size, limit, .. }) = node.send(&change) else {
         panic!("the change is not refused for its size");
     };
-    assert_eq!((size, limit), (change.len() as u64, 1_000));
+    assert_eq!(limit, 1_000);
+    assert!((3_000..=change.len() as u64).contains(&size));
 }
 
 #[test]
@@ -156,7 +157,7 @@ fn digest_of_an_open_is_decoded_only_on_request_and_within_a_limit() {
             token: "secret".into(),
             name: NAME.into(),
             shape: 7,
-            digest: digest.clone(),
+            digest: digest.clone().into(),
         };
         let mut stream = Vec::new();
         encode(3, &ToNode::Open(open.into()), &mut stream);
@@ -174,6 +175,6 @@ fn digest_of_an_open_is_decoded_only_on_request_and_within_a_limit() {
         );
         let limited = request.decode_digest(10_000);
         assert_eq!(is_over_limit(&limited, "decoded digest"), digest.is_some());
-        assert_eq!(request.decode_digest(LIMIT), Ok(digest));
+        assert_eq!(request.decode_digest(LIMIT), Ok(digest.into()));
     }
 }

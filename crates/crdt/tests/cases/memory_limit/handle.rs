@@ -98,15 +98,11 @@ fn message_beyond_the_limit_is_refused_while_own_changes_still_leave() {
 #[test]
 fn digest_in_a_message_counts() {
     for format in [Format::Compact, Format::Compatible] {
-        let mut peer = book(|it| {
-            (0..16_000).for_each(|n| it.numbers().add(n));
-            (0..8_000).for_each(|n| it.numbers().remove(&(2 * n)));
-        });
-        peer = peer.with_format(format);
-        // The copies differ only by a change of the limited handle, so it is sent no values.
+        let mut peer = book(|it| (0..16_000).for_each(|n| it.numbers().add(n))).with_format(format);
+        // The limited handle has all values, and its own digest is too small to ask for sketches.
         let limited = Document::<Book>::open(&peer.save().unwrap()).unwrap();
         let mut limited = limited.with_memory_limit(LIMIT);
-        limited.change(|it| it.text().push_str("tea"));
+        peer.change(|it| (0..8_000).for_each(|n| it.numbers().remove(&(2 * n))));
         assert!(is_over_limit(&sync(&mut limited, &mut peer)), "{format:?}");
     }
 }

@@ -33,6 +33,7 @@ pub(crate) trait Recipient: Send + Sync {
 pub(crate) struct Application {
     pub(crate) open: Box<OpenRequest>,
     pub(crate) can_write: bool,
+    pub(crate) is_protocol_2: bool,
     pub(crate) budget: Budget,
 }
 
@@ -174,6 +175,9 @@ impl State {
             match digest {
                 Ok(digest) => {
                     self.cache.open(member, digest, application.can_write);
+                    if !application.is_protocol_2 {
+                        self.cache.use_protocol_1(member);
+                    }
                     let catch_up = catch_up.take();
                     self.opening.insert(member, Opening { budget, catch_up });
                 }

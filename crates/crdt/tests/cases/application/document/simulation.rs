@@ -7,6 +7,9 @@ use super::*;
 
 const NAMES: [&str; 4] = ["0", "1", "2", "3"];
 
+/// The key with many old tags.
+const OLD: &str = "5";
+
 /// SplitMix64 (Steele, Lea and Flood, 2014).
 pub(super) struct Random(pub(super) u64);
 
@@ -64,6 +67,29 @@ impl World {
         }
     }
 
+    /// Gives all devices a digest that is large enough for a sketch.
+    fn age(&mut self) {
+        let tags = (0..2_000).map(|tag| tag.to_string());
+        self.docs[0].change(|map| {
+            map.update(OLD.into(), |set| {
+                tags.clone().for_each(|tag| set.add(tag));
+                tags.step_by(2).for_each(|tag| set.remove(&tag));
+            });
+        });
+        self.files = vec![save(&self.docs[0])];
+        for doc in &mut self.docs {
+            doc.merge(&self.files[0]).expect("the file is intact");
+        }
+    }
+
+    /// Removes so many old tags that the smallest sketch may not hold the difference.
+    fn thin_out(&mut self, at: usize) {
+        let first = self.random.below(2_000);
+        let tags = (first..first + 2 + self.random.below(100)).map(|tag| tag.to_string());
+        let remove = |set: &mut crdt::Edit<'_, AddWinsSet<_>>| tags.for_each(|it| set.remove(&it));
+        self.docs[at].change(|map| map.update(OLD.into(), remove));
+    }
+
     fn step(&mut self) {
         let (at, peer) = self.links[self.random.below(self.links.len())];
         let [key, tag] = [5, 3].map(|bound| self.random.below(bound).to_string());
@@ -78,6 +104,7 @@ impl World {
                 self.docs[at] = reopened.expect("the file is intact").with_format(format);
             }
             17 => self.docs[at].forget_peer(NAMES[peer]),
+            18..20 if self.docs[at].contains_key(OLD) => self.thin_out(at),
             18..58 => drop(self.send(at, peer)),
             _ => self.disturb(),
         }
@@ -127,7 +154,7 @@ impl World {
         let (file, value) = (save(doc), Tags::clone(doc));
         let paths = doc.receive(NAMES[message.from], &message.bytes);
         let paths = paths.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        let changed = (0..5).map(|key| key.to_string());
+        let changed = (0..6).map(|key| key.to_string());
         let changed = changed.filter(|key| value.get(key) != doc.get(key));
         let changed: Vec<String> = changed.map(|key| format!("/{key}")).collect();
         assert_eq!(printed(&paths), changed, "seed {seed}");
@@ -187,4 +214,17 @@ fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
         effective_deliveries > 16 * seeds as usize,
         "{effective_deliveries}"
     );
+}
+
+#[test]
+fn devices_with_a_long_history_show_no_gap_and_agree_when_quiet() {
+    let quick = if IS_COMPACT { 3 } else { 1 };
+    let full = if IS_COMPACT { 300 } else { 10 };
+    for seed in 0..std::env::var_os("FULL_TESTS").map_or(quick, |_| full) {
+        let mut world = World::new(seed);
+        world.age();
+        (0..150).for_each(|_| world.step());
+        world.settle();
+        assert!(world.docs[0].contains_key(OLD));
+    }
 }

@@ -138,8 +138,9 @@ impl Host {
             self.ping();
         }
         // Some processes stand for version 0.1.2, which is silent while it waits for a quorum.
+        let is_current = !(self.process + u64::from(self.node.0)).is_multiple_of(3);
         if let Some(flight) = self.request.as_mut().filter(|it| now_ms >= it.ping_ms)
-            && !(self.process + u64::from(self.node.0)).is_multiple_of(3)
+            && is_current
         {
             flight.ping_ms = now_ms + BUSY_MS;
             self.ping();
@@ -147,6 +148,11 @@ impl Host {
         for connection in self.connections.iter_mut().filter(|it| !it.is_greeted) {
             connection.is_greeted = true;
             let replicas = ToDevice::Replicas(vec![(0, ledger.is_restored.into())]);
+            if is_current {
+                connection
+                    .socket
+                    .send_to_device(CONNECTION, &ToDevice::Protocol2);
+            }
             connection.socket.send_to_device(CONNECTION, &PING);
             connection.socket.send_to_device(CONNECTION, &replicas);
         }
@@ -299,6 +305,11 @@ impl Host {
         // Some read-only devices send their edits anyway, so the cache has to refuse them.
         if let ToDevice::Opened { can_write, .. } = &mut message {
             *can_write |= member.is_multiple_of(2);
+        }
+        match &message {
+            ToDevice::Difference(Some(_)) => ledger.count("sketches read"),
+            ToDevice::Difference(None) => ledger.count("sketches that were too small"),
+            _ => {}
         }
         if let ToDevice::Refused(_, error) = &message {
             match error {

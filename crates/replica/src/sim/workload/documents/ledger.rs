@@ -18,6 +18,9 @@ pub(super) type Edits = BTreeSet<u32>;
 
 const FIRST_MARK: u32 = 100_000;
 
+/// The gaps that are cut into a long paste. They make a digest large enough for a sketch.
+const HOLES: usize = 800;
+
 /// Stands for the deletion. No text shows it, so no client may be served once it is stored.
 const DELETION: u32 = 0;
 
@@ -116,7 +119,12 @@ impl<A: Application> Ledger<A> {
                 let padding = 0..if pastes { self.paste_bytes } else { 0 };
                 let mut new: String = padding.map(|_| rng.random_range('!'..='~')).collect();
                 new.extend((mark..=mark + 1).filter_map(char::from_u32));
-                (mark, text.insert(rng.random_range(0..=text.len()), &new))
+                let at = rng.random_range(0..=text.len());
+                let mut result = text.insert(at, &new);
+                if A::IS_DISPOSABLE && new.len() > 2 * HOLES {
+                    result = (at..at + HOLES).try_for_each(|hole| text.remove(hole..=hole));
+                }
+                (mark, result)
             }
         };
         result.expect("the position is in the text");

@@ -1,0 +1,28 @@
+//! Copies the content of a document to a new name.
+
+use alloc::vec::Vec;
+
+use super::DocumentType;
+use super::wire::object_id;
+use crate::causal::{Causal, CausalContext, Digest};
+use crate::document::{Document, DocumentError, Format};
+use crate::view::View;
+
+/// Returns the file of a document `name` that has the content of `original`, but not its positions.
+/// `random` becomes the ID of its writer.
+pub fn copy_file<T: DocumentType + View>(
+    original: &Causal<T>,
+    name: &str,
+    random: u64,
+) -> Result<Vec<u8>, DocumentError> {
+    let copy = Document::<T>::new_with_random(object_id(name), random);
+    let mut copy = copy.with_format(Format::Compact);
+    copy.change(|edit| original.copy_contents(edit))?;
+    // The original's events count as removed, so that a device does not add its template again.
+    let nothing = CausalContext::default();
+    let removed = Digest::new(nothing.clone(), original.context().clone());
+    if let Some(removal) = removed.complete(Causal::default(), &nothing) {
+        copy.join(None, &removal)?;
+    }
+    copy.save()
+}

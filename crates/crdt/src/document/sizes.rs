@@ -1,0 +1,61 @@
+//! The sizes of a document's content and history.
+
+use alloc::vec::Vec;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::error::unwritable;
+use super::{Crdt, Document, DocumentError};
+use crate::codec::Shape;
+use crate::codec::compact::{self, Tables};
+
+/// The two parts of a document's size in the compact format. A sync server limits each of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sizes {
+    /// The bytes of the values that a reader sees. Removing values lowers this number.
+    pub content_bytes: usize,
+    /// The bytes that only merging needs: the positions in texts, lists and trees, removed keys,
+    /// edits that a concurrent removal has hidden, and the list of writers.
+    pub history_bytes: usize,
+}
+
+impl Sizes {
+    /// Encodes a state in the compact format, and measures it.
+    pub(super) fn encode(state: &impl Serialize) -> Result<(Vec<u8>, Self), DocumentError> {
+        let mut bytes = Vec::new();
+        let encoded = compact::encode_counting(state, &mut Tables::new(0), &mut bytes);
+        let history_bytes = encoded.map_err(unwritable)?;
+        let sizes = Self {
+            content_bytes: bytes.len() - history_bytes,
+            history_bytes,
+        };
+        Ok((bytes, sizes))
+    }
+
+    #[cfg(feature = "cluster")]
+    pub(super) const fn total(self) -> usize {
+        self.content_bytes.saturating_add(self.history_bytes)
+    }
+}
+
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
+    /// Measures the content and the history. This encodes the whole document.
+    ///
+    /// ```
+    /// use crdt::{Document, Text};
+    ///
+    /// let mut note = Document::<Text>::new()?;
+    /// note.change(|text| text.push_str(&"tea ".repeat(100)));
+    /// assert!(note.encoded_sizes()?.content_bytes > 400);
+    /// note.change(|text| text.set(""));
+    /// assert!(note.encoded_sizes()?.content_bytes < 4);
+    /// # Ok::<(), crdt::document::DocumentError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of [`save`](Self::save) for a value that cannot be encoded.
+    pub fn encoded_sizes(&self) -> Result<Sizes, DocumentError> {
+        Ok(Sizes::encode(self.replica.state())?.1)
+    }
+}
