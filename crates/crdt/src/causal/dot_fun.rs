@@ -104,6 +104,11 @@ impl<V> DotFun<V> {
         }
     }
 
+    #[cfg(feature = "json")]
+    pub(crate) fn into_events(self) -> impl Iterator<Item = (Dot, V)> {
+        self.events.into_iter()
+    }
+
     /// Checks that the dots ascend strictly and that no counter is zero.
     pub(crate) fn validate(&self) -> Result<(), InvalidBytes> {
         if self.events.iter().any(|e| e.0.counter == 0) {

@@ -26,6 +26,11 @@ use crate::sequence::Unit;
 /// building the order again is then faster.
 const STEPS_PER_RUN: usize = 16;
 
+/// A number that sorts the cursors of all nodes, visible or not, until the order changes. The place
+/// before a node is even and positive, and the place after it is the next number.
+#[cfg(feature = "json")]
+pub(super) type Place = u128;
+
 /// The nodes in reading order. A method that returns `false` could not keep the order equal to the
 /// result of [`build`](Self::build), and the caller must discard it (S3). Until then, it still has
 /// all anchors and characters that it had before the call.
@@ -40,6 +45,8 @@ pub(super) struct Order {
     /// Whether the events had no cycle, and agreed on each anchor and character, when the order was
     /// built. Updates keep a regular order regular.
     pub(super) is_regular: bool,
+    /// Set until `Text::take_reordered` sees this order.
+    pub(super) is_new: bool,
 }
 
 /// Consecutive nodes of one span. A chain is valid until the order changes.
@@ -63,6 +70,7 @@ impl Order {
             missing,
             ends,
             is_regular: true,
+            is_new: true,
         }
     }
 
@@ -120,17 +128,35 @@ impl Order {
         Some((self.spans.size_before(at, Unit::Char) + inside, is_visible))
     }
 
-    /// Returns a key that sorts all nodes, visible or not, until the order changes.
+    /// Returns the place before `node`.
     #[cfg(feature = "json")]
-    pub(super) fn sort_key(&self, node: Dot) -> Option<impl Ord> {
-        let (at, offset) = self.find(node)?;
-        Some((self.spans.path(at), offset))
+    pub(super) fn place_of(&self, node: Dot) -> Option<Place> {
+        Some(self.spans.place(self.find(node)?))
+    }
+
+    /// Returns the place before the visible node at `position`, which must be less than the length.
+    #[cfg(feature = "json")]
+    pub(super) fn place_at(&self, position: usize) -> Place {
+        self.spans.place(self.spans.seek(position, Unit::Char))
     }
 
     /// Returns the node, visible or not, on one side of the visible node at `position`.
     #[cfg(feature = "json")]
     pub(super) fn node_beside(&self, position: usize, side: Side) -> Option<Dot> {
-        let (at, offset) = self.spans.seek(position, Unit::Char);
+        self.neighbour(self.spans.seek(position, Unit::Char), side)
+    }
+
+    /// Returns the node, visible or not, that follows `node`. `None` stands for the start.
+    #[cfg(feature = "json")]
+    pub(super) fn node_after(&self, node: Option<Dot>) -> Option<Dot> {
+        match node {
+            Some(node) => self.neighbour(self.find(node)?, Side::Right),
+            None => self.spans().next().map(|it| self.blocks.dot(it.node)),
+        }
+    }
+
+    #[cfg(feature = "json")]
+    fn neighbour(&self, (at, offset): (At, u16), side: Side) -> Option<Dot> {
         let last = |at| (at, self.spans.get(at).len - 1);
         let place = match side {
             Side::Left if offset > 0 => (at, offset - 1),

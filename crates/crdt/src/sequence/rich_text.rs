@@ -1,29 +1,36 @@
 //! Collaborative text with formats and embeds.
 
 mod edit;
+mod index;
+mod intervals;
 mod mark;
+mod marks;
 mod plan;
 mod quill;
 mod spans;
 mod steps;
+mod sweep;
+mod typing;
 mod undo;
 mod view;
 
-use alloc::boxed::Box;
 use alloc::string::String;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::ops::Deref;
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 
+use self::index::Index;
 pub use self::mark::Expand;
-use self::mark::Mark;
+use self::marks::Marks;
 use self::spans::Spans;
 use super::{PositionError, Text};
-use crate::causal::{Clear, Crdt, DotFun, DotStore as _, forward_store};
+use crate::causal::{Cell, Clear, Crdt, Dot, DotStore, Knows, forward_store};
 use crate::codec::envelope::RICH_TEXT;
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
+use crate::collections::lazy::Lazy;
 use crate::traits::view::ViewError;
 use crate::traits::view::ops::EMBED;
 
@@ -43,6 +50,7 @@ use crate::traits::view::ops::EMBED;
 /// | formats with different keys, or with equal values | all apply |
 /// | two values for one key, or a value and its removal | one wins where the ranges overlap |
 /// | a format, and typing in or after its range | the format's [`Expand`] decides |
+/// | deletion of all text of a format, and typing in it | the typed text loses that format |
 /// | two insertions at one place, with different formats in their deltas | each keeps its own formats |
 /// | two kinds for one line: `header`, `list`, `blockquote`, `code-block` or `table` | one wins |
 ///
@@ -54,12 +62,12 @@ use crate::traits::view::ops::EMBED;
 /// **Invariants.** A new mark has a greater time than all marks at its replica, and replaces the
 /// marks of its key that it covers. A mark has no effect until its characters have arrived.
 ///
-/// **Cost.** With m marks and n runs of consecutively typed characters, making an edit or computing
-/// a patch for an observer takes O(m log n) more time than in a `Text`, and sorts the marks in the
-/// changed range. Neither operation reads the unchanged characters. A whole Quill delta counts as
-/// one edit. A join visits each mark. Typing adds a mark and a deleted character only where the
-/// format changes. The kind of a line takes five marks. Embeds and line formats are deleted with
-/// their characters; other marks stay until a new mark covers them.
+/// **Cost.** With m marks and n runs of consecutively typed characters, an edit, its join, its patch
+/// and its undo take O(log m · log n) time for each mark in the changed range, beyond the time of a
+/// `Text`. The first use after loading sorts all marks. Typing adds a mark and a deleted character
+/// only where the format changes. The kind of a line takes five marks. Each edit frees the marks
+/// that have no characters left, with their values. The removal of a format stays while that format
+/// has characters.
 ///
 /// ```
 /// use crdt::view::View;
@@ -83,11 +91,10 @@ use crate::traits::view::ops::EMBED;
 /// Source: Litt, Lim, Kleppmann and van Hardenberg, *Peritext: A CRDT for Collaborative Rich Text
 /// Editing*, 2022.
 #[doc(alias("marks", "Peritext", "Quill"))]
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize)]
-#[serde(transparent)]
+#[derive(Clone)]
 pub struct RichText {
-    /// The marks are boxed because an insertion into a `DotFun` moves the later events.
-    parts: (Text, DotFun<Box<Mark>>),
+    parts: (Text, Marks),
+    index: Lazy<Index>,
 }
 
 /// The error returned when the caller passes an invalid edit. The [`RichText`] is unchanged.
@@ -104,31 +111,78 @@ pub enum RichTextError {
 }
 
 impl RichText {
+    const fn new(parts: (Text, Marks)) -> Self {
+        let index = Lazy::new();
+        Self { parts, index }
+    }
+
     /// Returns the formats of the character at `position`, or `None` if there is no such character.
     ///
-    /// Each call visits every formatted range (mark) that the text stores. To render the text, use
-    /// its [view](crate::view::View::to_json).
+    /// To render the text, use its [view](crate::view::View::to_json).
     pub fn attributes_at(&self, position: usize) -> Option<Map<String, Value>> {
         (position < self.len()).then(|| {
-            let spans = Spans::new(&self.placed(), position..position + 1);
-            spans.at(position).attributes()
+            let window = position..position + 1;
+            let placed = self.placed_in(core::slice::from_ref(&window));
+            Spans::new(&placed, window).at(position).attributes()
         })
     }
 
     fn latest_time(&self) -> u64 {
-        self.marks().values().map(|it| it.time).max().unwrap_or(0)
+        self.index().latest_time()
     }
 
     const fn text(&self) -> &Text {
         &self.parts.0
     }
 
-    const fn marks(&self) -> &DotFun<Box<Mark>> {
+    const fn marks(&self) -> &Marks {
         &self.parts.1
     }
 }
 
-forward_store!([] RichText, parts, |this| !this.is_empty());
+impl DotStore for RichText {
+    forward_store!(lookups to parts);
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let text = &mut self.parts.0;
+        // An empty text may take over the order of the other one.
+        if text.is_bottom() {
+            self.index.forget();
+        }
+        text.take_reordered();
+        let is_text_changed = text.join(mine, other, theirs);
+        if is_text_changed {
+            self.follow_text(|_| other.deleted());
+        }
+        let changes = self.marks().changes(mine, other.marks(), theirs);
+        self.set_marks(&changes);
+        is_text_changed || !changes.is_empty()
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self::new(self.parts.unknown_to(known))
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.parts.conflict(&other.parts)
+    }
+
+    fn mark_count(&self) -> usize {
+        self.parts.mark_count()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.parts.heap_bytes() + self.index_bytes()
+    }
+}
+
+impl Cell for RichText {
+    forward_store!(cell to parts);
+
+    fn is_visible(&self) -> bool {
+        !self.is_empty()
+    }
+}
 
 impl Clear for RichText {}
 
@@ -145,14 +199,46 @@ impl Shape for RichText {
 
 impl<'de> Deserialize<'de> for RichText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let parts = <(Text, DotFun<Box<Mark>>)>::deserialize(deserializer)?;
+        let parts = <(Text, Marks)>::deserialize(deserializer)?;
         for (dot, mark) in parts.1.iter() {
             mark.validate().map_err(D::Error::custom)?;
             if parts.0.is_live(dot) {
                 return Err(D::Error::custom(InvalidBytes::DotTwice));
             }
         }
-        Ok(Self { parts })
+        Ok(Self::new(parts))
+    }
+}
+
+impl Serialize for RichText {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.parts.serialize(serializer)
+    }
+}
+
+impl Default for RichText {
+    fn default() -> Self {
+        Self::new(Default::default())
+    }
+}
+
+impl PartialEq for RichText {
+    fn eq(&self, other: &Self) -> bool {
+        self.parts == other.parts
+    }
+}
+
+impl Eq for RichText {}
+
+impl Hash for RichText {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.parts.hash(state);
+    }
+}
+
+impl fmt::Debug for RichText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RichText").field(&self.parts).finish()
     }
 }
 

@@ -2,6 +2,8 @@
 
 mod edit;
 pub(super) mod form;
+#[cfg(feature = "json")]
+mod places;
 mod restored;
 mod store;
 pub(super) mod table;
@@ -186,6 +188,10 @@ impl Text {
         if position == len {
             return Ok(self.len_in(to));
         }
+        // Each character takes one position in both units.
+        if len == self.len() && len == self.len_in(to) {
+            return Ok(position);
+        }
         let (text, offset, mut converted) = self.order().span_at(position, from, to);
         let mut rest = usize::from(offset);
         for character in text.chars() {
@@ -230,42 +236,15 @@ impl Text {
         Some(position + usize::from(is_after && is_visible))
     }
 
-    /// Compares the places of two cursors in the order that includes deleted characters. A cursor
-    /// after one character precedes the cursor before the next.
-    ///
-    /// Returns `None` if a cursor does not [resolve](Self::resolve).
-    #[cfg(feature = "json")]
-    pub(super) fn compare_cursors(&self, a: Cursor, b: Cursor) -> Option<core::cmp::Ordering> {
-        let place = |cursor: Cursor| {
-            let is_after = cursor.bias == Bias::Left;
-            Some(match cursor.character {
-                Some(node) => (false, Some((self.order().sort_key(node)?, is_after))),
-                None => (!is_after, None),
-            })
-        };
-        Some(place(a)?.cmp(&place(b)?))
-    }
-
-    /// Returns the cursors at both ends of a non-empty range. Whatever their biases, the deleted
-    /// characters before and after the range are not between them.
-    #[cfg(feature = "json")]
-    pub(super) fn cursors_around(&self, range: Range<usize>, biases: (Bias, Bias)) -> [Cursor; 2] {
-        use super::run::Side;
-        let ends = [
-            (range.start, Side::Left, biases.0),
-            (range.end - 1, Side::Right, biases.1),
-        ];
-        ends.map(|(position, side, bias)| {
-            let character = match (side == Side::Left) == (bias == Bias::Left) {
-                true => self.order().node_beside(position, side),
-                false => Some(self.order().node_at(position)),
-            };
-            Cursor { character, bias }
-        })
-    }
-
     pub(super) fn order(&self) -> &Order {
         self.form.order()
+    }
+
+    /// Returns `true` if the nodes may have changed their order since the previous call. An index
+    /// of cursors calls this before and after each change of the text.
+    pub(super) fn take_reordered(&mut self) -> bool {
+        let order = self.form.built_order();
+        order.is_none_or(|it| core::mem::take(&mut it.is_new))
     }
 }
 

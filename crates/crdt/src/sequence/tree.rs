@@ -20,6 +20,7 @@ mod undo;
 #[cfg(feature = "json")]
 mod view;
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -83,9 +84,8 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// | `get`, `parent`, `update`; the join and the patch of an update | O(log n) |
 /// | `insert`, `index_of`; `remove`, per removed node | O(log k · log n + √k) |
 /// | `move_node` | as `insert`, and O(log n) per new ancestor if the node has children |
-/// | the first use of the structure after loading, or after joins that change it | O(n log n) |
-/// | one batch of patches with insertions, moves or removals | O(n log n), and `insert` for each |
-/// | recording a change with moves or removals in a `History` | O(n log n) |
+/// | the join, the patch and the undo of an insertion, move or removal | as the edit, and O(log n) per ancestor |
+/// | the first use of the structure after loading, or after a join with conflicting moves | O(n log n) |
 ///
 /// Each insertion and move leaves as much metadata behind as one character of a [`Text`]. An update
 /// or move that was concurrent with a removal stays in the state, hidden, until the tree itself is
@@ -212,18 +212,35 @@ impl<T: Crdt> DotStore for Tree<T> {
     forward_store!(lookups to store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let ((layout, nodes), index) = (&mut self.store, &mut self.index);
-        let mut changed = layout.join(mine, &other.store.0, theirs);
-        if changed {
-            index.forget();
+        let ((slots, registers), nodes) = &mut self.store;
+        slots.take_reordered();
+        let mut changed = slots.join(mine, other.slots(), theirs);
+        let lacks_slot = self.index.get().is_some_and(|it| it.lacks_slot);
+        if changed && (slots.take_reordered() || lacks_slot || other.slots().mark_count() > 0) {
+            self.index.forget();
         }
-        nodes.join_telling(mine, &other.store.1, theirs, |id, _, node| {
+        let index = self.index.get();
+        let mut rearranged = BTreeSet::new();
+        registers.join_telling(mine, &other.store.0.1, theirs, |id, _, _| {
             changed = true;
-            let was_present = index.get().and_then(|it| it.position(*id)).is_some();
-            if was_present != node.is_some_and(|(presence, _)| !presence.is_empty()) {
-                index.forget();
+            if index.is_some() {
+                rearranged.insert(*id);
             }
         });
+        nodes.join_telling(mine, &other.store.1, theirs, |id, _, node| {
+            changed = true;
+            let is_present = node.is_some_and(|(presence, _)| !presence.is_empty());
+            if index.is_some_and(|it| it.position(*id).is_some() != is_present) {
+                rearranged.insert(*id);
+            }
+        });
+        let (layout, nodes) = &self.store;
+        let is_present = |id| nodes.get(&id).is_some_and(|node| !node.0.is_empty());
+        if let Some(index) = self.index.get_mut()
+            && !index.follow(layout, &rearranged, &is_present)
+        {
+            self.index.forget();
+        }
         changed
     }
 

@@ -178,17 +178,20 @@ impl Spans {
         size
     }
 
-    /// Returns the indices that lead from the root to the span `at`.
+    /// Packs the indices that lead from the root to a node. All leaves have the same depth.
     #[cfg(feature = "json")]
-    pub(super) fn path(&self, at: At) -> smallvec::SmallVec<[usize; 8]> {
-        let (mut path, mut page) = (smallvec::SmallVec::from_slice(&[at.index]), at.leaf);
+    pub(super) fn place(&self, (at, offset): (At, u16)) -> super::Place {
+        let mut path = 0_u64;
+        let mut shift = 0;
+        let mut page = at.leaf;
         while let Some(parent) = self.pages[page].parent {
             let children = self.pages[parent].children.iter();
-            path.push(children.take_while(|child| **child != page).count());
+            path |= (children.take_while(|child| **child != page).count() as u64) << shift;
+            shift += BRANCHING.ilog2();
             page = parent;
         }
-        path.reverse();
-        path
+        let within_leaf = (at.index as u64 + 1) << 32 | u64::from(offset) << 1;
+        u128::from(path) << 64 | u128::from(within_leaf)
     }
 
     /// Returns the span that contains `node`, and the offset of the node in it.

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::EMBED;
 use crate::causal::ReplicaId;
 use crate::codec::{Cbor, InvalidBytes};
+use crate::sequence::order::Place;
 use crate::sequence::{Bias, Cursor, Text};
 use crate::traits::view::ViewError;
 
@@ -131,6 +132,11 @@ impl Mark {
         // An embed from a faulty peer must not hide a character that the plain text shows.
         let fits = self.style.key.is_some() || text.slice(range.clone()).ok()? == EMBED;
         (fits && !range.is_empty()).then_some(range)
+    }
+
+    /// Returns the places of both ends, if they have arrived and the start precedes the end.
+    pub(super) fn places(&self, text: &Text) -> Option<Range<Place>> {
+        text.places([self.start, self.end])
     }
 
     pub(super) fn validate(&self) -> Result<(), InvalidBytes> {

@@ -2,16 +2,17 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 use serde_json::{Map, Value};
 
 use super::RichText;
-use super::mark::{Mark, Style};
+use super::mark::{Expand, Mark, Style};
 use crate::causal::Dot;
 
 /// A mark with the positions that it covers.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct Placed<'a> {
     pub(super) dot: Dot,
     pub(super) start: usize,
@@ -20,18 +21,32 @@ pub(super) struct Placed<'a> {
 }
 
 impl RichText {
-    /// Returns the marks that cover a character, in ascending order.
+    /// Returns the marks that cover a character, in ascending order of their dots.
     pub(super) fn placed(&self) -> Vec<Placed<'_>> {
-        let placed = self.marks().iter().filter_map(|(dot, mark)| {
-            let Range { start, end } = mark.range(self)?;
-            Some(Placed {
-                dot,
-                start,
-                end,
-                mark,
-            })
-        });
-        placed.collect()
+        let all = self.marks().iter();
+        all.filter_map(|it| self.place_mark(it)).collect()
+    }
+
+    /// Returns the marks that cover a character in one of `windows`, which may extend beyond the
+    /// end of the text.
+    pub(super) fn placed_in(&self, windows: &[Range<usize>]) -> Vec<Placed<'_>> {
+        if self.marks().len() == 0 {
+            return Vec::new();
+        }
+        let windows = windows.iter().filter_map(|it| self.places_at(it.clone()));
+        let found = self.marks_in(windows.collect()).into_iter();
+        found.filter_map(|it| self.place_mark(it)).collect()
+    }
+
+    /// Places a mark of this text, or of an earlier state of it.
+    pub(super) fn place_mark<'a>(&self, (dot, mark): (Dot, &'a Arc<Mark>)) -> Option<Placed<'a>> {
+        let Range { start, end } = mark.range(self)?;
+        Some(Placed {
+            dot,
+            start,
+            end,
+            mark,
+        })
     }
 }
 
@@ -44,6 +59,15 @@ impl<'a> Styles<'a> {
 
     pub(super) fn value(&self, key: Option<&str>) -> &Value {
         self.0.get(&key).map_or(&Value::Null, |style| &style.value)
+    }
+
+    /// Returns `true` if text that is typed before these styles inherits `style` from the left.
+    pub(super) fn continues(&self, style: &Style) -> bool {
+        match style.expand {
+            Expand::After => true,
+            Expand::Inside => *self.value(style.key()) == *style.value,
+            Expand::Never => false,
+        }
     }
 
     fn has_same_marks(&self, other: &Self) -> bool {

@@ -1,64 +1,121 @@
 //! Reverts edits of a rich text.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::RichText;
 use super::mark::Mark;
-use crate::causal::{CausalContext, Edit, Knows as _};
+use crate::causal::{CausalContext, Dot, Edit};
 use crate::sequence::{Bias, Cursor, Text};
 use crate::traits::undo::{Inverse, Undo, is_untouched};
 
+type Set = BTreeSet<Arc<Mark>>;
+
+/// The marks of a step. They are compared by value, because an undo gives a mark a new dot.
+#[derive(Default)]
+struct Step {
+    added: Set,
+    /// Those of the added marks that cover only the step's new text.
+    typed: Set,
+    removed: Set,
+    /// The marks of the deleted text that the step has left. A later edit may free them.
+    left: Set,
+}
+
 /// An undo removes the marks that the step added, and restores those that it replaced with their
-/// old times, so that later formats still win. Text that another user has typed into the step's
-/// text keeps its formats.
+/// old times, so that later formats still win. Deleted text returns with its formats. Text that
+/// another user has typed into the step's text keeps its formats.
 impl Undo for RichText {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        if is_untouched([old, self], dots) {
+        if is_untouched([self, old], dots) {
             return Inverse::default();
         }
         let characters = self.text().inverse(old, dots);
-        let [mut removed, mut added] = [old, self].map(|it| {
-            let touched = it.marks().iter().filter(|(dot, _)| dots.knows(*dot));
-            BTreeSet::from_iter(touched.map(|(_, mark)| Mark::clone(mark)))
-        });
-        let covers_only_new_text =
-            |mark: &&Mark| covered_by(mark, self).all(|it| !is_visible(old, it));
-        let typed = BTreeSet::from_iter(added.iter().filter(covers_only_new_text).cloned());
-        // Another user may be typing into the step's plain text, and rely on its removal of a format.
-        let stays = |mark: &Mark| {
-            let is_new = typed.contains(mark) && mark.range(old).is_none();
-            is_new && mark.style.ends_a_format() && !mark.is_clock()
-        };
-        added.retain(|mark| !stays(mark));
-        Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            let (mut covered, latest) = (Vec::new(), edit.latest_time());
-            for mark in edit.marks().values().map(Box::as_ref) {
-                if !added.contains(mark) {
-                    // Another user's undo may have restored the mark already.
-                    removed.remove(mark);
-                } else if typed.contains(mark) {
-                    covered.push((mark.clone(), Vec::from_iter(covered_by(mark, edit))));
-                }
-            }
-            characters.apply(&mut edit.pair().first());
-            edit.remove_marks(|_, _, mark| added.contains(mark));
-            removed.extend(
-                covered
-                    .into_iter()
-                    .filter_map(|(mark, all)| narrowed(mark, all, edit)),
-            );
-            for mark in removed {
-                edit.pair().second().add(Box::new(mark));
-            }
-            // A format that is written after this undo must win over the redo.
-            if edit.latest_time() < latest {
-                let clock = Mark::clock(latest, edit.parts().2.next_dot().replica);
-                edit.pair().second().add(Box::new(clock));
-            }
-        })
+        let step = Step::new(old, self, dots);
+        Inverse::new(move |edit| step.revert(characters, edit))
     }
+}
+
+impl Step {
+    fn new(old: &RichText, new: &RichText, dots: &CausalContext) -> Self {
+        let mut step = Self::default();
+        let deleted = old.visible_of(&new.deleted_by(dots));
+        for (dot, mark) in marks_over(old, &deleted) {
+            if !dots.contains(dot) {
+                step.left.insert(Arc::clone(mark));
+            }
+        }
+        for (_, mark) in old.marks().among(dots) {
+            // A format that had no text before the step stays freed, with its value.
+            let was_unused = mark.places(old).is_some() && mark.range(old).is_none();
+            if !was_unused || mark.style.value.is_null() {
+                step.removed.insert(Arc::clone(mark));
+            }
+        }
+        let mut added = new.marks().among(dots).peekable();
+        let mut on_old_text = CausalContext::default();
+        if added.peek().is_some() {
+            on_old_text = marks_over(new, &deleted).iter().map(|it| it.0).collect();
+        }
+        for (dot, mark) in added {
+            let is_new = |character| !is_visible(old, character);
+            let is_typed = !on_old_text.contains(dot) && covered_by(mark, new).all(is_new);
+            // Another user may be typing into the step's plain text, and rely on this removal.
+            if is_typed && mark.style.ends_a_format() && !mark.is_clock() {
+                continue;
+            }
+            step.added.insert(Arc::clone(mark));
+            if is_typed {
+                step.typed.insert(Arc::clone(mark));
+            }
+        }
+        step
+    }
+
+    fn revert(mut self, characters: Inverse<Text>, edit: &mut Edit<'_, RichText>) {
+        let latest = edit.latest_time();
+        // A mark that still has text was not freed. If it is gone, a user has removed it.
+        self.left.retain(|mark| mark.range(edit).is_none());
+        let mut covered = Vec::new();
+        for (_, mark) in copies_of(&self.typed, edit) {
+            covered.push((Arc::clone(mark), Vec::from_iter(covered_by(mark, edit))));
+        }
+        edit.edit_text(|text| characters.apply(text));
+        self.left.retain(|mark| mark.range(edit).is_some());
+        // The marks that were left get new dots, because a concurrent edit may free the old ones.
+        self.added.extend(self.left.iter().cloned());
+        let obsolete = copies_of(&self.added, edit).into_iter().map(|(dot, _)| dot);
+        let obsolete: Vec<Dot> = obsolete.collect();
+        edit.remove_marks(&obsolete);
+        // Another user's undo may have restored a mark already.
+        for (_, mark) in copies_of(&self.removed, edit) {
+            self.removed.remove(mark);
+        }
+        self.removed.extend(self.left);
+        for (mark, characters) in covered {
+            self.removed.extend(narrowed(&mark, characters, edit));
+        }
+        edit.add_marks(self.removed);
+        edit.keep_time(latest);
+    }
+}
+
+fn marks_over<'a>(text: &'a RichText, nodes: &CausalContext) -> Vec<(Dot, &'a Arc<Mark>)> {
+    let windows = text.cursors_of(nodes).filter_map(|ends| text.places(ends));
+    text.marks_in(windows.collect())
+}
+
+/// Returns the live marks that equal one of `marks`.
+fn copies_of<'a>(marks: &Set, text: &'a RichText) -> Vec<(Dot, &'a Arc<Mark>)> {
+    if marks.is_empty() {
+        return Vec::new();
+    }
+    let starts = marks.iter().filter_map(|mark| mark.places(text));
+    let mut found = text.marks_in(starts.map(|it| it.start..it.start + 1).collect());
+    found.extend(text.index().loose.iter());
+    found.retain(|(_, mark)| marks.contains(*mark));
+    found
 }
 
 /// Iterates over the characters of `mark`, as the cursors before and after each.
@@ -73,8 +130,11 @@ fn is_visible(text: &Text, [before, after]: [Cursor; 2]) -> bool {
 }
 
 /// Limits `mark` to those of `characters` that are still visible.
-fn narrowed(mark: Mark, mut characters: Vec<[Cursor; 2]>, text: &Text) -> Option<Mark> {
+fn narrowed(mark: &Mark, mut characters: Vec<[Cursor; 2]>, text: &Text) -> Option<Arc<Mark>> {
     characters.retain(|it| is_visible(text, *it));
-    let (start, end) = (characters.first()?[0], characters.last()?[1]);
-    Some(Mark { start, end, ..mark })
+    Some(Arc::new(Mark {
+        start: characters.first()?[0],
+        end: characters.last()?[1],
+        ..mark.clone()
+    }))
 }

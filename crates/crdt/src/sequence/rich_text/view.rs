@@ -4,13 +4,14 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use serde_json::Value;
 
+use super::index::merged;
 use super::plan::End;
 use super::spans::{Placed, Spans, Styles};
-use super::steps::CHECKED;
+use super::steps::{CHECKED, Step};
 use super::{EMBED, Expand, RichText, RichTextError, quill};
 use crate::causal::{CausalContext, DotStore as _, Edit};
-use crate::sequence::diff::Hunk;
 use crate::sequence::{Text, Unit};
+use crate::traits::undo::is_untouched;
 use crate::traits::view::{Action, Patches, View, ViewError, ops};
 
 impl View for RichText {
@@ -28,7 +29,7 @@ impl View for RichText {
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         if json.is_string() {
-            return Text::write_json(&mut edit.pair().first(), json);
+            return edit.edit_text(|text| Text::write_json(text, json));
         }
         // A template's ID depends on its events, so they must stay those of version 0.1.2.
         let steps = quill::steps(edit, json, &Expand::for_key, End::Open);
@@ -40,33 +41,58 @@ impl View for RichText {
         Ok(())
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        if self.is_empty() {
+            return edit.edit_text(|text| self.text().copy_contents(text));
+        }
+        let mut characters = self.chars();
+        let mut steps = Vec::new();
+        for (range, styles) in Spans::new(&self.placed(), 0..self.len()).within(0..self.len()) {
+            let text = characters.by_ref().take(range.len()).collect();
+            let styles = styles.0.values().copied().cloned().collect();
+            steps.push((0..0, Step::Insert(text, styles, End::Open)));
+        }
+        edit.run(&steps);
+        Ok(())
+    }
+
     fn diff(
         &self,
         old: &Self,
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        if self.live_of(dots).is_empty() && old.live_of(dots).is_empty() {
+        if is_untouched([self, old], dots) {
             return Ok(());
         }
-        self.text().diff(old, dots, patches)?;
-        let hunks = splices(old, self, dots);
-        // All marks are compared, because a character that arrives late gives an old mark its range.
-        let (mut before, after) = (old.placed(), self.placed());
-        for it in &mut before {
-            (it.start, it.end) = (shifted(&hunks, it.start), shifted(&hunks, it.end));
-        }
-        let changed = only_in(&before, &after).chain(only_in(&after, &before));
-        let changed = changed.chain(hunks.iter().map(|hunk| hunk.new.clone()));
-        let window = changed.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
-        let Range { mut start, end } = window.unwrap_or_default();
-        let [before, after] = [&before, &after].map(|it| Spans::new(it, start..end));
-        for inserted in hunks.into_iter().map(|it| it.new).chain(Some(end..end)) {
-            let kept = before.within(start..inserted.start);
-            start = inserted.end;
-            for (range, was) in kept.chain([(inserted, Styles::PLAIN)]) {
-                for (range, now) in after.within(range) {
-                    self.push_format(range, was, now, patches);
+        let mut inserted = Vec::new();
+        let is_extended = self.splices(old, dots, patches, &mut |range| inserted.push(range))?;
+        let change = if is_extended {
+            self.change_from(old, dots, &inserted)
+        } else {
+            // The text is either equal or replaced as a whole, so the old positions serve.
+            Change {
+                windows: Vec::from_iter(Some(0..self.len())),
+                before: old.placed(),
+                after: self.placed(),
+            }
+        };
+        let start = change.windows.first().map_or(0, |it| it.start);
+        let end = change.windows.last().map_or(0, |it| it.end);
+        // A keystroke changes the format of no other character.
+        let is_all_new = change.windows == inserted;
+        let before = Spans::new(if is_all_new { &[] } else { &change.before }, start..end);
+        let after = Spans::new(&change.after, start..end);
+        let mut inserted = inserted.into_iter().peekable();
+        for Range { mut start, end } in change.windows {
+            while start < end {
+                let new = inserted.next_if(|it| it.start < end).unwrap_or(end..end);
+                let kept = before.within(start..new.start);
+                start = new.end;
+                for (range, was) in kept.chain([(new, Styles::PLAIN)]) {
+                    for (range, now) in after.within(range) {
+                        self.push_format(range, was, now, patches);
+                    }
                 }
             }
         }
@@ -74,7 +100,60 @@ impl View for RichText {
     }
 }
 
+/// The ranges in which formats may have changed, and the marks there. All count in the new text.
+struct Change<'a> {
+    windows: Vec<Range<usize>>,
+    before: Vec<Placed<'a>>,
+    after: Vec<Placed<'a>>,
+}
+
 impl RichText {
+    /// Compares the marks with those of `old`, whose characters this text has in the same order.
+    fn change_from<'a>(
+        &'a self,
+        old: &'a Self,
+        dots: &CausalContext,
+        inserted: &[Range<usize>],
+    ) -> Change<'a> {
+        let mut gone = Vec::new();
+        for (dot, mark) in old.marks().among(dots) {
+            if self.marks().get(dot) != Some(mark) && mark.places(old).is_some() {
+                gone.extend(self.place_mark((dot, mark)));
+            }
+        }
+        let mut new = CausalContext::default();
+        for (dot, mark) in self.marks().among(dots) {
+            if old.marks().get(dot) != Some(mark) {
+                new.insert(dot);
+            }
+        }
+        // A character that arrives late gives an old mark its range.
+        if !old.marks().is_bottom() {
+            for (dot, _) in old.index().loose.iter() {
+                new.insert(dot);
+            }
+        }
+        let came = self
+            .marks()
+            .among(&new)
+            .filter_map(|it| self.place_mark(it));
+        let changed = came.chain(gone.iter().copied()).map(|it| it.start..it.end);
+        let windows = merged(changed.chain(inserted.iter().cloned()).collect());
+        let after = match (self.typing(), inserted) {
+            (Some(typing), [new]) if typing.range == *new && windows == inserted => {
+                typing.placed(self, new.clone())
+            }
+            _ => self.placed_in(&windows),
+        };
+        let mut before = gone;
+        before.extend(after.iter().filter(|it| !new.contains(it.dot)));
+        Change {
+            windows,
+            before,
+            after,
+        }
+    }
+
     fn push_format(
         &self,
         range: Range<usize>,
@@ -101,33 +180,4 @@ impl RichText {
             });
         }
     }
-}
-
-/// Returns the splices from `old` to `new`, in characters and by ascending position.
-fn splices(old: &Text, new: &Text, dots: &CausalContext) -> Vec<Hunk> {
-    let (mut patches, mut hunks) = (Patches::new(Unit::Char), Vec::<Hunk>::new());
-    new.diff(old, dots, &mut patches).expect(CHECKED);
-    for patch in patches.found {
-        if let Action::Splice { range, text } = patch.action {
-            let (old_end, new_end) = hunks.last().map_or((0, 0), |it| (it.old.end, it.new.end));
-            let old = range.start + old_end - new_end..range.end + old_end - new_end;
-            let new = range.start..range.start + text.chars().count();
-            hunks.push(Hunk { old, new });
-        }
-    }
-    hunks
-}
-
-/// Returns a new position that is between the same unchanged characters as the old `position`.
-fn shifted(hunks: &[Hunk], position: usize) -> usize {
-    let previous = hunks[..hunks.partition_point(|it| it.old.start <= position)].last();
-    previous.map_or(position, |it| {
-        it.new.end + position.saturating_sub(it.old.end)
-    })
-}
-
-/// Iterates over the ranges of the marks in `these` that `others` lacks or has elsewhere.
-fn only_in<'a>(these: &[Placed<'a>], others: &[Placed<'a>]) -> impl Iterator<Item = Range<usize>> {
-    let own = these.iter().filter(|it| others.binary_search(it).is_err());
-    own.map(|it| it.start..it.end)
 }

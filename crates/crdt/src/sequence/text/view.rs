@@ -3,13 +3,13 @@
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
+use core::ops::Range;
 use serde_json::Value;
 
 use super::Text;
-use crate::causal::{CausalContext, Edit};
-use crate::lattice::Lattice as _;
+use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::sequence::Unit;
-use crate::sequence::run::{Run, first};
+use crate::sequence::run::first;
 use crate::traits::view::{Action, Patches, View, ViewError, from_json};
 
 impl View for Text {
@@ -21,28 +21,50 @@ impl View for Text {
         from_json(json).map(|text: String| edit.push_str(&text))
     }
 
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        edit.push_str(&self.to_string());
+        // A tombstone keeps the key of an empty text in its map.
+        if self.is_empty() && !self.is_bottom() {
+            edit.push_str(" ");
+            edit.set("");
+        }
+        Ok(())
+    }
+
     fn diff(
         &self,
         old: &Self,
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        let [before, after] = [old, self].map(|it| {
-            it.touched(dots)
-                .iter()
-                .map(Run::nodes)
-                .collect::<CausalContext>()
-        });
-        let (nodes, unit) = (after.joined(&before), patches.unit);
+        self.splices(old, dots, patches, &mut |_| {}).map(drop)
+    }
+}
+
+impl Text {
+    /// Records the patches from `old`, and passes the ranges of the new characters to `note`, in
+    /// ascending order. Returns `false` if the nodes of `old` have changed their order.
+    pub(in crate::sequence) fn splices(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+        note: &mut dyn FnMut(Range<usize>),
+    ) -> Result<bool, ViewError> {
+        let nodes = self.nodes_since(old, dots);
+        let unit = patches.unit;
         if nodes.is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         if !self.order().extends(old.order(), &nodes) {
             if !self.chars().eq(old.chars()) {
                 let (range, text) = (0..old.len_in(unit), self.to_string());
                 patches.push(Action::Splice { range, text });
+                if !self.is_empty() {
+                    note(0..self.len());
+                }
             }
-            return Ok(());
+            return Ok(false);
         }
         // The removed and the inserted text, by the number of unchanged characters before them.
         let mut splices: BTreeMap<usize, [String; 2]> = BTreeMap::new();
@@ -62,18 +84,34 @@ impl View for Text {
         }
         let mut inserted = 0;
         for (unchanged, [removed, text]) in splices {
-            let start = self.convert(unchanged + inserted, Unit::Char, unit);
+            let position = unchanged + inserted;
+            let start = self.convert(position, Unit::Char, unit);
             let start = start.map_err(ViewError::new)?;
             let range = start..start + removed.chars().map(|it| unit.width(it)).sum::<usize>();
             inserted += text.chars().count();
+            if !text.is_empty() {
+                note(position..unchanged + inserted);
+            }
             patches.push(Action::Splice { range, text });
         }
-        Ok(())
+        Ok(true)
     }
-}
 
-impl Text {
-    pub(super) fn visible_of(&self, nodes: &CausalContext) -> CausalContext {
+    /// Returns the nodes that have one of `dots` in either text.
+    pub(in crate::sequence) fn nodes_since(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+    ) -> CausalContext {
+        let mut nodes = Vec::new();
+        for text in [old, self] {
+            let live = text.live_of(dots);
+            text.form.each_in(&live, |head| nodes.push(head.nodes()));
+        }
+        nodes.into_iter().collect()
+    }
+
+    pub(in crate::sequence) fn visible_of(&self, nodes: &CausalContext) -> CausalContext {
         let pieces = self.order().pieces(nodes);
         pieces
             .filter_map(|(piece, is_visible)| is_visible.then_some(piece))

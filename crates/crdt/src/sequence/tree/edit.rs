@@ -119,9 +119,10 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
             true => !index.awaited.contains(&id),
             false => index.detach(&store.0.0, id).is_some(),
         };
-        match is_isolated && has_parent {
-            true => drop(index.attach(&store.0.0, id, target, time)),
-            false => lazy.forget(),
+        if is_isolated && has_parent {
+            index.attach(&store.0.0, id, target, time);
+        } else {
+            lazy.forget();
         }
     }
 

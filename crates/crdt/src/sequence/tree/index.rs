@@ -55,6 +55,8 @@ pub(super) struct Index {
     pub(super) displaced: BTreeSet<Dot>,
     /// The absent parents and slots whose arrival would change the tree.
     pub(super) awaited: BTreeSet<Dot>,
+    /// Whether a node may have a slot that has not arrived.
+    pub(super) lacks_slot: bool,
 }
 
 impl Index {
@@ -89,7 +91,7 @@ impl Index {
         }
         ranked.sort_unstable();
         for (rank, id, Position { parent, slot }) in ranked {
-            index.awaited.extend((rank == MISSING).then_some(slot));
+            index.note_slot(slot, rank);
             (index.children.entry(parent).or_default()).push(Child { id, slot });
         }
         index
@@ -149,15 +151,57 @@ impl Index {
         (nodes + parents) * 3 / 2
     }
 
-    /// Adds the node `id`, and returns its index among its siblings.
-    pub(super) fn attach(&mut self, slots: &Text, id: Dot, position: Position, time: u64) -> usize {
+    /// Applies a join that has changed the placements or the presence of the nodes `ids`, and has
+    /// kept the order of the slots. Returns `false` if the caller must discard the index.
+    ///
+    /// If no target is absent and the targets form no cycle, each node is at its target whatever
+    /// the order of the moves. This method handles that case, and new nodes that nothing awaits.
+    pub(super) fn follow(
+        &mut self,
+        layout: &Layout,
+        ids: &BTreeSet<Dot>,
+        is_present: &dyn Fn(Dot) -> bool,
+    ) -> bool {
+        let is_new = |id| !self.nodes.contains_key(id) && !self.awaited.contains(id);
+        let may_release = !ids.iter().all(is_new) && !self.displaced.is_subset(ids);
+        // Building is faster than changing a large part of the index node by node.
+        if may_release || ids.len() > 16 + self.len() / 4 {
+            return false;
+        }
+        for &id in ids {
+            if self.nodes.contains_key(&id) && self.detach(&layout.0, id).is_none() {
+                return false;
+            }
+            if is_present(id) {
+                let placement = Placement::of(layout, id);
+                self.attach(&layout.0, id, placement.target, placement.time);
+            }
+        }
+        // A cycle uses up these steps, and so do moves that cost as much as building.
+        let mut steps = 4 * self.len();
+        for &id in ids {
+            let has_children = self.children.contains_key(&Some(id));
+            let is_linked = match self.position(id) {
+                Some(position) => position.parent.is_none_or(is_present),
+                None => !has_children,
+            };
+            if has_children {
+                steps -= self.upwards(Some(id)).take(steps).count();
+            }
+            if !is_linked || (has_children && steps == 0) {
+                return false;
+            }
+        }
+        true
+    }
+
+    pub(super) fn attach(&mut self, slots: &Text, id: Dot, position: Position, time: u64) {
         self.nodes.insert(id, (position, time));
         self.times.insert((time, id));
         let Position { parent, slot } = position;
+        self.note_slot(slot, rank(slots, slot));
         let siblings = self.children.entry(parent).or_default();
-        let index = siblings.search(slots, Child { id, slot });
-        siblings.insert(index, Child { id, slot });
-        index
+        siblings.add(slots, Child { id, slot });
     }
 
     /// Takes out the node `id`, which keeps its children. Returns its parent and its index, or
@@ -173,6 +217,13 @@ impl Index {
         }
         (child.id == id).then_some((parent, index))
     }
+
+    fn note_slot(&mut self, slot: Dot, rank: usize) {
+        if rank == MISSING {
+            self.awaited.insert(slot);
+            self.lacks_slot = true;
+        }
+    }
 }
 
 /// Finds the root of `node` in a union-find forest, and halves the path to it.
@@ -183,3 +234,6 @@ const fn root_of(ancestors: &mut [usize], mut node: usize) -> usize {
     }
     node
 }
+
+#[cfg(test)]
+mod tests;

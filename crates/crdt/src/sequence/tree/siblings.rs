@@ -3,16 +3,15 @@
 use alloc::vec::Vec;
 
 use crate::causal::Dot;
-use crate::sequence::{Bias, Cursor, Text};
+use crate::sequence::Text;
 
 /// The rank of a slot that has not arrived, or was removed together with the tree.
 pub(super) const MISSING: usize = usize::MAX;
 
 /// Returns the number of slots before `slot`, or [`MISSING`].
 pub(super) fn rank(slots: &Text, slot: Dot) -> usize {
-    let character = Some(slot);
-    match [Bias::Right, Bias::Left].map(|bias| slots.resolve(Cursor { character, bias })) {
-        [Some(start), Some(end)] if start < end => start,
+    match slots.order().position_of(slot) {
+        Some((position, true)) => position,
         _ => MISSING,
     }
 }
@@ -64,7 +63,14 @@ impl Siblings {
         }
     }
 
-    pub(super) fn insert(&mut self, index: usize, child: Child) {
+    /// Adds `child`, and returns its index.
+    pub(super) fn add(&mut self, slots: &Text, child: Child) -> usize {
+        let index = self.search(slots, child);
+        self.insert(index, child);
+        index
+    }
+
+    fn insert(&mut self, index: usize, child: Child) {
         let Some((chunk, within)) = self.find(index) else {
             return self.push(child);
         };

@@ -7,8 +7,11 @@ use alloc::vec::Vec;
 use serde_json::{Value, json};
 
 use super::Tree;
+use super::index::{Index, Position};
+use super::siblings::{Child, Siblings};
 use crate::causal::path::escape;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
+use crate::sequence::Text;
 use crate::traits::view::nodes::{name, node};
 use crate::traits::view::{Action, Patches, View, ViewError, each_entry, write};
 
@@ -80,7 +83,7 @@ impl<T: View> View for Tree<T> {
         let ids = self.touched_since(old, dots);
         if self.is_rearranged(old, dots, &ids) {
             // Slots change their order only if they arrive out of order, or the tree is removed.
-            if !old.index().is_sorted(self.slots()) {
+            if !self.only_adds_slots(old, dots) && !old.index().is_sorted(self.slots()) {
                 return patches.set_if_changed(old, self);
             }
             self.rearrange(old, &self.repositioned(old, &ids), patches)?;
@@ -117,6 +120,15 @@ impl<T: crate::causal::Crdt> Tree<T> {
             || (ids.iter()).any(|&id| old.get(id).is_some() != self.get(id).is_some())
     }
 
+    /// Returns `true` if all slots of the nodes of `old` have kept their order.
+    fn only_adds_slots(&self, old: &Self, dots: &CausalContext) -> bool {
+        let slots = self.slots();
+        let touched = slots.nodes_since(old.slots(), dots);
+        slots.order().extends(old.slots().order(), &touched)
+            && slots.deleted_by(dots).is_empty()
+            && !old.index().lacks_slot
+    }
+
     /// Returns the nodes that were inserted, moved or removed, given the `touched` ones.
     pub(super) fn repositioned(&self, old: &Self, touched: &BTreeSet<Dot>) -> BTreeSet<Dot> {
         let (old, new) = (old.index(), self.index());
@@ -136,13 +148,17 @@ impl<T: View> Tree<T> {
         ids: &BTreeSet<Dot>,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        let mut view = old.index().clone();
+        let mut view = Draft {
+            old: old.index(),
+            slots: self.slots(),
+            moves: BTreeMap::new(),
+        };
         for id in self.index().top_down(ids) {
             let Some((position, value)) = self.index().position(id).zip(self.get(id)) else {
                 continue;
             };
-            let from = view.detach(self.slots(), id);
-            let to = (position.parent, view.attach(self.slots(), id, position, 0));
+            let from = view.detach(id);
+            let to = view.attach(id, position);
             match from {
                 Some(from) if from == to => {}
                 Some(from) => patches.push(Action::MoveNode { id, from, to }),
@@ -154,12 +170,39 @@ impl<T: View> Tree<T> {
         }
         for id in old.index().top_down(ids).into_iter().rev() {
             if self.get(id).is_none()
-                && let Some(from) = view.detach(self.slots(), id)
+                && let Some(from) = view.detach(id)
             {
                 patches.push(Action::RemoveNode { id, from });
             }
         }
         Ok(())
+    }
+}
+
+/// The old tree with the patches so far. Each node is detached and attached at most once.
+struct Draft<'a> {
+    old: &'a Index,
+    slots: &'a Text,
+    /// For each parent, the children that have left and those that have come.
+    moves: BTreeMap<Option<Dot>, (Siblings, Siblings)>,
+}
+
+impl Draft<'_> {
+    fn detach(&mut self, id: Dot) -> Option<(Option<Dot>, usize)> {
+        let Position { parent, slot } = self.old.position(id)?;
+        let child = Child { id, slot };
+        let (left, come) = self.moves.entry(parent).or_default();
+        let before = self.old.children(parent).search(self.slots, child);
+        let index = before + come.search(self.slots, child) - left.add(self.slots, child);
+        Some((parent, index))
+    }
+
+    fn attach(&mut self, id: Dot, Position { parent, slot }: Position) -> (Option<Dot>, usize) {
+        let child = Child { id, slot };
+        let (left, come) = self.moves.entry(parent).or_default();
+        let before = self.old.children(parent).search(self.slots, child);
+        let index = before + come.add(self.slots, child) - left.search(self.slots, child);
+        (parent, index)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of `RichText`.
 
 mod bytes;
+mod freeing;
 mod intent;
 mod laws;
 mod model;
@@ -64,6 +65,13 @@ fn show(text: &RichText) -> String {
 
 fn marks(text: &RichText) -> usize {
     json!(text)[1].as_array().unwrap().len()
+}
+
+/// Returns the number of marks without the clock.
+fn formats(text: &RichText) -> usize {
+    let all = json!(text)[1].take();
+    let is_format = |it: &&Value| it[1]["style"]["key"] != "";
+    all.as_array().unwrap().iter().filter(is_format).count()
 }
 
 fn cases(usual: u64, full: u64) -> u64 {

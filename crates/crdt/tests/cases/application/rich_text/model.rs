@@ -1,4 +1,4 @@
-//! Random histories against a model that reads each character separately and keeps covered marks.
+//! Random histories against a model that reads each character separately and has no index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -33,7 +33,7 @@ struct Model {
     order: Vec<char>,
     deleted: BTreeSet<char>,
     marks: BTreeSet<Mark>,
-    /// Line formats that were deleted with their characters, and so no longer advance the time.
+    /// The marks that were replaced or freed.
     dropped: BTreeSet<Mark>,
 }
 
@@ -67,15 +67,39 @@ impl Model {
         let index = self.index(Edge::Before(Some(character?)));
         let covers =
             |[start, end]: [Edge; 2]| (self.index(start)..self.index(end)).contains(&index);
-        self.marks
-            .iter()
-            .rfind(|it| it.key == key && covers(it.edges))?
-            .value
+        let covering = self.live().filter(|it| it.key == key && covers(it.edges));
+        covering.last()?.value
+    }
+
+    fn live(&self) -> impl Iterator<Item = &Mark> {
+        self.marks.difference(&self.dropped)
+    }
+
+    /// The edge after a character precedes the edge before the next.
+    fn places(&self, edges: [Edge; 2]) -> [usize; 2] {
+        edges.map(|edge| 2 * self.index(edge) + usize::from(matches!(edge, Edge::Before(_))))
+    }
+
+    /// Frees the marks without characters, except removals that override a mark with characters.
+    fn sweep(&mut self) {
+        let has_text = |mark: &Mark| {
+            let [start, end] = mark.edges.map(|edge| self.index(edge));
+            (self.order[start..end].iter()).any(|it| !self.deleted.contains(it))
+        };
+        let overrides = |mark: &Mark, other: &Mark| {
+            let [[start, end], [from, to]] = [mark, other].map(|it| self.places(it.edges));
+            let is_removal = mark.value.is_none() && other.value.is_some() && mark.key == other.key;
+            is_removal && other < mark && start < to && from < end && has_text(other)
+        };
+        let is_used = |mark: &Mark| {
+            has_text(mark) || (mark.key != "header" && self.live().any(|it| overrides(mark, it)))
+        };
+        let unused = Vec::from_iter(self.live().filter(|it| !is_used(it)).cloned());
+        self.dropped.extend(unused);
     }
 
     fn next_time(&self) -> u64 {
-        let latest = self.marks.difference(&self.dropped).last();
-        latest.map_or(1, |mark| mark.time + 1)
+        self.marks.last().map_or(1, |mark| mark.time + 1)
     }
 
     fn format(
@@ -101,6 +125,13 @@ impl Model {
                 .collect(),
         };
         for edges in all {
+            let [start, end] = self.places(edges);
+            let is_covered = |old: &&Mark| {
+                let [from, to] = self.places(old.edges);
+                old.key == key && start <= from && to <= end
+            };
+            let covered = Vec::from_iter(self.live().filter(is_covered).cloned());
+            self.dropped.extend(covered);
             self.marks.insert(Mark {
                 time,
                 author,
@@ -144,12 +175,9 @@ impl Model {
                 self.format(stamp, range.start..range.start + text.len(), key, value);
             }
         }
-        for character in removed {
-            let is_on =
-                |it: &&Mark| (it.key, it.edges[1]) == ("header", Edge::After(Some(character)));
-            self.dropped
-                .extend(self.marks.iter().filter(is_on).cloned());
-            self.deleted.insert(character);
+        if !text.is_empty() || !removed.is_empty() {
+            self.deleted.extend(removed);
+            self.sweep();
         }
     }
 
@@ -181,10 +209,11 @@ impl Model {
             Vec::from_iter(self.visible().into_iter().map(read)),
             "seed {seed}"
         );
+        assert_eq!(formats(text), self.live().count(), "seed {seed}");
     }
 }
 
-/// Runs one history, and returns the number of covered marks that the real type has removed.
+/// Runs one history, and returns the number of marks that were replaced or freed.
 fn run(seed: u64) -> usize {
     let (choices, mut unused) = (&mut Choices::new(seed), 'a'..);
     let mut all = [1, 2, 3].map(|id| (replica(id), Model::default()));
@@ -205,7 +234,11 @@ fn run(seed: u64) -> usize {
             let range = start..start + 1 + choices.pick(real.len() - start);
             let (key, value) = (KEYS[choices.pick(5) / 2], choices.pick(3).checked_sub(1));
             let _ = real.change(|it| it.format(range.clone(), key, value));
-            model.format((model.next_time(), author), range, key, value);
+            let time = model.next_time();
+            model.format((time, author), range, key, value);
+            if model.next_time() > time {
+                model.sweep();
+            }
         }
         model.check(real, seed);
     }
@@ -215,15 +248,15 @@ fn run(seed: u64) -> usize {
         model.merge(other.1);
     }
     model.check(&real, seed);
-    model.marks.len() - model.dropped.len() - marks(&real)
+    model.dropped.len()
 }
 
 #[test]
 fn random_histories_of_three_replicas_agree_with_the_model() {
-    let histories = cases(150, 10_000);
+    let histories = cases(150, 100_000);
     let removed: usize = (0..histories).map(run).sum();
     assert!(
         removed as u64 > histories / 2,
-        "only {removed} marks were covered"
+        "only {removed} marks were dropped"
     );
 }

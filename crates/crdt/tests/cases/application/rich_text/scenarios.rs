@@ -109,7 +109,7 @@ fn deleted_embed_and_absent_line_format_leave_no_mark() {
     a.change(|it| it.insert_embed(1, "image", "data")).unwrap();
     a.change(|it| it.remove(1..2)).unwrap();
     a.change(|it| it.unformat(.., "header")).unwrap();
-    assert_eq!(marks(&a), 0);
+    assert_eq!(formats(&a), 0);
 }
 
 #[test]
