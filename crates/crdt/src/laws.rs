@@ -7,6 +7,7 @@
 //! |---|---|
 //! | your own merge, messages or deltas | [`Harness`] |
 //! | a document type, such as a derived struct | `check_document` (feature `json`); your own key and value types need [`Sample`] |
+//! | that a document does not grow with edits that cancel out | `check_growth` (feature `json`) |
 //!
 //! Most users need nothing else. The other checks serve implementers of this crate's traits:
 //!
@@ -68,6 +69,8 @@ mod action;
 #[cfg(feature = "json")]
 mod document;
 mod generate;
+#[cfg(feature = "json")]
+mod growth;
 mod harness;
 mod history;
 mod lattices;
@@ -90,6 +93,8 @@ pub use crdt_derive::Sample;
 #[cfg(feature = "json")]
 pub use document::{check_document, check_document_script};
 pub use generate::{Generated, check};
+#[cfg(feature = "json")]
+pub use growth::check_growth;
 pub use harness::{Delivery, Harness};
 pub use history::{Event, History};
 pub use script::{Script, Step};

@@ -289,7 +289,7 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
 }
 
 /// Reports an error as a violation of `law`.
-fn required<V>(law: &'static str, result: Result<V, impl Display>) -> Checked<V> {
+pub(super) fn required<V>(law: &'static str, result: Result<V, impl Display>) -> Checked<V> {
     result.map_err(|error| LawViolation {
         law,
         states: format!("  error: {error}"),

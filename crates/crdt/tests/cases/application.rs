@@ -1,5 +1,6 @@
 //! Tests of the types for application state, and of the handle that syncs them.
 
+mod ageing;
 mod common_types;
 mod compact;
 mod counter;
