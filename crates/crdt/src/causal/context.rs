@@ -344,12 +344,18 @@ impl FromIterator<Dot> for CausalContext {
 impl FromIterator<DotRange> for CausalContext {
     /// Builds a context from `n` ranges in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = DotRange>>(iter: I) -> Self {
+        let mut iter = iter.into_iter();
+        let mut context = Self::default();
+        // Most contexts have one range, which needs no buffer.
+        let Some(first) = iter.next() else {
+            return context;
+        };
+        context.insert_range(first);
         let mut ranges = Vec::new();
         for range in iter {
             push_range(&mut ranges, range);
         }
         sort_ranges(&mut ranges);
-        let mut context = Self::default();
         for range in ranges {
             context.insert_range(range);
         }

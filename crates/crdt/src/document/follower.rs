@@ -28,6 +28,10 @@ impl<T: Crdt + Serialize> Follower<T> {
         document.replica.id() == self.handle
     }
 
+    pub(crate) fn is_current(&self, document: &Document<T>) -> bool {
+        self.follows(document) && self.version == document.log.version()
+    }
+
     /// Returns the changes that this copy lacks, or `None` if `document` is another handle.
     pub(crate) fn missing(&self, document: &Document<T>) -> Option<Causal<T>> {
         self.follows(document).then(|| {

@@ -56,8 +56,10 @@ impl<T: DotStore + Serialize> Log<T> {
     pub(crate) fn since(&self, version: u64, peer: ReplicaId) -> Option<Causal<T>> {
         let known = usize::try_from(version.checked_sub(self.oldest_version())?).ok()?;
         let newer = self.entries.iter().skip(known);
-        let needed = newer.filter(|entry| entry.origin != Some(peer));
-        Some(needed.fold(Causal::default(), |all, entry| all.joined(&entry.delta)))
+        let mut needed = newer.filter(|entry| entry.origin != Some(peer));
+        let first = needed.next().map(|entry| entry.delta.clone());
+        let first = first.unwrap_or_default();
+        Some(needed.fold(first, |all, entry| all.joined(&entry.delta)))
     }
 
     /// Returns whether the deltas after `version` are still kept.

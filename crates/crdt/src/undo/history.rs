@@ -78,6 +78,9 @@ impl<T: Crdt + Serialize> History<T> {
 
     /// Skips the changes that this history did not make.
     pub(crate) fn catch_up(&mut self, document: &Document<T>) {
+        if self.seen.is_current(document) {
+            return;
+        }
         let missing = self.seen.missing(document);
         if missing.is_none() {
             self.done.clear();
