@@ -88,8 +88,11 @@ impl<W: Workload> Replica for Ours<W> {
         W::view_ours(&self.doc).expect("the document has a view")
     }
 
-    fn save(self) -> Vec<u8> {
-        self.doc.save().expect("the state encodes")
+    /// Returns the file that autosave writes when it replaces the appended changes.
+    fn save(mut self) -> Vec<u8> {
+        self.file.borrow_mut().clear();
+        self.autosave();
+        self.file.into_inner()
     }
 
     fn sync(&mut self, other: &mut Self) -> usize {
