@@ -6,7 +6,7 @@ use super::DocumentType;
 use super::wire::object_id;
 use crate::causal::{Causal, CausalContext, Digest};
 use crate::document::{Document, DocumentError, Format};
-use crate::view::View;
+use crate::traits::view::View;
 
 /// Returns the file of a document `name` that has the content of `original`, but not its positions.
 /// `random` becomes the ID of its writer.
