@@ -2,7 +2,7 @@
 
 use super::RecordJson;
 use super::node::{Node, Object};
-use crate::causal::{CausalContext, Edit};
+use crate::causal::{CausalContext, Edit, remove_observed};
 use crate::map::undo::touched_entries;
 use crate::traits::undo::{Inverse, Undo, inverse_of};
 
@@ -10,6 +10,10 @@ impl Undo for RecordJson {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let inverse = self.root.inverse(&old.root, dots);
         inverse.in_field(|json: &mut Self| &mut json.root)
+    }
+
+    fn complete_restoration(edit: &mut Edit<'_, Self>) {
+        write_again(edit);
     }
 }
 
@@ -36,4 +40,16 @@ impl Undo for Node {
             }
         })
     }
+
+    fn complete_restoration(edit: &mut Edit<'_, Self>) {
+        write_again(edit);
+    }
+}
+
+/// Replaces all events with new ones that give the same value.
+fn write_again<T: Undo>(edit: &mut Edit<'_, T>) {
+    let dots = edit.dot_ranges().collect();
+    let restoration = inverse_of([Some(&**edit), None], &dots);
+    remove_observed(edit, &CausalContext::default());
+    restoration.apply(edit);
 }

@@ -3,8 +3,11 @@
 //! `MODEL_SEEDS=0..10000` runs a campaign.
 
 use crdt::json::text;
-use crdt::view::View as _;
-use crdt::{Doc, Document, Dot, Edit, ObjectId, RecordJson, Tree};
+use crdt::undo::Undo;
+use crdt::view::View;
+use crdt::{Doc, Document, Dot, Edit, ObjectId, RecordJson, Shape, Tree};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -193,4 +196,58 @@ fn card_that_is_moved_out_of_a_column_survives_the_columns_move_to_the_trash() {
     second.change(|it| it.move_node(id, Some(new), 0)).unwrap();
     first.merge(&second.save().unwrap()).unwrap();
     assert_eq!(first.parent(id), Some(new));
+}
+
+/// The first user removes a record while the second edits it. The first then undoes that while the
+/// second removes the record. Returns the merged result.
+fn restore_during_a_second_removal<T>(
+    mut first: Doc<T>,
+    remove: impl Fn(&mut Edit<'_, T>),
+    edit: impl Fn(&mut Edit<'_, T>),
+) -> Doc<T>
+where
+    T: View + Undo + Shape + Serialize + DeserializeOwned,
+{
+    let mut second = Doc::<T>::from(Document::open_with_random(&first.save().unwrap(), 2).unwrap());
+    first.change(&remove);
+    second.change(edit);
+    first.merge(&second.save().unwrap()).unwrap();
+    assert!(first.undo());
+    second.change(&remove);
+    first.merge(&second.save().unwrap()).unwrap();
+    first
+}
+
+#[test]
+fn card_that_is_restored_while_its_editor_removes_it_is_whole() {
+    let edits = [
+        ("urgent", json!(true)),
+        ("urgent", json!({"level": 2})),
+        ("tags", json!("none")),
+        ("tags", json!(["red"])),
+    ];
+    for (key, value) in edits {
+        let mut whole = json!({"id": 1, "title": "Plan", "urgent": false, "tags": []});
+        whole[key] = value.clone();
+
+        let mut tree = board(1);
+        let column = tree.children(None).next().unwrap();
+        let id = tree.change(|it| add(it, column, &card(1)));
+        let set = |card: &mut Edit<'_, RecordJson>| card.set(&format!("/{key}"), &value).unwrap();
+        let tree = restore_during_a_second_removal(
+            tree,
+            |it| it.remove(id).unwrap(),
+            |it| it.update(id, set).unwrap(),
+        );
+        assert_eq!(tree.get(id).unwrap().to_value(), whole);
+
+        let mut list = Doc::from(Document::<RecordJson>::new_with_random(ObjectId(1), 1));
+        list.change(|it| it.set("/cards", &json!([card(1)])).unwrap());
+        let list = restore_during_a_second_removal(
+            list,
+            |it| it.remove("/cards/0").unwrap(),
+            |it| it.set(&format!("/cards/0/{key}"), &value).unwrap(),
+        );
+        assert_eq!(list.to_value(), json!({"cards": [whole]}));
+    }
 }
