@@ -10,6 +10,9 @@ type Field = HTMLInputElement | HTMLTextAreaElement;
 /** The state of each binding that has just ended. React may renew a binding at each render. */
 const ended = new WeakMap<Field, Mirror>();
 
+/** The binding that has just ended with the focus. React replaces a field that changes parents. */
+let focused: Mirror | undefined;
+
 /**
  * Binds an `<input>` or `<textarea>` to the editable text at `pointer`, and returns a function that
  * ends the binding. The caret keeps its place while others type. Each word is one undo step, and
@@ -57,11 +60,16 @@ export function bindInput(field: Field, document: SharedDocument, pointer: strin
   listen("selectionchange", () => mirror.noteSelection());
   const stop = document.observe("change", ({ patches }) => update(patches));
   update();
+  if (focused?.document === document && focused.pointer === pointer) mirror.takeFocus(focused);
   return () => {
     listening.abort();
     stop();
     ended.set(field, mirror);
-    queueMicrotask(() => ended.delete(field));
+    if (field.ownerDocument.activeElement === field) focused = mirror;
+    queueMicrotask(() => {
+      ended.delete(field);
+      focused = undefined;
+    });
   };
 }
 
@@ -95,6 +103,18 @@ class Mirror {
     readonly pointer: string,
   ) {
     this.shown = field.value;
+  }
+
+  /** Continues the typing in the field of `old`, if that field has left the page. */
+  takeFocus(old: Mirror): void {
+    const { activeElement, body } = this.field.ownerDocument;
+    if (old.field.isConnected || activeElement !== body) return;
+    this.#lastEdit = old.#lastEdit;
+    const { selectionStart, selectionEnd } = old.field;
+    const [start, end] = old.#resolveSelection(this.shown) ?? [selectionStart, selectionEnd];
+    this.field.focus();
+    this.field.setSelectionRange(start, end);
+    this.noteSelection();
   }
 
   travel(event: Event, direction?: "undo" | "redo"): void {

@@ -200,3 +200,22 @@ for (const [subject, before] of FIELDS) {
     await gives(page, title, "Xa ");
   });
 }
+
+test("a field that replaces the focused one takes its focus and its caret", async () => {
+  const page = await bound("Plan B", 4);
+  await page.keyboard.type("n");
+  const replace = () => {
+    app.unbind();
+    field.remove();
+    window.field = document.body.appendChild(document.createElement("input"));
+    app.unbind = app.bindInput(field, doc, "/title");
+  };
+  await page.evaluate(replace);
+  await page.keyboard.type("ing");
+  await gives(page, marked, "Planning| B");
+  await page.keyboard.press("ControlOrMeta+z");
+  await gives(page, title, "Plan B");
+  await page.evaluate(() => field.blur());
+  await page.evaluate(replace);
+  await gives(page, () => document.activeElement.tagName, "BODY");
+});
