@@ -64,12 +64,10 @@ where
     if growth <= max_bytes_per_edit.saturating_mul(count) {
         return Ok(());
     }
-    let per_edit = growth.div_ceil(count);
     Err(LawViolation {
         law: GROWTH,
         states: format!(
-            "  {count} edits added {growth} bytes: {per_edit} each, but the limit is \
-             {max_bytes_per_edit}"
+            "  {count} edits added {growth} bytes, but the limit is {max_bytes_per_edit} for each"
         ),
         script: None,
     })

@@ -65,9 +65,9 @@ use crate::traits::view::ops::EMBED;
 /// **Cost.** With m marks and n runs of consecutively typed characters, an edit, its join, its patch
 /// and its undo take O(log m · log n) time for each mark in the changed range, beyond the time of a
 /// `Text`. The first use after loading sorts all marks. Typing adds a mark and a deleted character
-/// only where the format changes. The kind of a line takes five marks. Each edit frees the marks
-/// that have no characters left, with their values. The removal of a format stays while that format
-/// has characters.
+/// only where the format changes. The kind of a line takes five marks. Each local edit frees the
+/// marks that have no characters left, with their values; a join frees none. The removal of a format
+/// stays while that format has characters.
 ///
 /// ```
 /// use crdt::view::View;
