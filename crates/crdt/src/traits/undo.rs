@@ -35,13 +35,6 @@ pub trait Undo: Crdt + 'static {
     fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         self.inverse(old, dots)
     }
-
-    /// Completes the restoration of a record that other users had edited while it was removed.
-    ///
-    /// One of them may be removing it too. That removal takes their writes but not the restored
-    /// ones, so a type whose fields must stay together writes all of them again.
-    #[doc(hidden)]
-    fn complete_restoration(_edit: &mut Edit<'_, Self>) {}
 }
 
 type Revert<T> = Box<dyn FnOnce(&mut Edit<'_, T>) + Send + Sync>;

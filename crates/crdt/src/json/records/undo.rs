@@ -1,8 +1,8 @@
 //! Reverts the changes to a [`RecordJson`].
 
 use super::RecordJson;
-use super::node::{Node, Object};
-use crate::causal::{CausalContext, Edit, remove_observed};
+use super::node::{Node, Object, scalar};
+use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::map::undo::touched_entries;
 use crate::traits::undo::{Inverse, Undo, inverse_of};
 
@@ -11,23 +11,30 @@ impl Undo for RecordJson {
         let inverse = self.root.inverse(&old.root, dots);
         inverse.in_field(|json: &mut Self| &mut json.root)
     }
-
-    fn complete_restoration(edit: &mut Edit<'_, Self>) {
-        write_again(edit);
-    }
 }
 
 /// Unlike that of a plain map, the undo of a creation leaves the tombstone of its container.
 impl Undo for Object {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let entries = touched_entries([&old.entries, &self.entries], dots);
-        let inverses = entries.map(|(key, nodes)| inverse_of(nodes, dots).in_entry(key));
+        let empty = Node::default();
+        let inverses = entries.map(|(key, nodes)| {
+            let [old, new] = nodes.map(|node| node.unwrap_or(&empty));
+            new.revert(old, dots, self.is_bottom()).in_entry(key)
+        });
         Inverse::from_iter(inverses).in_field(|object: &mut Self| &mut object.entries)
     }
 }
 
 impl Undo for Node {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        self.revert(old, dots, self.is_bottom())
+    }
+}
+
+impl Node {
+    /// `is_dropped` tells that the change removed this node with its whole object or item.
+    fn revert(&self, old: &Self, dots: &CausalContext, is_dropped: bool) -> Inverse<Self> {
         let inverse = self.parts.inverse(&old.parts, dots);
         let inverse = inverse.in_field(|node: &mut Self| &mut node.parts);
         let generation = self.generation();
@@ -37,19 +44,32 @@ impl Undo for Node {
             let is_current = generation.is_some() || node.parts.0.get() == scalar.as_ref();
             if is_current && node.generation() == generation {
                 inverse.apply(node);
+            } else if is_dropped {
+                restore_beneath(inverse, node);
             }
         })
     }
-
-    fn complete_restoration(edit: &mut Edit<'_, Self>) {
-        write_again(edit);
-    }
 }
 
-/// Replaces all events with new ones that give the same value.
-fn write_again<T: Undo>(edit: &mut Edit<'_, T>) {
-    let dots = edit.dot_ranges().collect();
-    let restoration = inverse_of([Some(&**edit), None], &dots);
-    remove_observed(edit, &CausalContext::default());
-    restoration.apply(edit);
+/// Restores the old value under another user's newer one, as if the undo had come first.
+///
+/// That user may be removing the record too. Such a removal takes the newer value, and the restored
+/// record would otherwise lack this field.
+fn restore_beneath(inverse: Inverse<Node>, node: &mut Edit<'_, Node>) {
+    let (store, delta, events) = node.parts();
+    let mut restored = Node::default();
+    inverse.apply(&mut Edit::new(&mut restored, &mut Node::default(), events));
+    let nothing = CausalContext::default();
+    let mut joined = store.clone();
+    joined.join(&nothing, &restored, &nothing);
+    if joined.as_item().to_value() == store.as_item().to_value() {
+        *store = joined;
+        delta.join(&nothing, &restored, &nothing);
+    } else if restored.generation().is_some() {
+        // A restored container would hide the newer scalar, so that scalar is written again.
+        let mut newer = scalar(node);
+        let rewrite = inverse_of([Some(&*newer), None], &newer.dot_ranges().collect());
+        newer.clear();
+        rewrite.apply(&mut newer);
+    }
 }

@@ -44,14 +44,8 @@ impl<T: Undo> Undo for List<T> {
                     return;
                 }
                 let is_inserted = is_present && !was_present;
-                let is_restored = list.removal_wins && was_present && !is_present;
-                let has_hidden_edits = is_restored && list.store.1.contains_key(&id);
                 if !(is_inserted && list.removal_wins) {
                     content.apply(&mut list.items());
-                }
-                if has_hidden_edits {
-                    list.items()
-                        .update(id, |item| T::complete_restoration(&mut item.second()));
                 }
                 if is_inserted && (list.removal_wins || !list.by_id(id).is_some_and(T::is_visible))
                 {

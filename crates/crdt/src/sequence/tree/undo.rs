@@ -48,13 +48,7 @@ impl<T: Undo> Undo for Tree<T> {
             }
             for (id, is_present, value) in values {
                 if tree.get(id).is_some() == is_present {
-                    tree.store().second().update(id, |node| {
-                        let has_hidden_edits = !is_present && !node.1.is_bottom();
-                        value.apply(&mut node.second());
-                        if has_hidden_edits {
-                            T::complete_restoration(&mut node.second());
-                        }
-                    });
+                    (tree.store().second()).update(id, |node| value.apply(&mut node.second()));
                 }
             }
             departures.iter().for_each(|it| it.revert(tree));

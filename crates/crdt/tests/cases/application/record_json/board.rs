@@ -227,9 +227,11 @@ fn card_that_is_restored_while_its_editor_removes_it_is_whole() {
         ("tags", json!(["red"])),
     ];
     for (key, value) in edits {
+        // The second removal takes the edit, unless that has replaced a container with a scalar.
         let mut whole = json!({"id": 1, "title": "Plan", "urgent": false, "tags": []});
-        whole[key] = value.clone();
-
+        if value == "none" {
+            whole[key] = value.clone();
+        }
         let mut tree = board(1);
         let column = tree.children(None).next().unwrap();
         let id = tree.change(|it| add(it, column, &card(1)));
@@ -241,13 +243,46 @@ fn card_that_is_restored_while_its_editor_removes_it_is_whole() {
         );
         assert_eq!(tree.get(id).unwrap().to_value(), whole);
 
-        let mut list = Doc::from(Document::<RecordJson>::new_with_random(ObjectId(1), 1));
-        list.change(|it| it.set("/cards", &json!([card(1)])).unwrap());
-        let list = restore_during_a_second_removal(
-            list,
-            |it| it.remove("/cards/0").unwrap(),
-            |it| it.set(&format!("/cards/0/{key}"), &value).unwrap(),
-        );
-        assert_eq!(list.to_value(), json!({"cards": [whole]}));
+        for cards in [json!([card(1)]), json!({"0": card(1)})] {
+            let json = restore_during_a_second_removal(
+                with_cards(&cards),
+                |it| it.remove("/cards/0").unwrap(),
+                |it| it.set(&format!("/cards/0/{key}"), &value).unwrap(),
+            );
+            assert_eq!(json.get("/cards/0"), Some(whole.clone()), "{cards}");
+        }
     }
+}
+
+#[test]
+fn restored_card_keeps_the_edits_of_another_user_through_earlier_undos() {
+    type Step = fn(&mut Edit<'_, RecordJson>);
+    let cases: [(Step, Step); 2] = [
+        (
+            |it| it.remove("/cards/0/tags").unwrap(),
+            |it| it.push("/cards/0/tags", &json!("red")).unwrap(),
+        ),
+        (
+            |it| it.set("/cards/0/tags", &json!(1)).unwrap(),
+            |it| it.set("/cards/0/tags", &json!(["red"])).unwrap(),
+        ),
+    ];
+    for (own, other) in cases {
+        let mut first = with_cards(&json!([card(1)]));
+        let opened = Document::open_with_random(&first.save().unwrap(), 2);
+        let mut second = Doc::<RecordJson>::from(opened.unwrap());
+        first.change(own);
+        first.change(|it| it.remove("/cards/0").unwrap());
+        second.change(other);
+        first.merge(&second.save().unwrap()).unwrap();
+        assert!(first.undo());
+        first.undo();
+        assert_eq!(first.get("/cards/0/tags"), Some(json!(["red"])));
+    }
+}
+
+fn with_cards(cards: &Value) -> Doc<RecordJson> {
+    let mut json = Doc::from(Document::<RecordJson>::new_with_random(ObjectId(1), 1));
+    json.fill_template(&json!({ "cards": cards })).unwrap();
+    json
 }
