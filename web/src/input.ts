@@ -60,7 +60,9 @@ export function bindInput(field: Field, document: SharedDocument, pointer: strin
   listen("selectionchange", () => mirror.noteSelection());
   const stop = document.observe("change", ({ patches }) => update(patches));
   update();
-  if (focused?.document === document && focused.pointer === pointer) mirror.takeFocus(focused);
+  if (!last && focused?.document === document && focused.pointer === pointer) {
+    mirror.takeFocus(focused);
+  }
   return () => {
     listening.abort();
     stop();
