@@ -84,6 +84,15 @@ impl<T: Clone> Lazy<T> {
     }
 }
 
+/// The value follows from the other fields of its owner, so it takes no part in a comparison.
+impl<T> PartialEq for Lazy<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T> Eq for Lazy<T> {}
+
 impl<T: Clone> Clone for Lazy<T> {
     fn clone(&self) -> Self {
         Self {

@@ -137,7 +137,10 @@ impl<T: Generate> Generate for Optional<T> {
 }
 
 #[cfg(feature = "serde")]
-impl<T: serde::Serialize> serde::Serialize for Optional<T> {
+impl<T> serde::Serialize for Optional<T>
+where
+    T: serde::Serialize,
+{
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let current = self.current().map(|(generation, _)| generation);
         let generations = self.store.with_history(|it, _| Some(*it) != current);

@@ -174,7 +174,11 @@ impl<K, T> Default for RecordMap<K, T> {
 }
 
 #[cfg(feature = "serde")]
-impl<K: serde::Serialize, T: serde::Serialize> serde::Serialize for RecordMap<K, T> {
+impl<K, T> serde::Serialize for RecordMap<K, T>
+where
+    K: serde::Serialize,
+    T: serde::Serialize,
+{
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let entries = self.entries.with_history(|_, it| it.get().is_none());
         entries.serialize(serializer)

@@ -91,7 +91,7 @@ use crate::traits::view::ops::EMBED;
 /// Source: Litt, Lim, Kleppmann and van Hardenberg, *Peritext: A CRDT for Collaborative Rich Text
 /// Editing*, 2022.
 #[doc(alias("marks", "Peritext", "Quill"))]
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct RichText {
     parts: (Text, Marks),
     index: Lazy<Index>,
@@ -221,14 +221,6 @@ impl Default for RichText {
         Self::new(Default::default())
     }
 }
-
-impl PartialEq for RichText {
-    fn eq(&self, other: &Self) -> bool {
-        self.parts == other.parts
-    }
-}
-
-impl Eq for RichText {}
 
 impl Hash for RichText {
     fn hash<H: Hasher>(&self, state: &mut H) {

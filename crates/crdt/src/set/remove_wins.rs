@@ -70,7 +70,10 @@ pub struct RemoveWinsSet<E> {
 }
 
 #[cfg(feature = "serde")]
-impl<E: serde::Serialize> serde::Serialize for RemoveWinsSet<E> {
+impl<E> serde::Serialize for RemoveWinsSet<E>
+where
+    E: serde::Serialize,
+{
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let elements = self.elements.with_history(|_, it| !it.is_present());
         elements.serialize(serializer)
