@@ -52,7 +52,8 @@
 //!   Deleted characters are the exception, because only they leave a record of their removal. They
 //!   stay deleted if the deletion arrives before the undo.
 //! - If you restore a removed item while another user removes it too, the item returns. It lacks
-//!   the registers that this user had written in the meantime. A `RecordJson` returns whole.
+//!   the registers that this user had written in the meantime. A `RecordJson` with several
+//!   fields keeps them.
 //! - Once another user has removed and restored your write, it can look like a new write of that
 //!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
 //!   of a register, and the creation of an entry. Conversely, a later write to a register with the

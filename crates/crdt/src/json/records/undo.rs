@@ -18,9 +18,11 @@ impl Undo for Object {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let entries = touched_entries([&old.entries, &self.entries], dots);
         let empty = Node::default();
+        // The removal of an object's only key also leaves no events.
+        let is_dropped = self.is_bottom() && old.entries.len() > 1;
         let inverses = entries.map(|(key, nodes)| {
             let [old, new] = nodes.map(|node| node.unwrap_or(&empty));
-            new.revert(old, dots, self.is_bottom()).in_entry(key)
+            new.revert(old, dots, is_dropped).in_entry(key)
         });
         Inverse::from_iter(inverses).in_field(|object: &mut Self| &mut object.entries)
     }
@@ -65,8 +67,8 @@ fn restore_beneath(inverse: Inverse<Node>, node: &mut Edit<'_, Node>) {
     if joined.as_item().to_value() == store.as_item().to_value() {
         *store = joined;
         delta.join(&nothing, &restored, &nothing);
-    } else if restored.generation().is_some() {
-        // A restored container would hide the newer scalar, so that scalar is written again.
+    } else {
+        // The old value would hide the newer scalar, so that scalar is written again.
         let mut newer = scalar(node);
         let rewrite = inverse_of([Some(&*newer), None], &newer.dot_ranges().collect());
         newer.clear();

@@ -286,3 +286,19 @@ fn with_cards(cards: &Value) -> Doc<RecordJson> {
     json.fill_template(&json!({ "cards": cards })).unwrap();
     json
 }
+
+#[test]
+fn restored_card_keeps_a_field_whose_hidden_write_is_older_than_the_restored_one() {
+    let mut first = with_cards(&json!([card(1)]));
+    let opened = Document::open_with_random(&first.save().unwrap(), 2);
+    let mut second = Doc::<RecordJson>::from(opened.unwrap());
+    second.change(|it| it.set("/cards/0/urgent", &json!(true)).unwrap());
+    first.merge(&second.save().unwrap()).unwrap();
+    first.change(|it| it.remove("/cards/0").unwrap());
+    assert!(second.undo());
+    first.merge(&second.save().unwrap()).unwrap();
+    assert!(first.undo());
+    second.change(|it| it.remove("/cards/0").unwrap());
+    first.merge(&second.save().unwrap()).unwrap();
+    assert_eq!(first.get("/cards/0/urgent"), Some(json!(false)));
+}
