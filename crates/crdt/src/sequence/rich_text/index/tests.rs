@@ -55,7 +55,8 @@ fn index_equals_a_scan_and_each_edit_frees_all_unused_marks() {
         let mut inboxes: [Vec<Causal<RichText>>; 3] = Default::default();
         for _ in 0..300 {
             let author = choices.pick(3);
-            let (replica, inbox) = (&mut replicas[author], &mut inboxes[author]);
+            let replica = &mut replicas[author];
+            let inbox = &mut inboxes[author];
             if choices.pick(3) > 0 && !inbox.is_empty() {
                 // A few deltas overtake others.
                 let overtakes = choices.pick(20) == 0;

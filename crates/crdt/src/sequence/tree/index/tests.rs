@@ -25,7 +25,8 @@ fn index_that_follows_joins_equals_a_new_one() {
         let mut inboxes: [Vec<Causal<Nodes>>; 3] = Default::default();
         for _ in 0..200 {
             let author = choices.pick(3);
-            let (replica, inbox) = (&mut replicas[author], &mut inboxes[author]);
+            let replica = &mut replicas[author];
+            let inbox = &mut inboxes[author];
             if choices.pick(4) > 0 && !inbox.is_empty() {
                 // A few deltas overtake others.
                 let overtakes = choices.pick(20) == 0;
