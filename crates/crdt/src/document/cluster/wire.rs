@@ -201,9 +201,9 @@ pub fn object_id(name: &str) -> ObjectId {
     ObjectId(twox_hash::XxHash3_64::oneshot(name.as_bytes()))
 }
 
-/// Returns the size limit of a device's message in [`PROTOCOL`]. The limit exceeds that of a document, because a
-/// message can carry a saved file with a history of appended changes, which can be several times as
-/// large as the document's current state.
+/// Returns the size limit of a device's message in [`PROTOCOL`]. The limit exceeds that of a
+/// document, because a message can carry a saved file with appended changes, which can be several
+/// times as large as the document's current state.
 pub const fn max_message_bytes(max_document_bytes: usize) -> usize {
     max_document_bytes
         .saturating_mul(4)
