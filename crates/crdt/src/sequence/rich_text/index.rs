@@ -23,7 +23,7 @@ pub(super) struct Index {
     intervals: Intervals,
     /// The clocks, and the marks that lack a character or end before they start.
     pub(super) loose: Marks,
-    /// Each [unused](RichText::is_unused) mark overlaps one of these ranges. `None` stands for the
+    /// Each [unused](RichText::unused_in) mark overlaps one of these ranges. `None` stands for the
     /// whole text.
     unswept: Option<Vec<[Cursor; 2]>>,
     pub(super) typing: Option<Typing>,
@@ -98,6 +98,7 @@ impl RichText {
     }
 
     /// Returns the marks that overlap one of `windows`, whether or not they cover a character.
+    /// They ascend by their starts.
     pub(super) fn marks_in(&self, windows: Vec<Range<Place>>) -> Vec<(Dot, &Arc<Mark>)> {
         let mut found = Vec::new();
         if self.marks().len() > 0 && !windows.is_empty() {

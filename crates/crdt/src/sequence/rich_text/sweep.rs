@@ -4,32 +4,56 @@
 //! free nothing, so their results depend only on the events.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use super::RichText;
 use super::mark::Mark;
 use crate::causal::{Dot, DotStore as _, Edit};
+use crate::sequence::order::Place;
 
 impl RichText {
-    /// Returns `true` if `mark`, whose ends have arrived, has lost all its characters.
+    /// Returns the marks in `windows` that have lost all their characters.
     ///
     /// The removal of a format is in use while it overrides a mark with characters, because another
     /// user may be typing into its range.
-    pub(super) fn is_unused(&self, mark: &Mark) -> bool {
-        if self.resolve(mark.start) != self.resolve(mark.end) {
-            return false;
+    pub(super) fn unused_in(&self, windows: Vec<Range<Place>>) -> Vec<Dot> {
+        let mut unused = Vec::new();
+        let mut removals = Vec::new();
+        for (dot, mark) in self.marks_in(windows) {
+            // The removal of a link names only its neighbours, so it can arrive before its text.
+            if self.resolve(mark.start) != self.resolve(mark.end)
+                || self.are_adjacent([mark.start, mark.end])
+            {
+                continue;
+            }
+            match mark.places(self).filter(|_| mark.style.ends_a_format()) {
+                Some(places) => removals.push((places, dot, mark)),
+                None => unused.push(dot),
+            }
         }
-        // The removal of a link names only its neighbours, so it can arrive before its characters.
-        if self.are_adjacent([mark.start, mark.end]) {
-            return false;
+        // Both lists ascend by their starts, so one pass pairs each removal with its rivals.
+        let nearby = self.marks_in(removals.iter().map(|(places, ..)| places.clone()).collect());
+        let formats = nearby.into_iter().map(|(_, mark)| mark);
+        let mut formats = formats
+            .filter(|mark| !mark.style.value.is_null() && mark.range(self).is_some())
+            .filter_map(|mark| Some((mark.places(self)?, mark)))
+            .peekable();
+        let mut rivals = Vec::new();
+        for (places, dot, removal) in removals {
+            while let Some(format) = formats.next_if(|(other, _)| other.start < places.end) {
+                rivals.push(format);
+            }
+            rivals.retain(|(other, _)| other.end > places.start);
+            let is_in_use = rivals.iter().any(|(other, format)| {
+                other.start < places.end
+                    && format.style.key == removal.style.key
+                    && *format < removal
+            });
+            if !is_in_use {
+                unused.push(dot);
+            }
         }
-        if !mark.style.ends_a_format() {
-            return true;
-        }
-        let rivals = self.marks_in(Vec::from_iter(mark.places(self)));
-        !rivals.into_iter().any(|(_, other)| {
-            let is_format = other.style.key == mark.style.key && !other.style.value.is_null();
-            is_format && **other < *mark && other.range(self).is_some()
-        })
+        unused
     }
 }
 
@@ -45,9 +69,7 @@ impl Edit<'_, RichText> {
             if windows.is_empty() {
                 break;
             }
-            let mut found = self.marks_in(windows);
-            found.retain(|(_, mark)| self.is_unused(mark));
-            let unused: Vec<Dot> = found.into_iter().map(|(dot, _)| dot).collect();
+            let unused = self.unused_in(windows);
             self.remove_marks(&unused);
             let kept = unused.iter().filter_map(|dot| self.marks().get(*dot));
             unobserved.extend(kept.map(|mark| [mark.start, mark.end]));

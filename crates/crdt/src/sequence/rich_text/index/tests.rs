@@ -25,7 +25,7 @@ fn check(text: &RichText, choices: &mut Choices) {
     assert_eq!(text.latest_time(), times.max().unwrap_or(0));
 }
 
-/// Decides like `is_unused`, without the index.
+/// Decides like `unused_in`, without the index.
 fn has_unused_mark(text: &RichText) -> bool {
     let all = || text.marks().iter().map(|(_, mark)| mark);
     all().any(|mark| {
