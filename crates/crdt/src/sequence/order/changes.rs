@@ -13,6 +13,11 @@ impl Order {
             && old.missing.iter().all(|node| self.find(*node).is_none())
     }
 
+    /// Returns `true` if none of `nodes` is declared, and no node lacks its parent.
+    pub(in crate::sequence) fn is_complete_without(&self, nodes: DotRange) -> bool {
+        self.missing.is_empty() && self.chains(nodes).next().is_none()
+    }
+
     /// Splits `nodes` into pieces that are adjacent in the order, and tells whether each is
     /// visible. Skips the nodes that are not declared.
     pub(in crate::sequence) fn pieces(

@@ -60,7 +60,6 @@ impl RichText {
 
     /// Returns `false` if a mark may name the next character that is typed, as a faulty peer's can.
     pub(super) fn has_placed_all_marks(&self) -> bool {
-        let index = self.index.get();
-        index.is_some_and(|index| index.loose.iter().all(|(_, mark)| mark.is_clock()))
+        self.marks().len() == 0 || self.index().loose.iter().all(|(_, mark)| mark.is_clock())
     }
 }

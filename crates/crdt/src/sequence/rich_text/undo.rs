@@ -28,10 +28,13 @@ struct Step {
 /// another user has typed into the step's text keeps its formats.
 impl Undo for RichText {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        if is_untouched([self, old], dots) {
+        let characters = self.text().inverse(old, dots);
+        if self.typed_since(old, dots).is_some() {
+            return Inverse::new(move |edit| Step::default().revert(characters, edit));
+        }
+        if characters.is_empty() && is_untouched([self.marks(), old.marks()], dots) {
             return Inverse::default();
         }
-        let characters = self.text().inverse(old, dots);
         let step = Step::new(old, self, dots);
         Inverse::new(move |edit| step.revert(characters, edit))
     }

@@ -62,11 +62,23 @@ impl View for RichText {
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        if is_untouched([self, old], dots) {
+        // A keystroke changes the format of no other character, unless a mark was waiting for it.
+        let is_typed = self.typed_since(old, dots).is_some() && old.has_placed_all_marks();
+        if !is_typed && is_untouched([self, old], dots) {
             return Ok(());
         }
         let mut inserted = Vec::new();
         let is_extended = self.splices(old, dots, patches, &mut |range| inserted.push(range))?;
+        if is_typed && let [new] = &inserted[..] {
+            let placed = match self.typing().filter(|it| it.range == *new) {
+                Some(typing) => typing.placed(self, new.clone()),
+                None => self.placed_in(&inserted),
+            };
+            for (range, now) in Spans::new(&placed, new.clone()).within(new.clone()) {
+                self.push_format(range, Styles::PLAIN, now, patches);
+            }
+            return Ok(());
+        }
         let change = if is_extended {
             self.change_from(old, dots, &inserted)
         } else {
@@ -79,9 +91,7 @@ impl View for RichText {
         };
         let start = change.windows.first().map_or(0, |it| it.start);
         let end = change.windows.last().map_or(0, |it| it.end);
-        // A keystroke changes the format of no other character.
-        let is_all_new = change.windows == inserted;
-        let before = Spans::new(if is_all_new { &[] } else { &change.before }, start..end);
+        let before = Spans::new(&change.before, start..end);
         let after = Spans::new(&change.after, start..end);
         let mut inserted = inserted.into_iter().peekable();
         for Range { mut start, end } in change.windows {
@@ -139,12 +149,7 @@ impl RichText {
             .filter_map(|it| self.place_mark(it));
         let changed = came.chain(gone.iter().copied()).map(|it| it.start..it.end);
         let windows = merged(changed.chain(inserted.iter().cloned()).collect());
-        let after = match (self.typing(), inserted) {
-            (Some(typing), [new]) if typing.range == *new && windows == inserted => {
-                typing.placed(self, new.clone())
-            }
-            _ => self.placed_in(&windows),
-        };
+        let after = self.placed_in(&windows);
         let mut before = gone;
         before.extend(after.iter().filter(|it| !new.contains(it.dot)));
         Change {

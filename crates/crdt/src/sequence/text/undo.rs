@@ -10,6 +10,11 @@ use crate::traits::undo::{Inverse, Undo};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        if let Some(nodes) = self.typed_since(old, dots) {
+            return Inverse::new(move |text: &mut Edit<'_, Self>| {
+                text.remove_nodes(&CausalContext::from_iter([nodes]));
+            });
+        }
         let [before, after] = [old, self].map(|text| text.touched(dots));
         let nodes: CausalContext = before.iter().chain(after.iter()).map(Run::nodes).collect();
         if nodes.is_empty() {

@@ -7,9 +7,9 @@ use core::ops::Range;
 use serde_json::Value;
 
 use super::Text;
-use crate::causal::{CausalContext, DotStore as _, Edit};
+use crate::causal::{CausalContext, DotRange, DotStore as _, Edit};
 use crate::sequence::Unit;
-use crate::sequence::run::first;
+use crate::sequence::run::{Kind, first};
 use crate::traits::view::{Action, Patches, View, ViewError, from_json};
 
 impl View for Text {
@@ -51,8 +51,20 @@ impl Text {
         patches: &mut Patches,
         note: &mut dyn FnMut(Range<usize>),
     ) -> Result<bool, ViewError> {
-        let nodes = self.nodes_since(old, dots);
         let unit = patches.unit;
+        if let Some(nodes) = self.typed_since(old, dots)
+            && let Some((position, _)) = self.order().position_of(first(nodes))
+        {
+            let start = self.convert(position, Unit::Char, unit);
+            let start = start.map_err(ViewError::new)?;
+            note(position..position + self.len() - old.len());
+            patches.push(Action::Splice {
+                range: start..start,
+                text: self.order().text(nodes).collect(),
+            });
+            return Ok(true);
+        }
+        let nodes = self.nodes_since(old, dots);
         if nodes.is_empty() {
             return Ok(true);
         }
@@ -95,6 +107,22 @@ impl Text {
             patches.push(Action::Splice { range, text });
         }
         Ok(true)
+    }
+
+    /// Returns the new nodes if `dots` do nothing but insert adjacent characters into `old`, as a
+    /// keystroke does.
+    pub(in crate::sequence) fn typed_since(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+    ) -> Option<DotRange> {
+        if dots.range_count() != 1 || self.len() <= old.len() {
+            return None;
+        }
+        let nodes = dots.ranges().next()?;
+        let head = self.form.get(first(nodes))?;
+        let is_typed = head.kind == Kind::Inserted && nodes.is_within(&head.dots());
+        (is_typed && old.order().is_complete_without(nodes)).then_some(nodes)
     }
 
     /// Returns the nodes that have one of `dots` in either text.
