@@ -123,7 +123,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 (Some(_), None) => self.ancestry.opened_from.clone(),
             },
         };
-        let state = delta.as_ref().unwrap_or(self.replica.state());
+        let state = delta.as_deref().unwrap_or(self.replica.state());
         let bytes = Format::Compact.encode::<Contents<Causal<T>>>(&Contents { header, state })?;
         let len = bytes.len() as u64;
         let saved = SavePoint {

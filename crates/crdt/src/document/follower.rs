@@ -1,5 +1,6 @@
 //! A copy of a document's state that lags behind it.
 
+use alloc::borrow::Cow;
 use serde::Serialize;
 
 use crate::causal::{Causal, Crdt, ReplicaId};
@@ -33,17 +34,17 @@ impl<T: Crdt + Serialize> Follower<T> {
     }
 
     /// Returns the changes that this copy lacks, or `None` if `document` is another handle.
-    pub(crate) fn missing(&self, document: &Document<T>) -> Option<Causal<T>> {
+    pub(crate) fn missing<'a>(&self, document: &'a Document<T>) -> Option<Cow<'a, Causal<T>>> {
         self.follows(document).then(|| {
             let logged = document.log.since(self.version, self.handle);
-            logged.unwrap_or_else(|| document.replica.state().difference(&self.state))
+            logged.unwrap_or_else(|| Cow::Owned(document.replica.state().difference(&self.state)))
         })
     }
 
     /// Catches up with `document`, given the result of [`missing`](Self::missing).
-    pub(crate) fn advance(&mut self, document: &Document<T>, missing: Option<Causal<T>>) {
+    pub(crate) fn advance(&mut self, document: &Document<T>, missing: Option<&Causal<T>>) {
         match missing {
-            Some(delta) => drop(self.state.join(&delta)),
+            Some(delta) => drop(self.state.join(delta)),
             None => *self = Self::new(document),
         }
         document.log.follow();

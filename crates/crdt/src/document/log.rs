@@ -1,5 +1,6 @@
 //! The recent deltas of one handle, shared by all of its peers.
 
+use alloc::borrow::Cow;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -53,13 +54,17 @@ impl<T: DotStore + Serialize> Log<T> {
 
     /// Returns the join of the deltas after `version` that did not come from `peer`, or `None` if
     /// some of them are no longer kept.
-    pub(crate) fn since(&self, version: u64, peer: ReplicaId) -> Option<Causal<T>> {
+    pub(crate) fn since(&self, version: u64, peer: ReplicaId) -> Option<Cow<'_, Causal<T>>> {
         let known = usize::try_from(version.checked_sub(self.oldest_version())?).ok()?;
         let newer = self.entries.iter().skip(known);
         let mut needed = newer.filter(|entry| entry.origin != Some(peer));
-        let first = needed.next().map(|entry| entry.delta.clone());
-        let first = first.unwrap_or_default();
-        Some(needed.fold(first, |all, entry| all.joined(&entry.delta)))
+        let mut all = needed
+            .next()
+            .map_or_else(Cow::default, |it| Cow::Borrowed(&it.delta));
+        for entry in needed {
+            all.to_mut().join(&entry.delta);
+        }
+        Some(all)
     }
 
     /// Returns whether the deltas after `version` are still kept.

@@ -86,12 +86,12 @@ impl<T: Crdt + Serialize> History<T> {
             self.done.clear();
             self.undone.clear();
         }
-        self.advance(document, missing);
+        self.advance(document, missing.as_deref());
     }
 
-    fn advance(&mut self, document: &Document<T>, missing: Option<Causal<T>>) {
+    fn advance(&mut self, document: &Document<T>, missing: Option<&Causal<T>>) {
         if let Some(watch) = &mut self.watch {
-            let dots = missing.as_ref().map(Causal::context);
+            let dots = missing.map(Causal::context);
             watch.note(&self.seen.state, document, dots);
         }
         self.seen.advance(document, missing);
@@ -234,9 +234,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             self.undone.clear();
         }
         let missing = self.seen.missing(document);
-        let inverse = self.inverse(document, missing.as_ref(), self.scope.as_ref());
+        let inverse = self.inverse(document, missing.as_deref(), self.scope.as_ref());
         let inverse = inverse.unwrap_or_default();
-        self.advance(document, missing);
+        self.advance(document, missing.as_deref());
         if !inverse.is_empty() {
             match self.done.back_mut() {
                 Some(step) if self.is_open && step.inverses.len() < MAX_CHANGES => {
@@ -298,8 +298,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             let has_effect = missing
                 .iter()
                 .any(|it| self.has_effect(document, it.context()));
-            inverses.extend(self.inverse(document, missing.as_ref(), None));
-            self.advance(document, missing);
+            inverses.extend(self.inverse(document, missing.as_deref(), None));
+            self.advance(document, missing.as_deref());
             if has_effect {
                 break step.id;
             }

@@ -67,12 +67,13 @@ impl<T: View + Serialize> Observer<T> {
             Some(delta) => T::diff(document, &self.seen.state, delta.context(), &mut patches)?,
             None => patches.set(&**document)?,
         }
-        self.seen.advance(document, delta);
+        self.seen.advance(document, delta.as_deref());
         Ok(patches.found)
     }
 
     /// Advances the observer to the current state of `document` without producing patches.
     pub fn skip(&mut self, document: &Document<T>) {
-        self.seen.advance(document, self.seen.missing(document));
+        let missing = self.seen.missing(document);
+        self.seen.advance(document, missing.as_deref());
     }
 }

@@ -121,7 +121,7 @@ impl<T: DocumentType> Syncable for Document<T> {
     }
 
     fn edits_since(&self, (_, version): Version) -> Option<Result<Bytes, DocumentError>> {
-        Some(encode_checked(&self.log.since(version, NODE)?))
+        Some(encode_checked(&*self.log.since(version, NODE)?))
     }
 
     fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError> {

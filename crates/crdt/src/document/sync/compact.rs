@@ -364,7 +364,7 @@ impl Link {
         let uses_log = remote.is_confirmed && !remote.owed.digest;
         let base = after.or(remote.included).filter(|_| uses_log);
         match base.and_then(|base| log.since(base, id)) {
-            Some(delta) => (Content::Delta { after }, Some(delta)),
+            Some(delta) => (Content::Delta { after }, Some(delta.into_owned())),
             None if after.is_some() => (Content::Pending, None),
             None => {
                 let guess = self.guess.as_ref().unwrap_or(state.context()).clone();

@@ -36,6 +36,7 @@
 //! Then A has acknowledged B's state. A's state was acknowledged by B, or by a predecessor of B. In
 //! the second case, A has not changed since B was opened, and B has joined a delta from A.
 
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use serde::Serialize;
 
@@ -151,7 +152,9 @@ impl Link {
     fn delta<T: DotStore + Serialize>(&self, state: &Causal<T>, log: &Log<T>) -> Option<Causal<T>> {
         let remote = self.remote?;
         let logged = self.acknowledged.and_then(|base| log.since(base, remote));
-        logged.or_else(|| Some(state.delta_since(self.digest.as_ref()?)))
+        logged
+            .map(Cow::into_owned)
+            .or_else(|| Some(state.delta_since(self.digest.as_ref()?)))
     }
 }
 
