@@ -210,6 +210,10 @@ fn note_after_many_sessions_has_a_bounded_number_of_marks_and_takes_an_offline_e
     let marks = json!(*doc)[1].as_array().unwrap().len();
     // Half of the edits add a mark. Marks stay if only several later ones together hide them.
     assert!(marks < 3 * doc.len(), "{marks} marks");
+    let mut emptied = reopen(&doc, 2 + sessions);
+    emptied.change(|text| text.remove(1..text.len() - 1).unwrap());
+    // One mark keeps the time of the latest format.
+    assert_eq!(json!(*emptied)[1].as_array().unwrap().len(), 1);
     let before = doc.to_string();
     doc.merge(&offline.save().unwrap()).unwrap();
     let after = doc.to_string();
