@@ -51,9 +51,10 @@
 //! - Restoring a value also restores the parts that another user concurrently removed from it.
 //!   Deleted characters are the exception, because only they leave a record of their removal. They
 //!   stay deleted if the deletion arrives before the undo.
-//! - If you restore a removed item while another user removes it too, the item returns. It lacks
-//!   the registers that this user had written in the meantime. A `RecordJson` with several
-//!   fields keeps them.
+//! - If you restore a removed item while another user removes it too, the item returns as you
+//!   removed it, without the edits that only the other removal saw. A register that such an edit
+//!   overwrote is empty, except in a `RecordJson`. Characters that were typed beside the lost text
+//!   appear at the end of their text.
 //! - Once another user has removed and restored your write, it can look like a new write of that
 //!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
 //!   of a register, and the creation of an entry. Conversely, a later write to a register with the

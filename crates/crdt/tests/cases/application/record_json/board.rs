@@ -9,9 +9,12 @@ use crdt::{Doc, Document, Dot, Edit, ObjectId, RecordJson, Shape, Tree};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 type Board = Tree<RecordJson>;
+
+/// The users who have removed each card.
+type Removers = BTreeMap<Dot, BTreeSet<usize>>;
 
 const WHOLE: &str = "a card is whole or gone";
 const ONE_PLACE: &str = "a card is in one place";
@@ -90,7 +93,7 @@ fn edit(board: &mut Edit<'_, Board>, random: &mut Random, step: usize, bug: Bug)
 }
 
 /// Returns the rule that the board breaks.
-fn check(board: &Board) -> Result<(), &'static str> {
+fn check(board: &Board, removers: &Removers) -> Result<(), &'static str> {
     let mut seen = BTreeSet::new();
     for id in cards(board) {
         let card = board.get(id).unwrap().to_value();
@@ -98,9 +101,11 @@ fn check(board: &Board) -> Result<(), &'static str> {
         let has_tags = card["tags"]
             .as_array()
             .is_some_and(|it| it.iter().all(is_tag));
-        let has_title = card["title"]
-            .as_str()
-            .is_some_and(|it| it.ends_with("Plan"));
+        let title = card["title"].as_str().unwrap_or_default();
+        // A second removal can take the characters beside which another user typed.
+        let may_lack_positions = removers.get(&id).is_some_and(|users| users.len() > 1);
+        let is_in_order = title.ends_with("Plan") || may_lack_positions;
+        let has_title = title.replace("My ", "") == "Plan" && is_in_order;
         if !(has_tags && has_title && card["urgent"].is_boolean() && card["id"].is_number()) {
             return Err(WHOLE);
         }
@@ -117,16 +122,26 @@ fn check(board: &Board) -> Result<(), &'static str> {
 fn play(seed: u64, bug: Bug) -> Result<(), &'static str> {
     let random = &mut Random(seed);
     let mut users = [1, 2, 3].map(|id| (board(id), Value::Null));
+    let mut removers = Removers::new();
     for step in 0..40 {
         let file = users[random.below(3)].0.save().unwrap();
-        let (doc, view) = &mut users[random.below(3)];
-        match random.below(10) {
+        let user = random.below(3);
+        let (doc, view) = &mut users[user];
+        let before = cards(doc);
+        let action = random.below(10);
+        match action {
             0..=2 => drop(doc.merge(&file).unwrap()),
             3 => drop(doc.undo()),
             4 => drop(doc.redo()),
             _ => doc.change(|board| edit(board, random, step, bug)),
         }
-        check(doc)?;
+        let is_local = action > 2;
+        for id in before {
+            if is_local && doc.get(id).is_none() {
+                removers.entry(id).or_default().insert(user);
+            }
+        }
+        check(doc, &removers)?;
         for patch in doc.patches().unwrap() {
             patch.apply(view).unwrap();
         }
@@ -136,7 +151,7 @@ fn play(seed: u64, bug: Bug) -> Result<(), &'static str> {
     for (other, _) in others {
         all.merge(&other.save().unwrap()).unwrap();
     }
-    check(&all)
+    check(&all, &removers)
 }
 
 #[test]
@@ -301,4 +316,34 @@ fn restored_card_keeps_a_field_whose_hidden_write_is_older_than_the_restored_one
     second.change(|it| it.remove("/cards/0").unwrap());
     first.merge(&second.save().unwrap()).unwrap();
     assert_eq!(first.get("/cards/0/urgent"), Some(json!(false)));
+}
+
+#[test]
+fn card_that_two_users_remove_and_one_restores_keeps_the_typing_of_a_third() {
+    let type_in = |doc: &mut Doc<RecordJson>, word| {
+        let typed = doc.change(|it| it.splice("/cards/0/title", 0..0, word));
+        typed.unwrap();
+    };
+    let open = |doc: &Doc<RecordJson>, id| {
+        Doc::<RecordJson>::from(Document::open_with_random(&doc.save().unwrap(), id).unwrap())
+    };
+    let mut remover = with_cards(&json!([card(1)]));
+    let mut restorer = open(&remover, 2);
+    type_in(&mut remover, "old ");
+    let mut typist = open(&remover, 3);
+    type_in(&mut typist, "My ");
+    for doc in [&mut remover, &mut restorer] {
+        doc.change(|it| it.remove("/cards/0").unwrap());
+    }
+    assert!(restorer.undo());
+    restorer.merge(&remover.save().unwrap()).unwrap();
+    restorer.merge(&typist.save().unwrap()).unwrap();
+    let title = restorer.get("/cards/0/title").unwrap();
+    assert_eq!(title.as_str().unwrap().replacen("My ", "", 1), "Plan");
+    assert_ne!(title, "Plan");
+
+    // The other removal took the positions, so its undo returns them.
+    assert!(remover.undo());
+    restorer.merge(&remover.save().unwrap()).unwrap();
+    assert_eq!(restorer.get("/cards/0/title").unwrap(), "My old Plan");
 }
