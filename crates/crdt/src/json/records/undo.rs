@@ -18,8 +18,8 @@ impl Undo for Object {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let entries = touched_entries([&old.entries, &self.entries], dots);
         let empty = Node::default();
-        // The removal of an object's only key also leaves no events.
-        let is_dropped = self.is_bottom() && old.entries.len() > 1;
+        // Unlike the removal of all keys, that of the object takes events of its container too.
+        let is_dropped = self.is_bottom() && old.live_of(dots) != *dots;
         let inverses = entries.map(|(key, nodes)| {
             let [old, new] = nodes.map(|node| node.unwrap_or(&empty));
             new.revert(old, dots, is_dropped).in_entry(key)

@@ -347,3 +347,36 @@ fn card_that_two_users_remove_and_one_restores_keeps_the_typing_of_a_third() {
     restorer.merge(&remover.save().unwrap()).unwrap();
     assert_eq!(restorer.get("/cards/0/title").unwrap(), "My old Plan");
 }
+
+#[test]
+fn restored_card_keeps_the_field_of_an_object_with_one_key() {
+    let card = json!({"meta": {"urgent": false}});
+    let json = restore_during_a_second_removal(
+        with_cards(&json!([card])),
+        |it| it.remove("/cards/0").unwrap(),
+        |it| it.set("/cards/0/meta/urgent", &json!(true)).unwrap(),
+    );
+    assert_eq!(json.get("/cards/0"), Some(card));
+}
+
+#[test]
+fn undo_of_removing_all_keys_leaves_a_later_write_to_its_author() {
+    for keys in [&["a"][..], &["a", "b"]] {
+        let mut first = with_cards(&json!({}));
+        let paths = Vec::from_iter(keys.iter().map(|key| format!("/cards/{key}")));
+        for value in [1, 2] {
+            for path in &paths {
+                first.change(|it| it.set(path, &json!(value)).unwrap());
+            }
+        }
+        first.change(|it| paths.iter().for_each(|path| it.remove(path).unwrap()));
+        let opened = Document::open_with_random(&first.save().unwrap(), 2);
+        let mut second = Doc::<RecordJson>::from(opened.unwrap());
+        second.change(|it| it.set("/cards/a", &json!(5)).unwrap());
+        first.merge(&second.save().unwrap()).unwrap();
+        first.undo();
+        second.change(|it| it.remove("/cards/a").unwrap());
+        second.merge(&first.save().unwrap()).unwrap();
+        assert_eq!(second.get("/cards/a"), None, "{keys:?}");
+    }
+}
