@@ -197,11 +197,11 @@ impl Spans {
     /// Returns the span that contains `node`, and the offset of the node in it.
     pub(super) fn find(&self, node: Id) -> Option<(At, u16)> {
         let search = |leaf: usize, from: usize, count: usize| {
-            let mut spans = self.pages[leaf].spans[from..]
-                .iter()
-                .take(count)
-                .zip(from..);
-            spans.find_map(|(span, index)| Some((At { leaf, index }, span.offset_of(node)?)))
+            let spans = &self.pages[leaf].spans[from..];
+            let spans = &spans[..count.min(spans.len())];
+            let found = spans.iter().position(|it| it.offset_of(node).is_some())?;
+            let index = from + found;
+            Some((At { leaf, index }, spans[found].offset_of(node)?))
         };
         let At { leaf, index } = self.finger.at;
         search(leaf, index.saturating_sub(1), 4).or_else(|| match self.root {

@@ -35,17 +35,15 @@ impl Index {
         let mut loose = Marks::default();
         for (dot, mark) in marks.iter() {
             match mark.places(text) {
-                Some(places) => sorted.push((places.start, dot, mark)),
+                Some(places) => sorted.push((places, dot, mark)),
                 None => loose.insert(dot, Arc::clone(mark)),
             }
         }
-        sorted.sort_unstable_by_key(|(start, dot, _)| (*start, *dot));
-        let count = sorted.len();
-        let mut sorted = sorted.into_iter().map(|(_, dot, mark)| (dot, mark));
+        sorted.sort_unstable_by_key(|(places, dot, _)| (places.start, *dot));
         Self {
-            intervals: Intervals::from_sorted(text, count, &mut sorted),
+            intervals: Intervals::from_sorted(&sorted).0,
             loose,
-            unswept: (count == 0).then(Vec::new),
+            unswept: sorted.is_empty().then(Vec::new),
             typing: None,
         }
     }

@@ -37,23 +37,22 @@ struct Node {
 impl Intervals {
     pub(super) const NODE_BYTES: usize = size_of::<Node>();
 
-    /// Creates a tree from marks that are sorted by their start and dot.
-    pub(super) fn from_sorted(
-        text: &Text,
-        count: usize,
-        marks: &mut dyn Iterator<Item = (Dot, &Arc<Mark>)>,
-    ) -> Self {
-        if count == 0 {
-            return Self(None);
-        }
-        let left = Self::from_sorted(text, count / 2, marks);
-        let Some((dot, mark)) = marks.next() else {
-            return left;
+    /// Creates a tree from marks that are sorted by their start and dot. Also returns the place of
+    /// their last end.
+    pub(super) fn from_sorted(marks: &[(Range<Place>, Dot, &Arc<Mark>)]) -> (Self, Place) {
+        let (before, rest) = marks.split_at(marks.len() / 2);
+        let Some(((places, dot, mark), after)) = rest.split_first() else {
+            return (Self(None), Place::MIN);
         };
-        let mut node = Node::new(dot, mark);
-        node.children = [left, Self::from_sorted(text, (count - 1) / 2, marks)];
-        node.update(text);
-        Self(Some(node))
+        let (left, left_reach) = Self::from_sorted(before);
+        let (right, right_reach) = Self::from_sorted(after);
+        let mut node = Node::new(*dot, mark);
+        node.children = [left, right];
+        node.summarise(places.end, [left_reach, right_reach]);
+        (
+            Self(Some(node)),
+            places.end.max(left_reach).max(right_reach),
+        )
     }
 
     pub(super) fn latest_time(&self) -> u64 {
@@ -73,6 +72,11 @@ impl Intervals {
         let Some((node, first)) = self.0.as_ref().zip(windows.first()) else {
             return;
         };
+        if *first == (Place::MIN..Place::MAX) {
+            node.children[LEFT].search(text, min_start, windows, found);
+            found.push((node.dot, &node.mark));
+            return node.children[RIGHT].search(text, min_start, windows, found);
+        }
         let start = place(text, node.mark.start);
         let Some(next) = ending_after(start, windows).first() else {
             return node.children[LEFT].search(text, min_start, windows, found);
@@ -175,10 +179,17 @@ impl Node {
     }
 
     fn update(&mut self, text: &Text) {
+        let reach_of =
+            |it: &Intervals| it.0.as_ref().map_or(Place::MIN, |it| place(text, it.reach));
+        let reaches = self.children.each_ref().map(reach_of);
+        self.summarise(place(text, self.mark.end), reaches);
+    }
+
+    /// Computes the summary from the places of the mark's end and of the children's last ends.
+    fn summarise(&mut self, mut reach: Place, reaches: [Place; 2]) {
         self.height = 1;
         self.reach = self.mark.end;
         self.time = self.mark.time;
-        let mut reach = place(text, self.reach);
         self.left_reach = self.reach;
         for side in [LEFT, RIGHT] {
             let Some(child) = &self.children[side].0 else {
@@ -186,9 +197,8 @@ impl Node {
             };
             self.height = self.height.max(child.height + 1);
             self.time = self.time.max(child.time);
-            let further = place(text, child.reach);
-            if further > reach {
-                reach = further;
+            if reaches[side] > reach {
+                reach = reaches[side];
                 self.reach = child.reach;
             }
             if side == LEFT {
