@@ -288,11 +288,11 @@ impl<V: fmt::Display> fmt::Display for DotFun<V> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::DotFun;
-    use crate::causal::dot_list::{DeltaDots, decode_dots};
+    use crate::causal::dot_list::{DeltaDots, ListedDot};
     use crate::codec::wire::refunded;
-    use alloc::vec::Vec;
+    use core::fmt;
     use core::marker::PhantomData;
-    use serde::de::Error as _;
+    use serde::de::{DeserializeSeed, Error as _, SeqAccess, Visitor};
     use serde::ser::SerializeSeq as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -315,17 +315,38 @@ mod wire {
 
     impl<'de, V: Deserialize<'de>> Deserialize<'de> for DotFun<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            // Decode into a `Vec`: a `SmallVec` would reserve any length that the input declares.
             // A single event is stored inline.
-            let listed = refunded(deserializer, PhantomData, |listed: &Vec<_>| {
-                match &listed[..] {
-                    [only] => size_of_val(only),
-                    _ => 0,
-                }
-            })?;
-            let events = decode_dots(listed).map_err(D::Error::custom)?;
-            let store = Self::from_decoded(events);
-            store.validate().map_err(D::Error::custom)?;
+            refunded(deserializer, Events(PhantomData), |store| {
+                usize::from(store.len() == 1) * size_of::<(ListedDot, V)>()
+            })
+        }
+    }
+
+    struct Events<V>(PhantomData<V>);
+
+    impl<'de, V: Deserialize<'de>> DeserializeSeed<'de> for Events<V> {
+        type Value = DotFun<V>;
+
+        fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<DotFun<V>, D::Error> {
+            from.deserialize_seq(self)
+        }
+    }
+
+    impl<'de, V: Deserialize<'de>> Visitor<'de> for Events<V> {
+        type Value = DotFun<V>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a sequence")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut listed: A) -> Result<DotFun<V>, A::Error> {
+            let mut store = DotFun::default();
+            let mut code = DeltaDots::default();
+            while let Some((dot, value)) = listed.next_element::<(ListedDot, V)>()? {
+                let dot = code.decode(dot).map_err(A::Error::custom)?;
+                store.events.push((dot, value));
+            }
+            store.validate().map_err(A::Error::custom)?;
             Ok(store)
         }
     }

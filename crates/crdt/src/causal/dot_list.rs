@@ -1,7 +1,6 @@
 //! Lists of sorted dots. Compact formats store small numbers: the gap from the previous replica,
 //! and the gap from the previous counter of the same replica.
 
-use alloc::vec::Vec;
 use core::fmt;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
@@ -90,15 +89,6 @@ impl<'de> Visitor<'de> for EitherForm {
     }
 }
 
-/// Decodes the dots in a list of `(dot, value)` pairs.
-pub(crate) fn decode_dots<V>(listed: Vec<(ListedDot, V)>) -> Result<Vec<(Dot, V)>, InvalidBytes> {
-    let mut code = DeltaDots::default();
-    let listed = listed.into_iter();
-    listed
-        .map(|(dot, value)| Ok((code.decode(dot)?, value)))
-        .collect()
-}
-
 /// Serialises sorted dots as a list. Binary formats use delta encoding.
 pub(crate) fn serialize<S: Serializer>(dots: &[Dot], serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
@@ -144,19 +134,16 @@ mod tests {
         let mut code = DeltaDots::default();
         let coded = dots.map(|d| code.encode(d));
         assert_eq!(coded[..3], [(5, 100, ()), (0, 1, ()), (2, 3, ())]);
-        let listed = coded.map(|(r, c, ())| (ListedDot::Gaps(r, c), ()));
-        assert_eq!(
-            decode_dots(listed.to_vec()),
-            Ok(dots.map(|d| (d, ())).to_vec())
-        );
+        let mut code = DeltaDots::default();
+        let decoded = coded.map(|(r, c, ())| code.decode(ListedDot::Gaps(r, c)));
+        assert_eq!(decoded, dots.map(Ok));
     }
 
     #[test]
     fn numbers_beyond_the_largest_are_refused() {
-        let listed = [(1, u64::MAX), (0, 1)].map(|(r, c)| (ListedDot::Gaps(r, c), ()));
-        assert_eq!(
-            decode_dots(listed.to_vec()),
-            Err(InvalidBytes::CounterOverflow)
-        );
+        let mut code = DeltaDots::default();
+        assert!(code.decode(ListedDot::Gaps(1, u64::MAX)).is_ok());
+        let beyond = code.decode(ListedDot::Gaps(0, 1));
+        assert_eq!(beyond, Err(InvalidBytes::CounterOverflow));
     }
 }

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use postcard::Error::{DeserializeBadBool, DeserializeBadOption, DeserializeBadUtf8};
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
+use smallvec::SmallVec;
 
 use super::reader::Reader;
 use super::{DEEP, Error, Fault, MAX_DEPTH, Tables};
@@ -30,8 +31,10 @@ pub(crate) fn decode<'a, T: DeserializeOwned>(
     let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
     let rest = &bytes[bytes.len() - reader.rest.len()..];
     let strings = reader.new_strings.into_iter().take(most);
-    let strings: Vec<_> = strings.map(Into::into).collect();
-    tables.strings.entries.extend(strings);
+    let strings: Vec<_> = strings.map(SmallVec::from_slice).collect();
+    if !strings.is_empty() {
+        tables.strings.entries.extend(strings);
+    }
     tables.trim();
     Ok((value, rest))
 }

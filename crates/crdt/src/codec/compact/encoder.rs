@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::mem;
 use postcard::Error::{SerializeSeqLengthUnknown, WontImplement};
 use serde::ser::{self, Serialize, Serializer};
+use smallvec::SmallVec;
 
 use super::{DEEP, ESCAPE, Error, FIRST_INDEX, Fault};
 use super::{LARGE, MAX_DEPTH, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
@@ -121,14 +122,19 @@ impl<'t> Encoder<'t> {
         self.tables.numbers.entries.push(number);
         self.tables.followers.push(0);
         self.code(NEW_NUMBER)?;
-        self.postcard(number)
+        self.bytes.extend_from_slice(&number);
+        Ok(())
     }
 
     fn string(&mut self, string: &[u8]) -> Result {
         if SHORT.contains(&string.len()) {
             match self.tables.strings.find(string) {
                 Some(index) => return self.code(2 * index as u64 + 1),
-                None => self.tables.strings.entries.push(string.into()),
+                None => self
+                    .tables
+                    .strings
+                    .entries
+                    .push(SmallVec::from_slice(string)),
             }
         }
         self.code(2 * string.len() as u64)?;

@@ -6,6 +6,7 @@ use postcard::Result;
 use serde::Deserialize;
 use smallvec::SmallVec;
 
+use super::tables::Entries;
 use super::{ESCAPE, FIRST_INDEX, LARGE, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
 use crate::codec::budget::Budget;
 
@@ -17,8 +18,8 @@ pub(super) struct Reader<'de, const COMPACT: bool> {
     pub(super) depth: usize,
     pub(super) limit: usize,
     pub(super) budget: &'de mut Budget,
-    numbers: &'de mut Vec<[u8; 8]>,
-    followers: &'de mut Vec<u64>,
+    numbers: &'de mut Entries<[u8; 8]>,
+    followers: &'de mut Entries<u64>,
     /// The index of the previous unsigned integer, if that was large.
     leader: Option<usize>,
     old_strings: &'de [SmallVec<[u8; 24]>],

@@ -1,10 +1,15 @@
 //! The numbers and strings that are written by index.
 
-use alloc::vec::Vec;
 use core::hash::BuildHasher as _;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
+
+/// Up to this number of entries, comparing is faster than hashing.
+const FEW: usize = 4;
+
+/// A list that needs no allocation for the IDs of a sync message.
+pub(super) type Entries<K> = SmallVec<[K; FEW]>;
 
 /// The large numbers and short strings of earlier payloads.
 ///
@@ -15,7 +20,7 @@ use smallvec::SmallVec;
 pub(crate) struct Tables {
     pub(super) numbers: Table<[u8; 8]>,
     /// For each large number, the last small number that followed it.
-    pub(super) followers: Vec<u64>,
+    pub(super) followers: Entries<u64>,
     pub(super) strings: Table<SmallVec<[u8; 24]>>,
     pub(super) capacity: usize,
 }
@@ -43,13 +48,16 @@ impl Tables {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Table<K> {
-    pub(super) entries: Vec<K>,
+    pub(super) entries: Entries<K>,
     /// A hash index of a prefix of `entries`. Only `find` extends it, so a decoder never hashes.
     index: HashTable<usize>,
 }
 
 impl<K: AsRef<[u8]>> Table<K> {
     pub(super) fn find(&mut self, bytes: &[u8]) -> Option<usize> {
+        if self.entries.len() <= FEW {
+            return self.entries.iter().position(|it| it.as_ref() == bytes);
+        }
         let hasher = FixedState::default();
         let hash = |at: &usize| hasher.hash_one(self.entries[*at].as_ref());
         for at in self.index.len()..self.entries.len() {

@@ -149,9 +149,13 @@ impl Packet {
         let bytes = if self.hash.is_some() {
             frame::write(Message::<T>::KIND as u8, Message::<T>::SHAPE, &bytes)
         } else {
-            let checksum = frame::checksum(&[&bytes, &previous[..]].concat());
-            let rest = [&checksum, &bytes[unsent..]].concat();
-            [&tag(&rest), &rest[..]].concat()
+            let end = bytes.len();
+            bytes.extend_from_slice(&previous);
+            let checksum = frame::checksum(&bytes);
+            let mut short = [&[0; 2][..], &checksum, &bytes[unsent..end]].concat();
+            let tag = tag(&short[2..]);
+            short[..2].copy_from_slice(&tag);
+            short
         };
         check_size(&bytes)?;
         Ok((bytes, tables))
@@ -168,7 +172,7 @@ impl Packet {
         let (route, hash, header, body) = match (split_short(bytes), expected) {
             (Some(_), None) => return Ok(None),
             (Some((checksum, rest)), Some(route)) => {
-                let (unsent, tables) = start(&(T::SHAPE, route), TABLE_CAPACITY)?;
+                let (mut checked, tables) = start(&(T::SHAPE, route), TABLE_CAPACITY)?;
                 let mut body = Body::new(rest, tables, budget);
                 let header: Header = body.take()?;
                 let Chain(previous, tables) = match (header.is_chained, chain) {
@@ -176,7 +180,9 @@ impl Packet {
                     (true, None) => return Ok(None),
                     (false, _) => Chain([0; 4], body.tables),
                 };
-                if frame::checksum(&[&unsent, rest, &previous].concat()) != *checksum {
+                checked.extend_from_slice(rest);
+                checked.extend_from_slice(&previous);
+                if frame::checksum(&checked) != *checksum {
                     return Ok(None);
                 }
                 (
@@ -249,7 +255,9 @@ fn tag(rest: &[u8]) -> [u8; 2] {
 
 /// Encodes a first part.
 fn start(part: &impl Serialize, capacity: usize) -> Result<(Vec<u8>, Tables)> {
-    let (mut bytes, mut tables) = (Vec::new(), Tables::new(capacity));
+    // The packet of a keystroke fits, with its unsent bytes.
+    let mut bytes = Vec::with_capacity(96);
+    let mut tables = Tables::new(capacity);
     compact::encode(part, &mut tables, &mut bytes).map_err(unwritable)?;
     Ok((bytes, tables))
 }
