@@ -346,6 +346,7 @@ impl<S: fmt::Debug> fmt::Debug for Causal<S> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::Causal;
+    use crate::causal::context::are_disjoint;
     use crate::causal::{CausalContext, DotStore};
     use crate::codec::InvalidBytes;
     use crate::codec::wire::History;
@@ -369,15 +370,16 @@ mod wire {
     impl<'de, S: DotStore + Deserialize<'de>> Deserialize<'de> for Causal<S> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let Wire { store, context } = Wire::<S>::deserialize(deserializer)?;
-            let live = super::joined_ranges(&store);
-            if live.as_slice().iter().any(|run| run.first == 0) {
+            // Check ranges, not single dots: a few bytes can encode a huge range of events.
+            let mut live = super::joined_ranges(&store);
+            let live = live.as_mut_slice();
+            if live.iter().any(|run| run.first == 0) {
                 return Err(D::Error::custom(InvalidBytes::ZeroCounter));
             }
-            // Check ranges, not single dots: a few bytes can encode a huge range of events.
-            let Some(live) = CausalContext::of_disjoint(live) else {
+            if !are_disjoint(live) {
                 return Err(D::Error::custom(InvalidBytes::DotTwice));
-            };
-            if !context.includes(&live) {
+            }
+            if !live.iter().all(|run| context.contains_range(*run)) {
                 return Err(D::Error::custom(InvalidBytes::LiveDotUnknown));
             }
             Ok(Self { store, context })

@@ -120,10 +120,7 @@ impl CausalContext {
     /// Builds a context from disjoint ranges. Returns `None` if two ranges overlap.
     pub(crate) fn of_disjoint(runs: impl Iterator<Item = DotRange>) -> Option<Self> {
         let mut runs: Vec<DotRange> = runs.collect();
-        sort_ranges(&mut runs);
-        let overlap =
-            |pair: &[DotRange]| pair[0].replica == pair[1].replica && pair[0].last >= pair[1].first;
-        (!runs.windows(2).any(overlap)).then(|| runs.into_iter().collect())
+        are_disjoint(&mut runs).then(|| runs.into_iter().collect())
     }
 
     /// Returns `true` if this context contains every event of `other`.
@@ -378,7 +375,16 @@ pub(super) fn push_range(ranges: &mut Vec<DotRange>, range: DotRange) {
 /// Sorts by replica and then by first counter. This function is not generic, because the sort would
 /// otherwise add 15 KB of code for each iterator type.
 pub(crate) fn sort_ranges(ranges: &mut [DotRange]) {
-    ranges.sort_unstable_by_key(|range| (range.replica, range.first));
+    // A store's ranges are a few ascending series, which the stable sort only merges.
+    ranges.sort_by_key(|range| (range.replica, range.first));
+}
+
+/// Sorts `ranges`, and returns `true` if no two of them overlap.
+pub(super) fn are_disjoint(ranges: &mut [DotRange]) -> bool {
+    sort_ranges(ranges);
+    let overlap =
+        |pair: &[DotRange]| pair[0].replica == pair[1].replica && pair[0].last >= pair[1].first;
+    !ranges.windows(2).any(overlap)
 }
 
 impl Extend<Dot> for CausalContext {
