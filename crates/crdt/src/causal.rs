@@ -87,6 +87,7 @@ mod knows;
 pub(crate) mod memory_use;
 pub(crate) mod merge_report;
 mod nesting;
+mod new_join;
 mod pair;
 mod parse;
 pub(crate) mod path;
@@ -122,7 +123,7 @@ pub use version_vector::VersionVector;
 pub(crate) use {dot::CounterOverflow, merge_report::Change, path::Paths, path::Segment};
 // `forward_store!` names these types when it expands in another crate.
 #[doc(hidden)]
-pub use {crate::codec::InvalidBytes, forward::forward_store, search::Search};
+pub use {crate::codec::InvalidBytes, forward::forward_store, new_join::NewJoin, search::Search};
 
 use core::cmp::Ordering;
 use core::fmt;

@@ -204,6 +204,19 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Doc<T> {
     pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
         self.document.receive(peer, message)
     }
+
+    /// Handles one or more messages from `peer`. This is faster than [`receive`](Self::receive),
+    /// because it finds no paths.
+    ///
+    /// # Errors
+    /// The errors of [`Document::receive_all`].
+    pub fn receive_all(
+        &mut self,
+        peer: &str,
+        messages: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(), DocumentError> {
+        self.document.receive_all(peer, messages)
+    }
 }
 
 impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {

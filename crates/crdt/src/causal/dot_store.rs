@@ -4,7 +4,7 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use crate::causal::search::Search;
-use crate::causal::{CausalContext, Dot, DotRange, Knows, Stable};
+use crate::causal::{CausalContext, Dot, DotRange, Knows, NewJoin, Stable};
 
 /// The data of a causal CRDT: a set of live events, each identified by a dot, with their payloads.
 ///
@@ -75,6 +75,13 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// Correct replicas never give one dot two different payloads. If that happens, the join may
     /// keep either payload; [`conflict`](Self::conflict) detects the case.
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool;
+
+    /// Joins the places at which `other` has events. All of those events are new to this store.
+    /// Passes the events that this removes to `removed`.
+    #[doc(hidden)]
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        join.join(self, other, removed);
+    }
 
     /// Returns a store with only the live events whose dots are not in the causal context `known`.
     #[must_use = "this returns a new store and does not modify the original"]

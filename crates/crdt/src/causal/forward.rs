@@ -93,6 +93,10 @@ macro_rules! __forward_store {
             self.$field.join(mine, &other.$field, theirs)
         }
 
+        fn join_new(&mut self, other: &Self, join: &$crate::causal::NewJoin<'_>, removed: &mut $crate::causal::Search) {
+            self.$field.join_new(&other.$field, join, removed);
+        }
+
         fn unknown_to(&self, known: &impl $crate::causal::Knows) -> Self {
             Self { $field: self.$field.unknown_to(known) }
         }

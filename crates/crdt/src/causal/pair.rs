@@ -2,7 +2,7 @@
 
 use crate::causal::dot_store::count_digest;
 use crate::causal::search::Search;
-use crate::causal::{CausalContext, Cell, Dot, DotRange, DotStore, Edit, Knows, Stable};
+use crate::causal::{CausalContext, Cell, Dot, DotRange, DotStore, Edit, Knows, NewJoin, Stable};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::lattice::Lattice as _;
@@ -75,6 +75,11 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let first = self.0.join(mine, &other.0, theirs);
         self.1.join(mine, &other.1, theirs) | first
+    }
+
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        self.0.join_new(&other.0, join, removed);
+        self.1.join_new(&other.1, join, removed);
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {

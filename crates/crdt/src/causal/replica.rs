@@ -312,6 +312,14 @@ impl<S: DotStore> CausalReplica<S> {
         Ok(self.state.join(other))
     }
 
+    /// Joins a delta whose live events are all new to this replica.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn join_new(&mut self, delta: &Causal<S>) -> Result<(), IdentityReused> {
+        self.check_identity(delta)?;
+        self.state.join_new(delta);
+        Ok(())
+    }
+
     /// Joins the full state of a peer after checking the peer with
     /// [`check_peer`](Self::check_peer). Returns `true` if this replica's state changed.
     ///

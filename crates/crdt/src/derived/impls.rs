@@ -97,6 +97,10 @@ macro_rules! __impl_store {
                     __store::join(self, mine, other, theirs)
                 }
 
+                fn join_new(&mut self, other: &Self, join: &__causal::NewJoin<'_>, removed: &mut __causal::Search) {
+                    __store::join_new(self, other, join, removed);
+                }
+
                 fn unknown_to(&self, known: &impl __causal::Knows) -> Self {
                     __store::unknown_to(self, known)
                 }

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::{Field, Struct, StructVisitor};
 use crate::causal::dot_store::count_digest;
-use crate::causal::{CausalContext, Crdt, Dot, DotRange, Knows, Paths, Search, Stable};
+use crate::causal::{CausalContext, Crdt, Dot, DotRange, Knows, NewJoin, Paths, Search, Stable};
 use crate::codec::InvalidBytes;
 use crate::lattice::Lattice as _;
 
@@ -97,6 +97,13 @@ pub fn search_dots<S: Struct>(this: &S, among: Option<&CausalContext>, search: &
     fold!(StructVisitor, [this: &'a S, among: Option<&'a CausalContext>],
         search: &'a mut Search = search,
         |field: Crdt| field.of(this).search_dots(*among, search));
+}
+
+/// Joins the new events of each field.
+pub fn join_new<S: Struct>(this: &mut S, other: &S, join: &NewJoin<'_>, removed: &mut Search) {
+    fold!(StructVisitor, [this: &'a mut S, other: &'a S, join: &'a NewJoin<'a>],
+        removed: &'a mut Search = removed,
+        |field: Crdt| field.of_mut(this).join_new(field.of(other), join, removed));
 }
 
 /// Joins each field. Returns `true` if any field changed.

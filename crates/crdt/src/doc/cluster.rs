@@ -44,7 +44,7 @@ impl<T: DocumentType> Drop for Import<'_, T> {
         document.rebind(self.id);
         if let Some(history) = history.as_mut().filter(|it| !it.seen.follows(document)) {
             // This fails only for a reused replica ID, which the link reports when it meets it.
-            let _reported_later = document.join(None, &history.seen.state);
+            let _reported_later = document.join(None, &history.seen.state, None);
             history.catch_up(document);
             self.synced.keep_edits(self.edits);
         }

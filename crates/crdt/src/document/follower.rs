@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::causal::{Causal, Crdt, ReplicaId};
 use crate::document::Document;
-use crate::lattice::{Difference as _, Lattice as _};
+use crate::lattice::Difference as _;
 
 /// The state that the handle `handle` had at `version`.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl<T: Crdt + Serialize> Follower<T> {
     /// Catches up with `document`, given the result of [`missing`](Self::missing).
     pub(crate) fn advance(&mut self, document: &Document<T>, missing: Option<&Causal<T>>) {
         match missing {
-            Some(delta) => drop(self.state.join(delta)),
+            Some(delta) => self.state.join_new(delta),
             None => *self = Self::new(document),
         }
         document.log.follow();

@@ -11,7 +11,7 @@ use super::format::File;
 use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
-use crate::causal::{Causal, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::causal::{Causal, CausalContext, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
 use crate::lattice::Difference as _;
@@ -261,7 +261,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             (self.replica).change_into(&mut delta, is_logged, self.format, change);
         mem::forget(guard);
         match (is_changed, is_logged) {
-            (true, true) => self.log.push(None, delta),
+            (true, true) => self.log.push(None, delta, None),
             (true, false) => self.log.skip(),
             (false, _) => {}
         }
@@ -285,7 +285,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (result, delta) = draft.change_returning(self.format, change);
         if result.is_ok() {
             self.replica = draft;
-            self.record(None, delta);
+            self.record(None, delta, None);
         }
         result
     }
@@ -316,9 +316,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             let replica = dot.replica;
             return Err(DocumentError::ReplicaIdReused { replica });
         }
-        let paths = self.join(None, &state)?;
+        let mut paths = Paths::in_whole_state();
+        self.join(None, &state, Some(&mut paths))?;
         self.ancestry = ancestry;
-        Ok(paths)
+        Ok(paths.into_vec())
     }
 
     /// Makes this handle a compact copy of the document `id`, with the same contents.
@@ -359,40 +360,70 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
     }
 
-    /// Joins a state, or a delta that leaves no gap, and returns the changed paths.
+    /// Joins a state, or a delta that leaves no gap, and adds the changed paths to `paths`.
     pub(crate) fn join(
         &mut self,
         origin: Option<ReplicaId>,
         other: &Causal<T>,
-    ) -> Result<Vec<Path>, DocumentError> {
+        paths: Option<&mut Paths>,
+    ) -> Result<(), DocumentError> {
         other.validate()?;
-        let state = self.replica.state();
-        let news = other.difference(state);
-        self.format.check_holds(&news)?;
-        let mut paths = Paths::in_whole_state();
-        let obsolete = news.context().intersection(state.context());
-        if !obsolete.is_empty() {
-            state.locate(&obsolete, &mut paths);
-        }
-        let replica = self.replica.id();
-        let joined = self.replica.join(&news);
-        joined.map_err(|_| DocumentError::ReplicaIdReused { replica })?;
-        if !news.is_bottom() {
-            self.replica
-                .locate(&news.context().difference(&obsolete), &mut paths);
-        }
-        self.record(origin, news);
-        Ok(paths.into_vec())
+        let news = other.difference(self.replica.state());
+        self.join_news(&news, paths)?;
+        self.record(origin, news, None);
+        Ok(())
     }
 
-    /// Starts a new version, unless `delta` is empty.
-    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
+    /// Joins like [`join`](Self::join) a delta that has arrived in a message of `bytes` bytes.
+    pub(super) fn join_message(
+        &mut self,
+        origin: ReplicaId,
+        delta: Causal<T>,
+        bytes: usize,
+        paths: Option<&mut Paths>,
+    ) -> Result<(), DocumentError> {
+        if !delta.is_mostly_new(self.replica.state().context()) {
+            return self.join(Some(origin), &delta, paths);
+        }
+        delta.validate()?;
+        self.join_news(&delta, paths)?;
+        self.record(Some(origin), delta, Some(bytes));
+        Ok(())
+    }
+
+    /// Joins a valid delta whose live events are all new.
+    fn join_news(
+        &mut self,
+        news: &Causal<T>,
+        mut paths: Option<&mut Paths>,
+    ) -> Result<(), DocumentError> {
+        self.format.check_holds(news)?;
+        let mut added = CausalContext::default();
+        if let Some(paths) = &mut paths {
+            let obsolete = news.context().intersection(self.replica.state().context());
+            if !obsolete.is_empty() {
+                self.replica.locate(&obsolete, paths);
+            }
+            added = news.context().difference(&obsolete);
+        }
+        let replica = self.replica.id();
+        let joined = self.replica.join_new(news);
+        joined.map_err(|_| DocumentError::ReplicaIdReused { replica })?;
+        if let Some(paths) = paths.filter(|_| !news.is_bottom()) {
+            self.replica.locate(&added, paths);
+        }
+        Ok(())
+    }
+
+    /// Logs a change, whose encoded size is `bytes` if that is known.
+    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>, bytes: Option<usize>) {
         if delta.context().is_empty() {
             return;
         }
-        match self.is_logged() {
-            true => self.log.push(origin, delta),
-            false => self.log.skip(),
+        if self.is_logged() {
+            self.log.push(origin, delta, bytes);
+        } else {
+            self.log.skip();
         }
     }
 

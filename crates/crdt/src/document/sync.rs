@@ -35,7 +35,7 @@ use serde::de::DeserializeOwned;
 
 use super::DocumentError::{Envelope, OverMemoryLimit, UnknownField};
 use super::format::{Message, decode};
-use super::{Crdt, Document, DocumentError, Format, Path};
+use super::{Crdt, Document, DocumentError, Format, Path, Paths};
 use crate::causal::Causal;
 use crate::codec::EnvelopeError::{Invalid, InvalidValue};
 use crate::codec::Shape;
@@ -73,11 +73,11 @@ impl Links {
 
     /// Returns the link to `peer`, which is created if necessary, and the last probe.
     fn open(&mut self, peer: &str) -> (&mut Link, &mut u64) {
-        let entry = self.peers.entry(peer.into());
-        (
-            entry.or_insert_with(|| Link::new(self.probes)),
-            &mut self.probes,
-        )
+        if !self.peers.contains_key(peer) {
+            self.peers.insert(peer.into(), Link::new(self.probes));
+        }
+        let link = self.peers.get_mut(peer).expect("the link exists");
+        (link, &mut self.probes)
     }
 }
 
@@ -259,8 +259,49 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// starts a new handshake. If the third handle holds a different document, the original
     /// sender's `receive` then returns [`DocumentError::WrongDocument`].
     pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        let mut paths = Paths::in_whole_state();
+        self.receive_one(peer, message, Some(&mut paths))?;
+        Ok(paths.into_vec())
+    }
+
+    /// Applies messages from `peer` in order, like [`receive`](Self::receive), without finding the
+    /// changed paths.
+    ///
+    /// This is faster, even for one message. Use it unless you need the paths; patches do not
+    /// depend on them.
+    ///
+    /// # Errors
+    /// The error of the first refused message. The later messages are still applied.
+    #[doc(alias = "batch")]
+    pub fn receive_all(
+        &mut self,
+        peer: &str,
+        messages: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(), DocumentError> {
+        let mut result = Ok(());
+        for message in messages {
+            let received = self.receive_one(peer, message.as_ref(), None);
+            result = result.and(received);
+        }
+        result
+    }
+
+    /// Frees the memory that is kept for `peer`.
+    ///
+    /// The peer need not be told. If it syncs again, the devices compare their copies.
+    pub fn forget_peer(&mut self, peer: &str) {
+        self.links.peers.remove(peer);
+        self.drop_acknowledged();
+    }
+
+    fn receive_one(
+        &mut self,
+        peer: &str,
+        message: &[u8],
+        paths: Option<&mut Paths>,
+    ) -> Result<(), DocumentError> {
         if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
-            return self.receive_packet(peer, message);
+            return self.receive_packet(peer, message, paths);
         }
         let decoded = decode(message, &mut self.budget());
         let is_marked = compatible::is_marked(message);
@@ -272,17 +313,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             && let Ok(rest) = compatible::without_delta(message, &mut self.budget())
         {
             // The refusal of the delta is the error to report.
-            let _ = self.receive_compatible(peer, rest, is_marked, true);
+            let _ = self.receive_compatible(peer, rest, is_marked, true, None);
         }
-        self.receive_compatible(peer, decoded?, is_marked, false)
-    }
-
-    /// Frees the memory that is kept for `peer`.
-    ///
-    /// The peer need not be told. If it syncs again, the devices compare their copies.
-    pub fn forget_peer(&mut self, peer: &str) {
-        self.links.peers.remove(peer);
-        self.drop_acknowledged();
+        self.receive_compatible(peer, decoded?, is_marked, false, paths)
     }
 
     fn receive_compatible(
@@ -291,20 +324,20 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         message: Message<T>,
         is_marked: bool,
         is_refused: bool,
-    ) -> Result<Vec<Path>, DocumentError> {
+        paths: Option<&mut Paths>,
+    ) -> Result<(), DocumentError> {
         self.check_document(message.document)?;
         let (replica, format) = (self.replica.id(), self.format());
         if message.from == replica {
-            return Ok(Vec::new());
+            return Ok(());
         }
         let is_addressed = message.to == Some(replica);
         if is_addressed && message.acknowledged > Some(self.log.version()) {
             return Err(DocumentError::ReplicaIdReused { replica });
         }
-        let paths = match &message.delta {
-            Some(delta) if is_addressed => self.join(Some(message.from), delta)?,
-            _ => Vec::new(),
-        };
+        if let Some(delta) = message.delta.as_ref().filter(|_| is_addressed) {
+            self.join(Some(message.from), delta, paths)?;
+        }
         let (link, _) = self.links.open(peer);
         match format == Format::Compact && is_marked {
             true => link.prompt(format),
@@ -314,10 +347,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         link.follows_refusal = is_refused;
         self.drop_acknowledged();
-        Ok(paths)
+        Ok(())
     }
 
-    fn receive_packet(&mut self, peer: &str, bytes: &[u8]) -> Result<Vec<Path>, DocumentError> {
+    fn receive_packet(
+        &mut self,
+        peer: &str,
+        bytes: &[u8],
+        paths: Option<&mut Paths>,
+    ) -> Result<(), DocumentError> {
         let (document, replica, format) = (self.id(), self.replica.id(), self.format());
         let (to, before) = (Some(replica), self.log.version());
         let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
@@ -328,13 +366,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if let Some((packet, _)) = &decoded {
             self.check_document(packet.route.document)?;
             if packet.route.from == replica {
-                return Ok(Vec::new());
+                return Ok(());
             }
         }
         let Some((packet, mut body)) = decoded.filter(|_| format == Format::Compact) else {
             let (link, _) = self.links.open(peer);
             link.prompt(format);
-            return Ok(Vec::new());
+            return Ok(());
         };
         let (header, from) = (&packet.header, Some(packet.route.from));
         let (is_addressed, probes) = (packet.route.to == to, self.links.probes);
@@ -363,9 +401,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 body.finish().map(|events| digest?.complete(events, known))
             }
         };
-        let paths = delta.and_then(|delta| delta.map(|delta| self.join(from, &delta)).transpose());
-        let outcome = match &paths {
-            Ok(Some(_)) => Outcome::Joined { before },
+        let joined = delta.and_then(|delta| {
+            let join = |delta| self.join_message(packet.route.from, delta, bytes.len(), paths);
+            delta.map(join).transpose()
+        });
+        let outcome = match &joined {
+            Ok(Some(())) => Outcome::Joined { before },
             Ok(None) => Outcome::Skipped,
             Err(error) => Outcome::Refused(error),
         };
@@ -373,12 +414,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         (link.compatible, link.follows_refusal) = (None, false);
         let (compact, version) = (&mut link.compact, self.log.version());
         compact.note_received(&packet, digest, outcome, &self.replica, version, probes);
-        let is_latest = paths.is_ok() && Some(header.version) >= received;
+        let is_latest = joined.is_ok() && Some(header.version) >= received;
         if is_latest && let Some(chain) = packet.chain(bytes, body.tables) {
             compact.remote.received_chain = Some(chain);
         }
         self.drop_acknowledged();
-        paths.map(Option::unwrap_or_default)
+        joined.map(drop)
     }
 
     fn drop_acknowledged(&mut self) {

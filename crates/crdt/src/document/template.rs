@@ -67,7 +67,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
 
     fn add_template(&mut self, json: &Value, writer: ReplicaId) -> Result<(), DocumentError> {
         let template = self.template(json, writer)?;
-        self.join(None, &template)?;
+        self.join(None, &template, None)?;
         #[cfg(feature = "cluster")]
         crate::lattice::Lattice::join(&mut self.templates.digest, &template.digest());
         Ok(())

@@ -7,7 +7,7 @@ use super::Json;
 use super::node::Node;
 use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore};
-use crate::causal::{Edit, Knows, Paths, Search, Stable, forward_store, live_digest};
+use crate::causal::{Edit, Knows, NewJoin, Paths, Search, Stable, forward_store, live_digest};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::traits::undo::{Inverse, Undo, inverse_of};
@@ -75,6 +75,12 @@ impl<S: DotStore> DotStore for Boxed<S> {
             Some(other) => self.modify(|store| store.join(mine, other, theirs)),
             None if self.is_bottom() => false,
             None => self.modify(|store| store.join(mine, &S::default(), theirs)),
+        }
+    }
+
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        if let Some(other) = other.get() {
+            self.modify(|store| store.join_new(other, join, removed));
         }
     }
 

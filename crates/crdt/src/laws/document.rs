@@ -151,7 +151,7 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver fo
         let expected = Self::state(device).clone().joined(sent);
         let sender = Document::<T>::new_with_random(ObjectId(1), device.next_id());
         let mut sender = sender.with_format(device.document.format());
-        required(SYNC, sender.join(None, sent))?;
+        required(SYNC, sender.join(None, sent, None))?;
         let mut ends = [&mut sender, &mut device.document];
         for _ in 0..2 * ROUND_TRIPS {
             if let Some(message) = required(SYNC, ends[0].sync_message("peer"))? {

@@ -17,7 +17,7 @@ use core::ops::RangeBounds;
 use self::searching::index;
 use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange};
-use crate::causal::{DotStore, Knows, Paths, Search, Segment, Stable, live_digest};
+use crate::causal::{DotStore, Knows, NewJoin, Paths, Search, Segment, Stable, live_digest};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::collections::iterator::iterator;
@@ -252,6 +252,10 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
         let mut changed = false;
         self.join_telling(mine, other, theirs, |_, _, _| changed = true);
         changed
+    }
+
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        self.join_new_keys(other, join, removed);
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {

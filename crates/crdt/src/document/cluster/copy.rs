@@ -22,7 +22,7 @@ pub fn copy_file<T: DocumentType + View>(
     let nothing = CausalContext::default();
     let removed = Digest::new(nothing.clone(), original.context().clone());
     if let Some(removal) = removed.complete(Causal::default(), &nothing) {
-        copy.join(None, &removal)?;
+        copy.join(None, &removal, None)?;
     }
     copy.save()
 }

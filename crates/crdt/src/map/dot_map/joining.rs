@@ -4,9 +4,11 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use super::DotMap;
-use crate::causal::search::has_any;
-use crate::causal::{CausalContext, DotStore, Knows, live_digest};
+use super::searching::FEW_KEYS;
+use crate::causal::search::{has_any, joined_ranges};
+use crate::causal::{CausalContext, DotStore, Knows, NewJoin, Search, live_digest};
 use crate::collections::sorted_map::{Fresh, Met, Policy};
+use crate::map::key_index::KeyIndex;
 
 /// Up to this number of ranges, a context is cheap enough to examine once for each value.
 const FEW_RANGES: usize = 256;
@@ -38,6 +40,44 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         for key in &keys {
             let other = other.entries.get(key).unwrap_or(&absent);
             self.join_key(key, mine, other, theirs, &mut tell);
+        }
+    }
+
+    /// Implements [`DotStore::join_new`].
+    pub(super) fn join_new_keys(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        if other.len() > FEW_KEYS.max(self.len() / 4) {
+            return join.join(self, other, removed);
+        }
+        for (key, new) in other {
+            let searched = removed.found.len();
+            match self.entries.find(key) {
+                Ok(place) => {
+                    let value = self.entries.value_mut(place);
+                    let before = live_digest(value);
+                    value.join_new(new, join, removed);
+                    let after = live_digest(value);
+                    if value.is_bottom() {
+                        self.entries.remove_at(place);
+                    }
+                    self.note_digest(before, after);
+                }
+                Err(place) => {
+                    self.entries.insert_at(place, key.clone(), new.clone());
+                    self.note_digest(0, live_digest(new));
+                }
+            }
+            if let Some(index) = self.keys_by_dot.get_mut() {
+                let found = removed.found[searched..].iter().copied().collect();
+                for range in join.obsolete.intersection(&found).ranges() {
+                    index.remove(range);
+                }
+                for range in joined_ranges(new) {
+                    index.insert(range, key.clone());
+                }
+            }
+        }
+        if self.keys_by_dot.get().is_some_and(KeyIndex::is_worn) {
+            self.keys_by_dot.forget();
         }
     }
 

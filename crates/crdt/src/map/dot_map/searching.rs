@@ -19,7 +19,7 @@ pub(super) const INDEX_FROM: usize = 32;
 const MAX_MISSES: usize = 128;
 
 /// Events that are under at most this many keys are looked up, however many they are.
-const FEW_KEYS: usize = 32;
+pub(super) const FEW_KEYS: usize = 32;
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// Iterates over the entries that may have a live event in `events`, in ascending order. For a
