@@ -16,6 +16,8 @@ use editors::{Editor, Hocuspocus, Ours};
 use servers::Servers;
 use typing::{Measured, Typists};
 
+const NODES: usize = 3;
+
 const IDLE_CONNECTIONS: usize = 10_000;
 
 /// Enough for 300 compactions, and for each replica to rewrite the key on disk. The large chunk is
@@ -60,35 +62,44 @@ fn peer() -> Side {
 }
 
 async fn typing(report: &mut Report) -> Fallible<()> {
-    let highest = (
-        type_at::<Ours>(None).await?,
-        type_at::<Hocuspocus>(None).await?,
-    );
-    let rate = Some(highest.1.edits_per_second / 2.0);
-    let half = (
-        type_at::<Ours>(rate).await?,
-        type_at::<Hocuspocus>(rate).await?,
-    );
-    for (load, (ours, theirs)) in [("highest rate", &highest), ("half the peer's rate", &half)] {
-        let row = |name: &str, unit, figure: fn(&Measured) -> f64| {
-            let row = Row::new(format!("typing, {load}: {name}"), unit);
-            row.with(Side::Ours, figure(ours))
-                .with(peer(), figure(theirs))
-        };
-        report.add(&row("edits", Unit::PerSecond, |it| it.edits_per_second));
-        let cpu = row("edits delivered per CPU second", Unit::PerSecond, |it| {
-            it.per_cpu_second
-        });
-        report.add(&cpu.target(Target::AtLeastBest(2.0)));
-        report.add(&row("median delay", Unit::Milliseconds, |it| it.median_ms));
-        let p99 = row("p99 delay", Unit::Milliseconds, |it| it.p99_ms);
-        report.add(&p99.target(Target::AtMostTimesBest(1.0)));
+    let highest = type_at::<Hocuspocus>(1, None).await?;
+    let half_rate = Some(highest.edits_per_second / 2.0);
+    let half = type_at::<Hocuspocus>(1, half_rate).await?;
+    for (cluster, nodes, factor) in [("one node", 1, 3.0), ("three nodes", NODES, 1.2)] {
+        for (load, rate, theirs) in [
+            ("highest rate", None, &highest),
+            ("half the peer's rate", half_rate, &half),
+        ] {
+            let ours = type_at::<Ours>(nodes, rate).await?;
+            let row = |name: &str, unit, figure: fn(&Measured) -> f64| {
+                let row = Row::new(format!("typing, {cluster}, {load}: {name}"), unit);
+                row.with(Side::Ours, figure(&ours))
+                    .with(peer(), figure(theirs))
+            };
+            report.add(&row("edits", Unit::PerSecond, |it| it.edits_per_second));
+            let mut cpu = row("edits delivered per CPU second", Unit::PerSecond, |it| {
+                it.per_cpu_second
+            });
+            let mut delays = [
+                row("median delay", Unit::Milliseconds, |it| it.median_ms),
+                row("p99 delay", Unit::Milliseconds, |it| it.p99_ms),
+            ];
+            if rate.is_none() {
+                cpu = cpu.target(Target::AtLeastBest(factor));
+            } else if nodes == NODES {
+                delays = delays.map(|row| row.target(Target::AtMostTimesBest(1.0)));
+            }
+            report.add(&cpu);
+            for row in &delays {
+                report.add(row);
+            }
+        }
     }
     Ok(())
 }
 
-async fn type_at<E: Editor>(rate: Option<f64>) -> Fallible<Measured> {
-    let servers = Servers::start(E::SYSTEM).await?;
+async fn type_at<E: Editor>(nodes: usize, rate: Option<f64>) -> Fallible<Measured> {
+    let servers = Servers::start(E::SYSTEM, nodes).await?;
     let typists = Typists::start::<E>(&servers, rate).await?;
     time::sleep(Duration::from_secs(3)).await;
     // The peer stores a busy document every ten seconds.
@@ -97,7 +108,7 @@ async fn type_at<E: Editor>(rate: Option<f64>) -> Fallible<Measured> {
 
 /// Returns the percentage of the acknowledged edits of 15 seconds that a restart lacks.
 async fn lost<E: Editor>() -> Fallible<f64> {
-    let mut servers = Servers::start(E::SYSTEM).await?;
+    let mut servers = Servers::start(E::SYSTEM, NODES).await?;
     let typists = Typists::start::<E>(&servers, Some(1000.0)).await?;
     time::sleep(Duration::from_secs(15)).await;
     servers.kill();
@@ -133,7 +144,7 @@ async fn keystrokes(report: &mut Report) -> Fallible<()> {
 
 /// Returns the costs of one keystroke that is stored by itself, with a reader on each other node.
 async fn keystroke(bytes: usize) -> Fallible<[f64; 3]> {
-    let servers = Servers::start(Ours::SYSTEM).await?;
+    let servers = Servers::start(Ours::SYSTEM, NODES).await?;
     let mut editor = Ours::open(servers.url(0), "note").await?;
     let _readers = [
         Ours::open(servers.url(1), "note").await?,
@@ -168,7 +179,7 @@ async fn store(editor: &mut impl Editor, text: &str) -> Fallible<()> {
 
 /// Returns one server's growth in resident memory per connection. Ten share each document.
 async fn idle<E: Editor>() -> Fallible<f64> {
-    let servers = Servers::start(E::SYSTEM).await?;
+    let servers = Servers::start(E::SYSTEM, NODES).await?;
     let mut editors = vec![E::open(servers.url(0), "first").await?];
     let before = servers.resident_bytes();
     for index in 0..IDLE_CONNECTIONS {

@@ -80,7 +80,8 @@ impl Document for Ours {
     }
 
     fn merge(&mut self, message: &[u8]) {
-        self.receive(PEER, message).expect("the changes decode");
+        let received = self.receive_all(PEER, [message]);
+        received.expect("the changes decode");
     }
 
     fn save(&mut self) -> Vec<u8> {

@@ -1,12 +1,18 @@
-//! A client of each system. Both keep a copy of the text and apply every edit to it.
+//! A client of each system, with as little work as its protocol allows.
+//!
+//! Each types at the end of a passage of its own. It applies all other edits to a second copy of
+//! the text, which it never reads.
 
-use crdt::document::cluster::internal::Syncable as _;
-use crdt::{Dot, DotStore as _, ReplicaId, Text};
-use crdt_client::{Client, SharedDocument};
+use crdt::document::Format;
+use crdt::document::cluster::internal::{
+    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL_2, Summary, Syncable as _, ToDevice,
+    ToNode, encode, object_id,
+};
+use crdt::{Document, Dot, DotStore as _, ReplicaId, Text};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::net::TcpStream;
-use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async_with_config};
 use yrs::encoding::read::{Cursor, Read as _};
 use yrs::encoding::write::Write as _;
@@ -23,6 +29,9 @@ const SYNC_STATUS: u8 = 8;
 const STEP_1: u8 = 0;
 const STEP_2: u8 = 1;
 const UPDATE: u8 = 2;
+
+/// The channel of the only document on a connection to our nodes.
+const CHANNEL: u64 = 1;
 
 /// One connection with one document.
 pub trait Editor: Sized + 'static {
@@ -46,51 +55,121 @@ pub trait Editor: Sized + 'static {
     async fn receive(&mut self) -> Fallible<()>;
 }
 
-pub struct Ours(SharedDocument<Text>);
+type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+pub struct Ours {
+    socket: Socket,
+    decoder: Decoder,
+    typed: Document<Text>,
+    received: Document<Text>,
+    is_open: bool,
+    sent: u64,
+    stored: u64,
+}
 
 pub struct Hocuspocus {
-    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    socket: Socket,
     name: String,
-    document: Doc,
+    typed: Doc,
     text: TextRef,
+    received: Doc,
     /// `None` until the server's copy has arrived.
     state: Option<StateVector>,
     unconfirmed: usize,
+}
+
+async fn connect(request: ClientRequestBuilder) -> Fallible<Socket> {
+    let config = WebSocketConfig::default().read_buffer_size(4 << 10);
+    let (socket, _) = connect_async_with_config(request, Some(config), true).await?;
+    Ok(socket)
+}
+
+impl Ours {
+    async fn send(&mut self, channel: u64, message: &ToNode) -> Fallible<()> {
+        let mut stream = Vec::new();
+        encode(channel, message, &mut stream);
+        for frame in stream.chunks(MAX_FRAME_BYTES) {
+            self.socket.send(Message::binary(frame.to_vec())).await?;
+        }
+        Ok(())
+    }
 }
 
 impl Editor for Ours {
     const SYSTEM: System = System::Ours;
 
     async fn open(url: String, name: &str) -> Fallible<Self> {
-        let document = Client::in_memory([url], "").await?.document(name).await?;
-        document.synced().await?;
-        Ok(Self(document))
+        let request = ClientRequestBuilder::new(url.parse()?).with_sub_protocol(PROTOCOL_2);
+        let empty = || Document::<Text>::with_id(object_id(name));
+        let mut editor = Self {
+            socket: connect(request).await?,
+            decoder: Decoder::default(),
+            typed: empty()?.with_format(Format::Compact),
+            received: empty()?.with_format(Format::Compact),
+            is_open: false,
+            sent: 0,
+            stored: 0,
+        };
+        let open = Open {
+            token: String::new(),
+            name: name.into(),
+            shape: editor.typed.shape(),
+            digest: Summary::from(editor.typed.summary()),
+        };
+        editor.send(CHANNEL, &ToNode::Open(open.into())).await?;
+        while !editor.is_open {
+            editor.receive().await?;
+        }
+        Ok(editor)
     }
 
     fn id(&self) -> u64 {
-        self.0.read(|document| document.version().0.0)
+        self.typed.version().0.0
     }
 
     fn has(&self, writer: u64, n: usize) -> bool {
-        self.0
-            .read(|text| text.is_live(Dot::new(ReplicaId(writer), n as u64)))
+        self.received.is_live(Dot::new(ReplicaId(writer), n as u64))
     }
 
     fn is_confirmed(&self) -> bool {
-        self.0.status().is_stored
+        self.stored == self.sent
     }
 
     async fn append(&mut self, text: &str) -> Fallible<()> {
-        self.0.change(|all| all.push_str(text));
-        Ok(())
+        let before = self.typed.version();
+        self.typed.change(|all| all.push_str(text));
+        let delta = self
+            .typed
+            .edits_since(before)
+            .ok_or("the edit is not kept")?;
+        self.sent += 1;
+        self.send(CHANNEL, &ToNode::Change(self.sent, delta?)).await
     }
 
     async fn receive(&mut self) -> Fallible<()> {
-        self.0.changed().await?;
-        self.0
-            .status()
-            .error
-            .map_or(Ok(()), |error| Err(error.into()))
+        let Message::Binary(frame) = self.socket.next().await.ok_or("the connection ended")??
+        else {
+            return Ok(());
+        };
+        self.decoder.push(&frame);
+        let mut is_pinged = false;
+        while let Some((_, message)) = self.decoder.take(usize::MAX)? {
+            match message {
+                ToDevice::Opened { delta, .. } => {
+                    self.received.join_delta(&delta)?;
+                    self.is_open = true;
+                }
+                ToDevice::Change(delta) => self.received.join_delta(&delta)?,
+                ToDevice::Stored(number) => self.stored = number,
+                ToDevice::Ping { .. } => is_pinged = true,
+                ToDevice::Refused(_, error) | ToDevice::Closed(error) => return Err(error.into()),
+                _ => {}
+            }
+        }
+        if is_pinged {
+            self.send(CONNECTION, &ToNode::Pong).await?;
+        }
+        Ok(())
     }
 }
 
@@ -108,15 +187,13 @@ impl Editor for Hocuspocus {
     const SYSTEM: System = System::Hocuspocus;
 
     async fn open(url: String, name: &str) -> Fallible<Self> {
-        let (config, document) = (
-            WebSocketConfig::default().read_buffer_size(4 << 10),
-            Doc::new(),
-        );
+        let typed = Doc::new();
         let mut editor = Self {
-            socket: connect_async_with_config(url, Some(config), true).await?.0,
+            socket: connect(ClientRequestBuilder::new(url.parse()?)).await?,
             name: name.into(),
-            text: document.get_or_insert_text("text"),
-            document,
+            text: typed.get_or_insert_text("text"),
+            typed,
+            received: Doc::new(),
             state: None,
             unconfirmed: 0,
         };
@@ -129,7 +206,7 @@ impl Editor for Hocuspocus {
     }
 
     fn id(&self) -> u64 {
-        self.document.client_id().get()
+        self.typed.client_id().get()
     }
 
     fn has(&self, writer: u64, n: usize) -> bool {
@@ -143,7 +220,7 @@ impl Editor for Hocuspocus {
 
     async fn append(&mut self, text: &str) -> Fallible<()> {
         let update = {
-            let mut transaction = self.document.transact_mut();
+            let mut transaction = self.typed.transact_mut();
             self.text.push(&mut transaction, text);
             transaction.encode_update_v1()
         };
@@ -160,7 +237,7 @@ impl Editor for Hocuspocus {
         message.read_string()?;
         match [message.read_u8()?, message.read_u8()?] {
             [SYNC, STEP_2 | UPDATE] => {
-                let mut transaction = self.document.transact_mut();
+                let mut transaction = self.received.transact_mut();
                 transaction.apply_update(Update::decode_v1(message.read_buf()?)?)?;
                 self.state = Some(transaction.state_vector());
             }

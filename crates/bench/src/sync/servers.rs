@@ -1,4 +1,4 @@
-//! The server processes: three of our nodes, or one hocuspocus.
+//! The server processes: our nodes, or one hocuspocus.
 
 use crdt::Text;
 use pico_args::Arguments;
@@ -37,8 +37,9 @@ pub struct Servers {
 }
 
 impl Servers {
-    pub async fn start(system: System) -> Fallible<Self> {
-        let count = if system == System::Ours { 3 } else { 1 };
+    /// Starts a cluster of `nodes` of ours, or one server of the peer.
+    pub async fn start(system: System, nodes: usize) -> Fallible<Self> {
+        let count = if system == System::Ours { nodes } else { 1 };
         let mut clients = ports(2 * count)?;
         let mut servers = Self {
             system,

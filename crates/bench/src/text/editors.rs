@@ -67,7 +67,7 @@ pub static LIBRARIES: [Library; 5] = [
     Library {
         name: "crdt",
         method: "a compact `Document`; keeps no history; `replay` builds no delta; receives sync \
-                 messages one by one, and does not reply to them",
+                 messages as one batch, and does not reply to them",
         new: |agent| Box::new(document(agent)),
         load: |bytes| Ok(Box::new(Ours::open_with_random(bytes, RANDOM[2])?)),
     },
@@ -168,10 +168,7 @@ impl Editor for Ours {
     }
 
     fn receive(&mut self, deltas: &[Vec<u8>]) -> Fallible<()> {
-        for message in deltas {
-            Document::receive(self, PEER, message)?;
-        }
-        Ok(())
+        Ok(self.receive_all(PEER, deltas)?)
     }
 
     fn text(&self) -> String {
