@@ -62,6 +62,6 @@ impl<S: DotStore> Causal<S> {
             }
             live = live.saturating_add(range.last - range.first + 1);
         }
-        self.context.event_count() <= live.saturating_mul(2)
+        live > 0 && self.context.event_count() <= live.saturating_mul(2)
     }
 }

@@ -26,6 +26,9 @@ use crate::lattice::{Difference as _, Lattice as _};
 const CHANGES: u8 = 0;
 const COMPACTED: u8 = 1;
 
+/// The bytes of a chunk before its delta.
+const HEADER: usize = 5;
+
 /// A generous bound on the memory that one encoded byte of a built-in type decodes to.
 const MAX_EXPANSION: usize = 1 << 10;
 
@@ -69,6 +72,12 @@ pub(super) trait AnyContents: Any + Debug + Send {
     fn set_memory_limit(&mut self, bytes: usize);
 
     fn clear(&mut self);
+}
+
+/// A delta that has been decoded, and the memory that it takes.
+struct Input<'a> {
+    bytes: &'a [u8],
+    memory: usize,
 }
 
 #[derive(Debug)]
@@ -118,7 +127,7 @@ impl<T: DocumentType + Send> Contents<T> {
         if result.is_err() {
             return Ok((result, None));
         }
-        let news = self.accept_news(delta, usize::MAX)?;
+        let news = self.accept_news(delta, None, usize::MAX)?;
         *last = Some(Dot::new(writer, self.state.context().last_counter(writer)));
         self.draft = Some(draft);
         Ok((result, news))
@@ -145,7 +154,7 @@ impl<T: DocumentType + Send> Contents<T> {
     }
 
     /// Joins `news`, unless it takes the document beyond a size limit or beyond `memory`.
-    fn accept_news(&mut self, news: Causal<T>, memory: usize) -> News {
+    fn accept_news(&mut self, news: Causal<T>, input: Option<Input>, memory: usize) -> News {
         if news.context().is_empty() {
             return Ok(None);
         }
@@ -159,7 +168,11 @@ impl<T: DocumentType + Send> Contents<T> {
             return Err(SyncError::too_large(content_bytes, limits.content_bytes));
         }
         let mut budget = Budget::unlimited();
-        let _ = decode_within::<Causal<T>>(&bytes, &mut budget).map_err(unreadable)?;
+        if let Some(input) = input.filter(|it| it.bytes == bytes) {
+            budget.spent = input.memory;
+        } else {
+            let _ = decode_within::<Causal<T>>(&bytes, &mut budget).map_err(unreadable)?;
+        }
         let estimate = self.estimate.with_change(bytes.len(), budget.spent);
         if limits.hold(&estimate) {
             self.estimate = estimate;
@@ -175,16 +188,20 @@ impl<T: DocumentType + Send> Contents<T> {
     fn measure_with(&self, news: &Causal<T>, limits: Limits) -> Result<Estimate, SyncError> {
         let after = Estimate::measure(&self.state.clone().joined(news))?;
         if !limits.hold(&after) {
-            let removed = news.context().intersection(self.state.context());
+            let removed = self.state.live_of(news.context());
             let removes = removed.event_count() >= news.digest().live().event_count().max(1);
             limits.check(&Estimate::measure(&self.state)?, &after, removes)?;
         }
         Ok(after)
     }
 
-    /// Decodes a device's delta or saved file within the memory limit.
-    fn decode_input(&self, bytes: &[u8], is_file: bool) -> Result<Causal<T>, SyncError> {
-        let budget = &mut Budget::new(self.limits.memory);
+    /// Decodes a device's delta or saved file.
+    fn decode_input(
+        &self,
+        bytes: &[u8],
+        is_file: bool,
+        budget: &mut Budget,
+    ) -> Result<Causal<T>, SyncError> {
         let decoded = if is_file {
             let held = (self.id, Default::default());
             load::<T>(bytes, Some(held), budget).map(|(file, _)| file.state)
@@ -197,9 +214,9 @@ impl<T: DocumentType + Send> Contents<T> {
         Ok(valid(decoded?)?)
     }
 
-    /// Joins a delta that the estimate already includes.
+    /// Joins a delta that the estimate already includes, and whose live events are new.
     fn join(&mut self, delta: &Causal<T>) {
-        self.state.join(delta);
+        self.state.join_new(delta);
         self.draft.take_if(|draft| draft.join(delta).is_err());
         if self.estimate.is_stale()
             && let Ok(estimate) = Estimate::measure(&self.state)
@@ -215,7 +232,8 @@ impl<T: DocumentType + Send> Contents<T> {
     ) -> Result<Causal<T>, SyncError> {
         let mut all = Causal::default();
         for chunk in chunks {
-            let Some(([CHANGES | COMPACTED, shape @ ..], delta)) = chunk.split_first_chunk::<5>()
+            let Some(([CHANGES | COMPACTED, shape @ ..], delta)) =
+                chunk.split_first_chunk::<HEADER>()
             else {
                 return Err(SyncError::incompatible("a chunk has a newer format"));
             };
@@ -232,12 +250,18 @@ impl<T: DocumentType + Send> Contents<T> {
 
 impl<T: DocumentType + Send> AnyContents for Contents<T> {
     fn accept(&mut self, bytes: &[u8], is_file: bool) -> News {
+        let mut budget = Budget::new(self.limits.memory);
         let (news, draft) = refusing_panics(|| {
-            let news = self.decode_input(bytes, is_file)?.difference(&self.state);
+            let mut news = self.decode_input(bytes, is_file, &mut budget)?;
+            if !news.is_mostly_new(self.state.context()) {
+                news = news.difference(&self.state);
+            }
             let draft = self.try_merges(&news)?;
             Ok((news, draft))
         })?;
-        let accepted = self.accept_news(news, self.limits.memory)?;
+        let memory = budget.spent;
+        let input = (!is_file).then_some(Input { bytes, memory });
+        let accepted = self.accept_news(news, input, self.limits.memory)?;
         if draft.is_some() {
             self.draft = draft;
         }
@@ -259,6 +283,15 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             self.estimate = Estimate::of_chunks(chunks.iter().map(Bytes::len).sum(), budget.spent);
             self.state = all;
             return Ok(None);
+        }
+        if all.is_mostly_new(self.state.context()) {
+            let bytes = match chunks {
+                [only] => only.slice(HEADER..),
+                _ => encode_delta(&all)?,
+            };
+            self.estimate = self.estimate.with_change(bytes.len(), budget.spent);
+            self.join(&all);
+            return Ok(Some(bytes));
         }
         let news = all.difference(&self.state);
         if news.context().is_empty() {
@@ -327,7 +360,7 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
 
 /// Returns whether two chunks belong to documents of one type.
 pub fn is_same_type(chunk: &[u8], other: &[u8]) -> bool {
-    chunk.get(1..5) == other.get(1..5)
+    chunk.get(1..HEADER) == other.get(1..HEADER)
 }
 
 fn encode_chunk<T: DocumentType>(kind: u8, delta: &Causal<T>) -> Result<Option<Bytes>, SyncError> {
