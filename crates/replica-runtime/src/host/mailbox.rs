@@ -184,6 +184,13 @@ impl<M: Machine> Mailbox<M> {
         is_current.then_some(machine)
     }
 
+    /// Locks the state machine as [`read`](Self::read) does, unless that would have to wait.
+    #[cfg(feature = "documents")]
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, M>> {
+        let machine = self.shared.machine.try_read().ok()?;
+        (!self.inbox.is_closed()).then_some(machine)
+    }
+
     fn push(&self, input: Box<Input<M>>, bytes: usize) -> Result<(), RequestError> {
         let InboxLimits {
             inputs,

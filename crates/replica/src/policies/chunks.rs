@@ -39,6 +39,11 @@ impl Chunks {
         request
     }
 
+    /// Returns the reply to a fetch, given the cell of a replica that has the known chunks.
+    pub fn fetch(cell: &Cell, operation: &Operation) -> Reply {
+        reply(cell, unknown_chunks(cell, operation), None)
+    }
+
     /// Decodes the outcome of a [request](Self::request).
     pub fn reply(outcome: &Outcome<Cell>) -> Option<Reply> {
         postcard::from_bytes(outcome.reply()?).ok()
@@ -69,12 +74,12 @@ impl Policy for Chunks {
         let unknown = unknown_chunks(edit, write);
         let took_effect = Self::apply(edit, write, execution.timestamp);
         let coordinator = edit.parts().2.next_dot().replica;
-        execution.reply = reply(edit, unknown, Some(coordinator));
+        execution.reply = encode(&reply(edit, unknown, Some(coordinator)));
         took_effect
     }
 
     fn query(cell: &Cell, query: &Operation, _: u64) -> Bytes {
-        reply(cell, unknown_chunks(cell, query), None)
+        encode(&Self::fetch(cell, query))
     }
 
     fn is_removal(write: &Operation) -> bool {
@@ -142,20 +147,23 @@ fn unknown_chunks(cell: &Cell, operation: &Operation) -> Vec<Bytes> {
     unknown.map(|(_, chunk)| chunk.clone()).collect()
 }
 
-fn reply(cell: &Cell, chunks: Vec<Bytes>, coordinator: Option<ReplicaId>) -> Bytes {
+fn reply(cell: &Cell, chunks: Vec<Bytes>, coordinator: Option<ReplicaId>) -> Reply {
     let mut frontier = Vec::<Dot>::new();
     for dot in cell.0.dots() {
         frontier.pop_if(|last| last.replica == dot.replica);
         frontier.push(dot);
     }
     let rank = |id| frontier.partition_point(|last| last.replica < id);
-    let reply = Reply {
+    Reply {
         to_compact: to_compact(&cell.0, coordinator.map_or(LAST_RANK, rank).min(LAST_RANK)),
         is_deleted: has_marker(cell),
         chunks,
         frontier,
-    };
-    postcard::to_stdvec(&reply)
+    }
+}
+
+fn encode(reply: &Reply) -> Bytes {
+    postcard::to_stdvec(reply)
         .expect("plain data serialises")
         .into()
 }

@@ -140,8 +140,7 @@ impl Task {
                         state.write_bytes = 0;
                     }
                     self.is_loading = operation.known.is_empty();
-                    self.request =
-                        Some(execute(&engine, &state.name, kind, operation).into_future());
+                    self.request = Some(execute(&engine, &state.name, kind, operation));
                 }
                 Output::Announce(announcement) => engine.announce(&state.name, announcement),
                 Output::Conflict(dot) => tracing::error!(
@@ -219,10 +218,17 @@ fn execute(
     name: &str,
     kind: Request,
     operation: Operation,
-) -> Call<'static, Reply> {
-    let request = Chunks::request(key(name), kind, operation);
-    Call::new(engine, kind == Request::Write, |call| async move {
+) -> BoxFuture<'static, Result<Reply, Error>> {
+    let key = key(name);
+    if kind == Request::Fetch
+        && let Some(reply) = engine.fetch_locally(&key, &operation)
+    {
+        return Box::pin(std::future::ready(Ok(reply)));
+    }
+    let request = Chunks::request(key, kind, operation);
+    let call = Call::new(engine, kind == Request::Write, |call| async move {
         let outcome = call.engine.execute(&request, call.deadline).await?;
         Chunks::reply(&outcome).ok_or(Error::InvalidReply)
-    })
+    });
+    call.into_future()
 }
