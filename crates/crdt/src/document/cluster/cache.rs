@@ -51,6 +51,7 @@ pub struct Cache {
     presence: Presence,
     announcement: Announcement,
     outputs: VecDeque<Output>,
+    is_paused: bool,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +99,7 @@ impl Cache {
             presence: Presence::default(),
             announcement: Announcement::default(),
             outputs: VecDeque::new(),
+            is_paused: false,
         }
     }
 
@@ -265,6 +267,12 @@ impl Cache {
         }
     }
 
+    /// Makes [`poll`](Self::poll) start no request while `is_paused`, so that one request takes more
+    /// changes.
+    pub const fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
     /// Handles the replicas' reply to the latest [`Output::Request`]. If this method returns an
     /// error, call [`fail`](Self::fail).
     pub fn handle_reply(&mut self, reply: Reply) -> Result<(), SyncError> {
@@ -315,6 +323,9 @@ impl Cache {
         }
         if self.announcement != Announcement::default() {
             return Ok(Some(Output::Announce(mem::take(&mut self.announcement))));
+        }
+        if self.is_paused {
+            return Ok(None);
         }
         self.requests.start(&mut *self.contents)
     }

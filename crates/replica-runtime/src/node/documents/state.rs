@@ -67,6 +67,10 @@ pub(super) struct State {
     pub(super) write_bytes: usize,
     /// The last dot of server code.
     pub(super) writer: Option<Dot>,
+    /// The device that sent the latest change, or `None` if that came through another node.
+    author: Option<Member>,
+    /// Whether the author has changed since the task last asked.
+    pub(super) has_new_author: bool,
     pub(super) linger_ticks: u8,
     /// The cause of the cache's latest failure.
     pub(super) error: Error,
@@ -103,6 +107,8 @@ impl State {
             digest_bytes: 0,
             write_bytes: 0,
             writer: None,
+            author: None,
+            has_new_author: false,
             linger_ticks: 0,
             error: Error::Stopped,
             has_failed: false,
@@ -226,6 +232,7 @@ impl State {
     pub(super) fn change(&mut self, member: Member, number: u64, bytes: &[u8]) {
         let started = Stopwatch::start();
         self.write_bytes += bytes.len();
+        self.note_author(Some(member));
         let before = self.cache.state_bytes();
         self.guarded(|cache| {
             cache.change(member, number, bytes);
@@ -242,6 +249,9 @@ impl State {
             let compaction = reply.to_compact.iter().map(|(_, chunk)| chunk.len());
             self.write_bytes = self.write_bytes.max(compaction.sum());
             self.exists = !reply.frontier.is_empty();
+            if self.is_loaded && !reply.chunks.is_empty() {
+                self.note_author(None);
+            }
             self.is_loaded = true;
         }
         self.guarded(|cache| Ok(cache.handle_reply(reply?)?));
@@ -312,6 +322,11 @@ impl State {
     pub(super) fn measure(&mut self) {
         let bytes = ROOM_BYTES + self.cache.memory_bytes();
         self.memory.set(if self.is_loaded { bytes } else { 0 });
+    }
+
+    fn note_author(&mut self, author: Option<Member>) {
+        self.has_new_author |= self.author != author;
+        self.author = author;
     }
 
     fn refuse_memory(&mut self, member: Member, budget: Budget) {

@@ -23,6 +23,11 @@ use crate::node::{Call, Engine, Error, Subscription, key};
 /// The interval at which a room polls its key and repeats the presence of its devices.
 const TICK: Duration = Duration::from_secs(10);
 
+/// The pause after a request, as a multiple of the request's duration, and its bounds.
+const PAUSE_FACTOR: u32 = 4;
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
 pub(super) struct Task {
     room: Arc<Room>,
     kind: TypeId,
@@ -32,6 +37,10 @@ pub(super) struct Task {
     request: Option<BoxFuture<'static, Result<Reply, Error>>>,
     /// Whether the request reads the whole document.
     is_loading: bool,
+    /// The time at which the latest request started.
+    requested_at: Instant,
+    /// Ends the pause before the next request.
+    pause: Option<BoxFuture<'static, ()>>,
     /// The room's place in the queue for catch-ups. However many devices wait, it has only one.
     catch_up: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
 }
@@ -40,6 +49,7 @@ enum Event {
     Input,
     Replied(Result<Reply, Error>),
     MayCatchUp(Option<OwnedSemaphorePermit>),
+    Resumed,
     KeyChanged,
     Announced(Announcement),
     Tick,
@@ -60,6 +70,8 @@ impl Task {
             changes: engine.subscribe_to_key(key(name)),
             request: None,
             is_loading: false,
+            requested_at: Instant::now(),
+            pause: None,
             catch_up: None,
         }
     }
@@ -71,9 +83,10 @@ impl Task {
         loop {
             self = self.dispatch(event).await?;
             // The inputs during a request go out together with its reply, in fewer frames.
-            let is_idle = self.request.is_none();
+            let is_idle = self.request.is_none() && self.pause.is_none();
             event = tokio::select! {
                 reply = finish(&mut self.request) => Event::Replied(reply),
+                () = finish(&mut self.pause) => Event::Resumed,
                 permit = finish(&mut self.catch_up) => Event::MayCatchUp(permit),
                 () = self.room.has_input.notified(), if is_idle => Event::Input,
                 key = self.changes.recv(), if is_idle => {
@@ -139,6 +152,7 @@ impl Task {
                     if kind == Request::Write {
                         state.write_bytes = 0;
                     }
+                    self.requested_at = Instant::now();
                     self.is_loading = operation.known.is_empty();
                     self.request = Some(execute(&engine, &state.name, kind, operation));
                 }
@@ -173,8 +187,11 @@ impl Task {
     fn handle(&mut self, state: &mut State, event: Event) {
         state.review_load();
         match event {
-            Event::Replied(reply) if !state.has_failed => state.handle_reply(reply),
-            Event::Input | Event::Replied(_) => {}
+            Event::Replied(reply) if !state.has_failed => {
+                state.handle_reply(reply);
+                self.start_pause(state);
+            }
+            Event::Input | Event::Replied(_) | Event::Resumed => {}
             Event::MayCatchUp(permit) => state.admit(permit),
             Event::KeyChanged => state.cache.handle_key_changed(),
             Event::Announced(announcement) => state.cache.handle_announcement(&announcement),
@@ -186,6 +203,17 @@ impl Task {
         }
         if self.changes.skip_queued() {
             state.cache.handle_key_changed();
+        }
+        state.cache.set_paused(self.pause.is_some());
+    }
+
+    /// Lets the edits of several writers accumulate, because a write or a frame costs about the same
+    /// for one edit as for ten. The slower the node replies, the more it batches. A single writer
+    /// causes no pause, because it may wait for each edit before it makes the next.
+    fn start_pause(&mut self, state: &mut State) {
+        let pause = MAX_PAUSE.min(self.requested_at.elapsed() * PAUSE_FACTOR);
+        if mem::take(&mut state.has_new_author) && pause >= MIN_PAUSE {
+            self.pause = Some(Box::pin(time::sleep(pause)));
         }
     }
 
