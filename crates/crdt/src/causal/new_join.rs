@@ -11,8 +11,8 @@ use crate::lattice::Lattice as _;
 /// The contexts of [`DotStore::join_new`].
 #[derive(Debug)]
 pub struct NewJoin<'a> {
-    mine: &'a CausalContext,
-    theirs: &'a CausalContext,
+    pub(crate) mine: &'a CausalContext,
+    pub(crate) theirs: &'a CausalContext,
     /// The events that both sides know, which the join removes if they are live.
     pub(crate) obsolete: &'a CausalContext,
 }

@@ -80,7 +80,8 @@ impl Format {
         value: &(impl Enveloped + Serialize),
     ) -> Result<Vec<u8>, DocumentError> {
         let compact = || {
-            let mut payload = Vec::new();
+            // The chunk of a keystroke fits.
+            let mut payload = Vec::with_capacity(64);
             compact::encode(value, &mut Tables::new(0), &mut payload).map_err(unwritable)?;
             readable::<V>(frame::write(V::KIND as u8, V::SHAPE, &payload))
         };

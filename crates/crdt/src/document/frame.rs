@@ -42,9 +42,15 @@ pub(super) enum Damage {
 
 /// Returns a frame. The caller must refuse one above [`super::MAX_DOCUMENT_BYTES`].
 pub(super) fn write(kind: u8, shape: u32, payload: &[u8]) -> Vec<u8> {
-    let length = (payload.len() as u32).to_le_bytes();
-    let header: &[u8] = &[START, &[kind], &length, &shape.to_le_bytes()].concat();
-    [header, &checksum(header), payload, &checksum(payload)].concat()
+    let mut frame = Vec::with_capacity(HEADER + payload.len() + 8);
+    frame.extend_from_slice(START);
+    frame.push(kind);
+    frame.extend_from_slice(&(payload.len() as u32).to_le_bytes());
+    frame.extend_from_slice(&shape.to_le_bytes());
+    frame.extend_from_slice(&checksum(&frame));
+    frame.extend_from_slice(payload);
+    frame.extend_from_slice(&checksum(payload));
+    frame
 }
 
 /// Returns the kind of the frame at the start of `bytes`, without checking the frame.

@@ -27,7 +27,7 @@ pub use self::mark::Expand;
 use self::marks::Marks;
 use self::spans::Spans;
 use super::{PositionError, Text};
-use crate::causal::{Cell, Clear, Crdt, Dot, DotStore, Knows, forward_store};
+use crate::causal::{Cell, Clear, Crdt, Dot, DotStore, Knows, NewJoin, Search, forward_store};
 use crate::codec::envelope::RICH_TEXT;
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::collections::lazy::Lazy;
@@ -127,6 +127,20 @@ impl RichText {
         })
     }
 
+    fn join_text(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let text = &mut self.parts.0;
+        // An empty text may take over the order of the other one.
+        if text.is_bottom() {
+            self.index.forget();
+        }
+        text.take_reordered();
+        let is_changed = text.join(mine, other, theirs);
+        if is_changed {
+            self.follow_text(|_| other.deleted());
+        }
+        is_changed
+    }
+
     fn latest_time(&self) -> u64 {
         self.index().latest_time()
     }
@@ -144,19 +158,18 @@ impl DotStore for RichText {
     forward_store!(lookups to parts);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let text = &mut self.parts.0;
-        // An empty text may take over the order of the other one.
-        if text.is_bottom() {
-            self.index.forget();
-        }
-        text.take_reordered();
-        let is_text_changed = text.join(mine, other, theirs);
-        if is_text_changed {
-            self.follow_text(|_| other.deleted());
-        }
+        let is_text_changed = self.join_text(mine, other, theirs);
         let changes = self.marks().changes(mine, other.marks(), theirs);
         self.set_marks(&changes);
         is_text_changed || !changes.is_empty()
+    }
+
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        if join.obsolete.is_empty() && other.marks().is_bottom() {
+            self.join_text(join.mine, other, join.theirs);
+        } else {
+            join.join(self, other, removed);
+        }
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {

@@ -11,7 +11,7 @@ use super::mark::{Mark, Style};
 use super::plan::{End, Plan, Planned};
 use super::spans::{Spans, Styles};
 use super::typing::Typing;
-use crate::causal::{Dot, Edit};
+use crate::causal::{CausalContext, Dot, Edit};
 use crate::sequence::run::Side;
 use crate::sequence::{Bias, Text};
 
@@ -163,9 +163,16 @@ impl Edit<'_, RichText> {
         delta.index.forget();
         let text = &mut store.parts.0;
         text.take_reordered();
+        let len = text.len();
         let result = change(&mut Edit::nested(text, &mut delta.parts.0, events));
         let touched = events.touched_since(mark);
-        store.follow_text(|text| text.deleted_by(&touched.iter().map(|it| it.range).collect()));
+        store.follow_text(|text| match touched {
+            // All events of a keystroke are new characters.
+            [only] if text.len() as u64 > len as u64 + (only.range.last - only.range.first) => {
+                CausalContext::default()
+            }
+            _ => text.deleted_by(&touched.iter().map(|it| it.range).collect()),
+        });
         result
     }
 }
