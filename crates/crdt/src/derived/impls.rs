@@ -432,6 +432,18 @@ macro_rules! __impl_view {
                         )
                     ),*])
                 }
+
+                fn inverse_of_removal(
+                    &self,
+                    _old: &Self,
+                    _dots: &$crate::causal::CausalContext,
+                ) -> $crate::undo::Inverse<Self> {
+                    ::core::iter::FromIterator::from_iter([$(
+                        $crate::derived::undo::inverse::<Self, $Field>(
+                            &$field, [_old, self], _dots, $crate::undo::Undo::inverse_of_removal,
+                        )
+                    ),*])
+                }
             }
         };
     };

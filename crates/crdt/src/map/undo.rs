@@ -104,7 +104,8 @@ impl<T: Undo> Optional<T> {
     fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
         // The undo of a shared creation can hide the value without clearing it.
         let rest = self.generation().and_then(|it| new.store.get(&it));
-        let value = inverse_of([self.get(), rest.map(|(_, value)| value)], dots);
+        let rest = rest.map(|(_, value)| value).filter(|it| !it.is_bottom());
+        let value = inverse_of([self.get(), rest], dots);
         let (generation, creators) = (self.generation(), self.creators().count());
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {

@@ -35,6 +35,13 @@ pub trait Undo: Crdt + 'static {
     fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         self.inverse(old, dots)
     }
+
+    /// Returns the inverse of a change that removed the entry or item around this value, rather
+    /// than only its contents. `self` is empty.
+    #[doc(hidden)]
+    fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        self.inverse(old, dots)
+    }
 }
 
 type Revert<T> = Box<dyn FnOnce(&mut Edit<'_, T>) + Send + Sync>;
@@ -120,7 +127,7 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
     // The box keeps the stack frames of a deep document small.
     match values {
         [Some(old), Some(new)] => new.inverse(old, dots),
-        [Some(old), None] => Box::<T>::default().inverse(old, dots),
+        [Some(old), None] => Box::<T>::default().inverse_of_removal(old, dots),
         [None, Some(new)] => new.inverse_of_creation(&Box::default(), dots),
         [None, None] => Inverse::default(),
     }
@@ -137,6 +144,15 @@ impl<A: Undo, B: Undo> Undo for (A, B) {
     fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let first = self.0.inverse_of_creation(&old.0, dots);
         let second = self.1.inverse_of_creation(&old.1, dots);
+        Inverse::from_iter([
+            first.in_field(|pair: &mut Self| &mut pair.0),
+            second.in_field(|pair: &mut Self| &mut pair.1),
+        ])
+    }
+
+    fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let first = self.0.inverse_of_removal(&old.0, dots);
+        let second = self.1.inverse_of_removal(&old.1, dots);
         Inverse::from_iter([
             first.in_field(|pair: &mut Self| &mut pair.0),
             second.in_field(|pair: &mut Self| &mut pair.1),

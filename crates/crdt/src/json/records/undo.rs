@@ -11,15 +11,28 @@ impl Undo for RecordJson {
         let inverse = self.root.inverse(&old.root, dots);
         inverse.in_field(|json: &mut Self| &mut json.root)
     }
+
+    fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let inverse = self.root.inverse_of_removal(&old.root, dots);
+        inverse.in_field(|json: &mut Self| &mut json.root)
+    }
 }
 
 /// Unlike that of a plain map, the undo of a creation leaves the tombstone of its container.
 impl Undo for Object {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        self.revert(old, dots, false)
+    }
+
+    fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        self.revert(old, dots, true)
+    }
+}
+
+impl Object {
+    fn revert(&self, old: &Self, dots: &CausalContext, is_dropped: bool) -> Inverse<Self> {
         let entries = touched_entries([&old.entries, &self.entries], dots);
         let empty = Node::default();
-        // Unlike the removal of all keys, that of the object takes events of its container too.
-        let is_dropped = self.is_bottom() && old.live_of(dots) != *dots;
         let inverses = entries.map(|(key, nodes)| {
             let [old, new] = nodes.map(|node| node.unwrap_or(&empty));
             new.revert(old, dots, is_dropped).in_entry(key)

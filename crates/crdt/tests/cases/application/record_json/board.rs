@@ -5,7 +5,7 @@
 use crdt::json::text;
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{Doc, Document, Dot, Edit, ObjectId, RecordJson, Shape, Tree};
+use crdt::{Doc, Document, Dot, Edit, ObjectId, OrMap, RecordJson, Shape, Tree};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -369,7 +369,10 @@ fn undo_of_removing_all_keys_leaves_a_later_write_to_its_author() {
                 first.change(|it| it.set(path, &json!(value)).unwrap());
             }
         }
-        first.change(|it| paths.iter().for_each(|path| it.remove(path).unwrap()));
+        first.change(|it| {
+            it.set("/count", &json!(0)).unwrap();
+            paths.iter().for_each(|path| it.remove(path).unwrap());
+        });
         let opened = Document::open_with_random(&first.save().unwrap(), 2);
         let mut second = Doc::<RecordJson>::from(opened.unwrap());
         second.change(|it| it.set("/cards/a", &json!(5)).unwrap());
@@ -379,4 +382,18 @@ fn undo_of_removing_all_keys_leaves_a_later_write_to_its_author() {
         second.merge(&first.save().unwrap()).unwrap();
         assert_eq!(second.get("/cards/a"), None, "{keys:?}");
     }
+}
+
+#[test]
+fn restored_card_of_a_plain_map_keeps_its_fields() {
+    type Cards = OrMap<u8, RecordJson>;
+    let mut cards = Doc::from(Document::<Cards>::new_with_random(ObjectId(1), 1));
+    let whole = json!({"id": 1, "urgent": false});
+    cards.change(|it| it.update(1, |card| card.set("", &whole).unwrap()));
+    let cards = restore_during_a_second_removal(
+        cards,
+        |it| it.remove(&1),
+        |it| it.update(1, |card| card.set("/urgent", &json!(true)).unwrap()),
+    );
+    assert_eq!(cards.get(&1).unwrap().to_value(), whole);
 }
