@@ -261,7 +261,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             (self.replica).change_into(&mut delta, is_logged, self.format, change);
         mem::forget(guard);
         match (is_changed, is_logged) {
-            (true, true) => self.log.push(None, delta, None),
+            (true, true) => self.log.push(None, delta),
             (true, false) => self.log.skip(),
             (false, _) => {}
         }
@@ -285,7 +285,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (result, delta) = draft.change_returning(self.format, change);
         if result.is_ok() {
             self.replica = draft;
-            self.record(None, delta, None);
+            self.record(None, delta);
         }
         result
     }
@@ -370,16 +370,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         other.validate()?;
         let news = other.difference(self.replica.state());
         self.join_news(&news, paths)?;
-        self.record(origin, news, None);
+        self.record(origin, news);
         Ok(())
     }
 
-    /// Joins like [`join`](Self::join) a delta that has arrived in a message of `bytes` bytes.
+    /// Joins like [`join`](Self::join) the delta of a message, which usually needs no difference.
     pub(super) fn join_message(
         &mut self,
         origin: ReplicaId,
         delta: Causal<T>,
-        bytes: usize,
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
         if !delta.is_mostly_new(self.replica.state().context()) {
@@ -387,7 +386,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         delta.validate()?;
         self.join_news(&delta, paths)?;
-        self.record(Some(origin), delta, Some(bytes));
+        self.record(Some(origin), delta);
         Ok(())
     }
 
@@ -415,13 +414,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Ok(())
     }
 
-    /// Logs a change, whose encoded size is `bytes` if that is known.
-    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>, bytes: Option<usize>) {
+    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
         if delta.context().is_empty() {
             return;
         }
         if self.is_logged() {
-            self.log.push(origin, delta, bytes);
+            self.log.push(origin, delta);
         } else {
             self.log.skip();
         }

@@ -81,15 +81,13 @@ impl<T: DotStore + Serialize> Log<T> {
         self.version += 1;
     }
 
-    /// Adds a version. `bytes` is the encoded size of the delta, if that is known.
-    pub(super) fn push(
-        &mut self,
-        origin: Option<ReplicaId>,
-        delta: Causal<T>,
-        bytes: Option<usize>,
-    ) {
-        let size = bytes.or_else(|| encoded_size(&delta));
-        let Some(bytes) = size.filter(|bytes| *bytes <= MAX_BYTES) else {
+    pub(super) fn push(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
+        // Only the compact format holds deeply nested JSON.
+        let size = postcard::serialize_with_flavor(&delta, Size::default()).or_else(|_| {
+            let mut bytes = Vec::new();
+            compact::encode(&delta, &mut Tables::new(0), &mut bytes).map(|()| bytes.len())
+        });
+        let Some(bytes) = size.ok().filter(|bytes| *bytes <= MAX_BYTES) else {
             return self.skip();
         };
         self.version += 1;
@@ -120,13 +118,4 @@ impl<T: DotStore + Serialize> Log<T> {
     fn oldest_version(&self) -> u64 {
         self.version - self.entries.len() as u64
     }
-}
-
-fn encoded_size(delta: &impl Serialize) -> Option<usize> {
-    // Only the compact format holds deeply nested JSON.
-    let size = postcard::serialize_with_flavor(delta, Size::default()).or_else(|_| {
-        let mut bytes = Vec::new();
-        compact::encode(delta, &mut Tables::new(0), &mut bytes).map(|()| bytes.len())
-    });
-    size.ok()
 }

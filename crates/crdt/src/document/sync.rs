@@ -402,7 +402,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             }
         };
         let joined = delta.and_then(|delta| {
-            let join = |delta| self.join_message(packet.route.from, delta, bytes.len(), paths);
+            let join = |delta| self.join_message(packet.route.from, delta, paths);
             delta.map(join).transpose()
         });
         let outcome = match &joined {

@@ -125,7 +125,7 @@ impl<T: DocumentType> Syncable for Document<T> {
     }
 
     fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError> {
-        self.join_message(NODE, decode_delta(delta)?, delta.len(), None)
+        self.join_message(NODE, decode_delta(delta)?, None)
     }
 }
 
