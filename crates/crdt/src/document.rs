@@ -30,7 +30,7 @@
 //!     // Each device does this on a timer. Messages may be lost, duplicated or reordered.
 //!     for _tick in 0..3 {
 //!         if let Some(message) = laptop.sync_message("phone")? {
-//!             phone.receive("laptop", &message)?;
+//!             phone.receive_all("laptop", [message])?;
 //!         }
 //!         if let Some(message) = phone.sync_message("laptop")? {
 //!             for path in laptop.receive("phone", &message)? {

@@ -4,9 +4,13 @@
 //! it. Most such events are at a place to which the delta writes. This join looks there first, and
 //! searches the other places only for the events that it has not found.
 
-use super::search::{Search, joined_ranges};
-use super::{Causal, CausalContext, DotStore, Knows as _};
-use crate::lattice::Lattice as _;
+use super::{CausalContext, DotStore, Search};
+#[cfg(feature = "postcard")]
+use {
+    super::search::joined_ranges,
+    super::{Causal, Knows as _},
+    crate::lattice::Lattice as _,
+};
 
 /// The contexts of [`DotStore::join_new`].
 #[derive(Debug)]
@@ -30,6 +34,7 @@ impl NewJoin<'_> {
     }
 }
 
+#[cfg(feature = "postcard")]
 impl<S: DotStore> Causal<S> {
     /// Joins `delta`, none of whose live events is in this state's context.
     pub(crate) fn join_new(&mut self, delta: &Self) {
@@ -52,8 +57,7 @@ impl<S: DotStore> Causal<S> {
     }
 
     /// Returns `true` if all live events are unknown to `known`, and are at least half of the
-    /// context. Such a delta is hardly larger than its difference from a state with that context.
-    #[cfg(feature = "postcard")]
+    /// context. Such a delta has at most twice the events of its difference from `known`.
     pub(crate) fn is_mostly_new(&self, known: &CausalContext) -> bool {
         let mut live = 0_u64;
         for range in joined_ranges(&self.store) {
@@ -63,5 +67,66 @@ impl<S: DotStore> Causal<S> {
             live = live.saturating_add(range.last - range.first + 1);
         }
         live > 0 && self.context.event_count() <= live.saturating_mul(2)
+    }
+}
+
+#[cfg(all(test, feature = "postcard"))]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::causal::{CausalReplica, DotSet, Edit, ObjectId, ReplicaId};
+    use crate::lattice::Difference as _;
+    use crate::map::OrMap;
+    use crate::traits::Choices;
+
+    type Maps = OrMap<usize, (DotSet, OrMap<usize, DotSet>)>;
+
+    fn edit(maps: &mut Edit<'_, Maps>, choices: &mut Choices) {
+        let key = choices.pick(100);
+        let inner = choices.pick(3);
+        match choices.pick(8) {
+            0 => maps.remove(&key),
+            1 => maps.update(key, |it| it.second().remove(&inner)),
+            2 | 3 => maps.update(key, |it| it.first().replace()),
+            _ => maps.update(key, |it| it.second().update(inner, |it| it.replace())),
+        }
+    }
+
+    #[test]
+    fn new_join_equals_the_ordinary_join_and_keeps_the_index_of_keys() {
+        let mut whole_deltas = 0;
+        for seed in 0..10 {
+            let choices = &mut Choices::new(seed);
+            let new = |id| CausalReplica::<Maps>::new(ObjectId(1), ReplicaId(id));
+            let mut writers = [1, 2].map(new);
+            let mut inbox = Vec::new();
+            let mut plain = Causal::<Maps>::default();
+            let mut fast = plain.clone();
+            for _ in 0..400 {
+                let writer = &mut writers[choices.pick(2)];
+                if choices.pick(10) == 0 {
+                    writer.join(&plain).unwrap();
+                }
+                let count = 1 + choices.pick(3);
+                inbox.push(writer.change(|maps| (0..count).for_each(|_| edit(maps, choices))));
+                if inbox.len() < 4 {
+                    continue;
+                }
+                let delta = inbox.swap_remove(choices.pick(4));
+                plain.join(&delta);
+                if delta.is_mostly_new(fast.context()) {
+                    fast.join_new(&delta);
+                    whole_deltas += 1;
+                } else {
+                    fast.join_new(&delta.difference(&fast));
+                }
+                assert_eq!(fast, plain, "seed {seed}");
+                // The look-up uses the index, and the digest does not.
+                let live = plain.digest().live().intersection(delta.context());
+                assert_eq!(fast.live_of(delta.context()), live, "seed {seed}");
+            }
+        }
+        assert!(whole_deltas > 1_000, "{whole_deltas} deltas were new");
     }
 }

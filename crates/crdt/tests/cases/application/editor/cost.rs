@@ -5,7 +5,7 @@ use crdt::view::{Observer, View, ViewError};
 use crdt::{Cell, Dot, DotSet, DotStore, InvalidBytes, Knows, Shape, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Crdt, Document, Edit, List, OrMap, Text, Value};
+use super::{Crdt, Document, Edit, Format, List, OrMap, Text, Value};
 
 thread_local! {
     static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
@@ -164,4 +164,43 @@ fn remote_paste_in_one_note_visits_no_other_notes() {
         VISITS.get()
     });
     assert_eq!(few, many);
+}
+
+#[test]
+fn first_batch_of_overwrites_visits_no_other_values() {
+    type Values = Document<OrMap<u32, Counted>>;
+    let [few, many] = [200, 2_000].map(|count| {
+        let mut sender = Values::new().unwrap().with_format(Format::Compact);
+        sender.change(|values| (0..count).for_each(|key| values.update(key, write)));
+        let mut receiver = Values::open(&sender.save().unwrap()).unwrap();
+        sync([&mut sender, &mut receiver]);
+        let messages = [7, 8].map(|key| {
+            sender.change(|values| values.update(key, write));
+            sender.sync_message("peer").unwrap().unwrap()
+        });
+        VISITS.set(0);
+        receiver.receive_all("peer", messages).unwrap();
+        let visits = VISITS.get();
+        assert_eq!(*sender, *receiver);
+        visits
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
+fn batch_with_a_damaged_message_applies_the_others_and_reports_the_damage() {
+    let mut sender = Document::<Text>::new()
+        .unwrap()
+        .with_format(Format::Compact);
+    let mut receiver = Document::<Text>::open(&sender.save().unwrap()).unwrap();
+    sync([&mut sender, &mut receiver]);
+    let [first, second] = ["buy ", "tea"].map(|word| {
+        sender.change(|text| text.push_str(word));
+        sender.sync_message("peer").unwrap().unwrap()
+    });
+    let damaged = b"not a message".to_vec();
+    let expected = receiver.receive("peer", &damaged).unwrap_err();
+    let received = receiver.receive_all("peer", [first, damaged, second]);
+    assert_eq!(received, Err(expected));
+    assert_eq!(receiver.to_string(), "buy tea");
 }
