@@ -14,8 +14,8 @@ mod task;
 
 use bytes::Bytes;
 use crdt::document::cluster::internal::{Announcement, Operation, Reply};
+use replica::Policy;
 use replica::policies::chunks::Chunks;
-use replica::{Floor, Outcome, Policy};
 use twox_hash::XxHash3_64;
 
 pub(crate) use registry::{Registry, Served, Types};
@@ -32,19 +32,11 @@ const LISTED_PARTITIONS: usize = 4;
 
 impl Engine<Chunks> {
     /// Executes a fetch on this node's replica, if that is possible without waiting.
-    ///
-    /// The replica may not have committed the chunks yet. Their coordinator has, or it is this node,
-    /// whose failure to commit also empties the cache. Only a later write confirms an edit.
     fn fetch_locally(&self, key: &Bytes, operation: &Operation) -> Option<Reply> {
-        let mut floor = Floor::default();
-        floor.context = operation.known.iter().copied().collect();
-        let machine = self.mailbox().ok()?.try_read()?;
-        let outcome = machine.node.partition_for(key)?.read_one(key, &floor);
-        drop(machine);
-        let Ok(Some(Outcome::Read { cell, .. })) = outcome else {
-            return None;
-        };
-        Some(Chunks::fetch(&cell, operation))
+        Chunks::fetch(operation, |floor| {
+            let machine = self.mailbox().ok()?.try_read()?;
+            machine.node.partition_for(key)?.read_one(key, floor).ok()?
+        })
     }
 }
 

@@ -69,7 +69,7 @@ impl<P: Policy> Machine for Single<P> {
             NodeOutput::Send { to, message } => Output::Send(to, message),
             NodeOutput::Reply { request, result } => Output::Reply(request, result),
         }));
-        // A notification has no value. The read that follows it waits for the commit.
+        // A notification has no value. An application's next read waits for the commit.
         self.changes
             .publish(self.node.take_changed(), self.node.layout());
     }

@@ -6,7 +6,9 @@ use crdt::causal::remove_observed;
 use crdt::document::cluster::internal::{self as cluster, Operation, Reply};
 use crdt::{Dot, DotFun, DotSet, DotStore as _, Edit, ReplicaId, Timestamp};
 
-use crate::api::{Command, Execution, Level, Mode, MultiValue, Outcome, Policy, Request, Verdict};
+use crate::api::{
+    Command, Execution, Floor, Level, Mode, MultiValue, Outcome, Policy, Request, Verdict,
+};
 
 /// The number of chunks at which the first coordinator compacts. It bounds the work per write.
 const MAX_CHUNKS: usize = 32;
@@ -39,9 +41,23 @@ impl Chunks {
         request
     }
 
-    /// Returns the reply to a fetch, given the cell of a replica that has the known chunks.
-    pub fn fetch(cell: &Cell, operation: &Operation) -> Reply {
-        reply(cell, unknown_chunks(cell, operation), None)
+    /// Executes a fetch on the local replica. `read` reads the key there, unless the replica lacks
+    /// the given dependencies.
+    ///
+    /// The replica need not have committed the chunks. Their coordinator has, or it is this node,
+    /// which serves no further request if the commit fails. Only a write confirms an edit.
+    pub fn fetch(
+        operation: &Operation,
+        read: impl FnOnce(&Floor) -> Option<Outcome<Cell>>,
+    ) -> Option<Reply> {
+        let floor = Floor {
+            context: operation.known.iter().copied().collect(),
+            ..Floor::default()
+        };
+        let Outcome::Read { cell, .. } = read(&floor)? else {
+            return None;
+        };
+        Some(reply(&cell, unknown_chunks(&cell, operation), None))
     }
 
     /// Decodes the outcome of a [request](Self::request).
@@ -79,7 +95,7 @@ impl Policy for Chunks {
     }
 
     fn query(cell: &Cell, query: &Operation, _: u64) -> Bytes {
-        encode(&Self::fetch(cell, query))
+        encode(&reply(cell, unknown_chunks(cell, query), None))
     }
 
     fn is_removal(write: &Operation) -> bool {

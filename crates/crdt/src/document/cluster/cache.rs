@@ -267,8 +267,8 @@ impl Cache {
         }
     }
 
-    /// Makes [`poll`](Self::poll) start no request while `is_paused`, so that one request takes more
-    /// changes.
+    /// Makes [`poll`](Self::poll) start no request while `is_paused`, so that one write takes more
+    /// changes. A client that opens the document does not wait for the pause to end.
     pub const fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
@@ -324,7 +324,7 @@ impl Cache {
         if self.announcement != Announcement::default() {
             return Ok(Some(Output::Announce(mem::take(&mut self.announcement))));
         }
-        if self.is_paused {
+        if self.is_paused && self.requests.opening.is_empty() {
             return Ok(None);
         }
         self.requests.start(&mut *self.contents)

@@ -178,3 +178,30 @@ fn digest_of_an_open_is_decoded_only_on_request_and_within_a_limit() {
         assert_eq!(request.decode_digest(LIMIT), Ok(digest.into()));
     }
 }
+
+#[test]
+fn paused_cache_stores_the_changes_of_the_pause_in_one_chunk() {
+    let mut node = Node::unlimited();
+    let mut writer = empty(0);
+    node.open(Some(Digest::default()));
+    node.cache.set_paused(true);
+    for word in ["buy ", "tea"] {
+        node.send(&delta(&mut writer, |book| book.text().push_str(word)))
+            .unwrap();
+    }
+    assert!(node.chunks.is_empty() && !node.cache.is_idle());
+    node.cache.set_paused(false);
+    node.settle().unwrap();
+    assert_eq!(node.chunks.len(), 1);
+
+    node.cache.set_paused(true);
+    node.open(Some(Digest::default()));
+    assert_eq!(
+        node.cache
+            .read::<Book>(node.member)
+            .unwrap()
+            .text
+            .to_string(),
+        "buy tea"
+    );
+}

@@ -21,6 +21,9 @@ const MAX_OPENING: usize = 32;
 /// The memory that counts for a loaded document beside its contents.
 const ROOM_BYTES: usize = 8 << 10;
 
+/// The author of the changes that arrive through other nodes.
+const OTHER_NODES: Member = Member::MAX;
+
 /// The other end of a member. Its methods must not block.
 pub(crate) trait Recipient: Send + Sync {
     fn deliver(&self, message: ToDevice);
@@ -67,9 +70,9 @@ pub(super) struct State {
     pub(super) write_bytes: usize,
     /// The last dot of server code.
     pub(super) writer: Option<Dot>,
-    /// The device that sent the latest change, or `None` if that came through another node.
+    /// The device that sent the latest change, or [`OTHER_NODES`].
     author: Option<Member>,
-    /// Whether the author has changed since the task last asked.
+    /// Whether one present writer has followed another since the task last asked.
     pub(super) has_new_author: bool,
     pub(super) linger_ticks: u8,
     /// The cause of the cache's latest failure.
@@ -232,7 +235,7 @@ impl State {
     pub(super) fn change(&mut self, member: Member, number: u64, bytes: &[u8]) {
         let started = Stopwatch::start();
         self.write_bytes += bytes.len();
-        self.note_author(Some(member));
+        self.note_author(member);
         let before = self.cache.state_bytes();
         self.guarded(|cache| {
             cache.change(member, number, bytes);
@@ -250,7 +253,7 @@ impl State {
             self.write_bytes = self.write_bytes.max(compaction.sum());
             self.exists = !reply.frontier.is_empty();
             if self.is_loaded && !reply.chunks.is_empty() {
-                self.note_author(None);
+                self.note_author(OTHER_NODES);
             }
             self.is_loaded = true;
         }
@@ -324,9 +327,11 @@ impl State {
         self.memory.set(if self.is_loaded { bytes } else { 0 });
     }
 
-    fn note_author(&mut self, author: Option<Member>) {
-        self.has_new_author |= self.author != author;
-        self.author = author;
+    fn note_author(&mut self, author: Member) {
+        if let Some(previous) = self.author.replace(author) {
+            let is_present = previous == OTHER_NODES || self.recipients.contains_key(&previous);
+            self.has_new_author |= is_present && previous != author;
+        }
     }
 
     fn refuse_memory(&mut self, member: Member, budget: Budget) {

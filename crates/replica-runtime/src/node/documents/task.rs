@@ -207,9 +207,9 @@ impl Task {
         state.cache.set_paused(self.pause.is_some());
     }
 
-    /// Lets the edits of several writers accumulate, because a write or a frame costs about the same
-    /// for one edit as for ten. The slower the node replies, the more it batches. A single writer
-    /// causes no pause, because it may wait for each edit before it makes the next.
+    /// Lets the edits of several writers accumulate, because a write or a frame costs about the
+    /// same for one edit as for ten. The slower the node replies, the more it batches. A single
+    /// writer causes no pause, because it may wait for each edit before it makes the next.
     fn start_pause(&mut self, state: &mut State) {
         let pause = MAX_PAUSE.min(self.requested_at.elapsed() * PAUSE_FACTOR);
         if mem::take(&mut state.has_new_author) && pause >= MIN_PAUSE {

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
-    Announcement, CONNECTION, Cache, Decoder, MISSED_HEARTBEATS, Member, Output, Request, ToDevice,
-    ToNode, max_message_bytes,
+    Announcement, CONNECTION, Cache, Decoder, MISSED_HEARTBEATS, Member, Operation, Output, Reply,
+    Request, ToDevice, ToNode, max_message_bytes,
 };
 use crdt::{Dot, DotStore as _};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::mem;
+use std::ops::Range;
 use std::rc::Rc;
 
 use super::ledger::{Edits, Ledger};
@@ -23,6 +24,9 @@ const MAX_BYTES: usize = 1 << 20;
 
 /// The interval of heartbeats while a request is in flight.
 const BUSY_MS: u64 = 1_000 / DEVICE_SPEED;
+
+/// The last part of each period, in which a cache starts no request.
+const PAUSE_MS: Range<u64> = 150..200;
 
 const PING: ToDevice = ToDevice::Ping {
     interval_ms: TICK_MS * DEVICE_SPEED,
@@ -163,10 +167,19 @@ impl Host {
             }
         }
         self.take_reply(cluster, mail, ledger);
+        let is_paused = is_current && now_ms % PAUSE_MS.end >= PAUSE_MS.start;
+        self.cache.set_paused(is_paused);
         while let Some(output) = self.cache.poll().expect("the chunks are sound") {
             match output {
                 Output::Send(member, message) => self.send(member, message, cluster, ledger),
                 Output::Request(kind, operation) => {
+                    if is_current
+                        && kind == Request::Fetch
+                        && let Some(reply) = self.fetch_locally(cluster, &ledger.key(), &operation)
+                    {
+                        assert_eq!(self.cache.handle_reply(reply), Ok(()));
+                        continue;
+                    }
                     let replaced = operation.compaction.clone().unwrap_or_default().0;
                     let is_first = operation.known.is_empty();
                     let request = Chunks::request(ledger.key(), kind, operation);
@@ -185,6 +198,22 @@ impl Host {
         if !was_idle && self.is_idle() {
             self.cache = Cache::new::<A::Document>(NAME, MAX_BYTES);
         }
+    }
+
+    /// Executes a fetch on this node's replica. An empty cache is left to `take_reply`, which adds
+    /// the backup after a simulated restore.
+    fn fetch_locally(
+        &self,
+        cluster: &Cluster,
+        key: &Bytes,
+        operation: &Operation,
+    ) -> Option<Reply> {
+        let node = cluster
+            .node(self.node)
+            .filter(|_| !operation.known.is_empty())?;
+        Chunks::fetch(operation, |floor| {
+            node.partition_for(key)?.read_one(key, floor).ok()?
+        })
     }
 
     fn ping(&self) {
