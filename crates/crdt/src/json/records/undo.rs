@@ -12,6 +12,12 @@ impl Undo for RecordJson {
         inverse.in_field(|json: &mut Self| &mut json.root)
     }
 
+    /// The switch to a variant also removes the fields of the old variant.
+    fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let inverse = self.root.revert(&old.root, dots, self.root.is_bottom());
+        inverse.in_field(|json: &mut Self| &mut json.root)
+    }
+
     fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let inverse = self.root.inverse_of_removal(&old.root, dots);
         inverse.in_field(|json: &mut Self| &mut json.root)

@@ -5,7 +5,7 @@
 use crdt::json::text;
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{Doc, Document, Dot, Edit, ObjectId, OrMap, RecordJson, Shape, Tree};
+use crdt::{Doc, Document, Dot, Edit, ObjectId, OneOf, OrMap, RecordJson, Shape, Tree};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -396,4 +396,26 @@ fn restored_card_of_a_plain_map_keeps_its_fields() {
         |it| it.update(1, |card| card.set("/urgent", &json!(true)).unwrap()),
     );
     assert_eq!(cards.get(&1).unwrap().to_value(), whole);
+}
+
+#[derive(crdt::Crdt)]
+enum Block {
+    Card(RecordJson),
+}
+
+#[test]
+fn restored_card_of_a_variant_keeps_its_fields() {
+    let mut block = Doc::from(Document::<OneOf<Block>>::new_with_random(ObjectId(1), 1));
+    let whole = json!({"id": 1, "urgent": false});
+    block.change(|it| {
+        it.set_card();
+        it.card().unwrap().set("", &whole).unwrap();
+    });
+    let block = restore_during_a_second_removal(
+        block,
+        |it| it.clear(),
+        |it| it.card().unwrap().set("/urgent", &json!(true)).unwrap(),
+    );
+    let Block::Card(card) = block.get().unwrap();
+    assert_eq!(card.to_value(), whole);
 }
