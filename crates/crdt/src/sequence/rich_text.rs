@@ -66,8 +66,9 @@ use crate::traits::view::ops::EMBED;
 /// and its undo take O(log m · log n) time for each mark in the changed range, beyond the time of a
 /// `Text`. The first use after loading sorts all marks. Typing adds a mark and a deleted character
 /// only where the format changes. The kind of a line takes five marks. Each local edit frees the
-/// marks that have no characters left, with their values; a join frees none. The removal of a format
-/// stays while that format has characters.
+/// marks that have no characters left, with their values; a join frees none. A mark that
+/// overrides another value stays while that value has characters, unless the mark is a value with
+/// [`Expand::Inside`] or [`Expand::Never`], such as a link or an embed.
 ///
 /// ```
 /// use crdt::view::View;

@@ -80,6 +80,12 @@ impl Style {
         self.value.is_null() && self.expand != Expand::Never
     }
 
+    /// Returns whether a mark of this style stays without characters, while it overrides a format
+    /// with characters. A link does not, because its address must go with its text.
+    pub(super) fn outlasts_its_text(&self) -> bool {
+        self.ends_a_format() || self.expand == Expand::After
+    }
+
     pub(super) fn removal(&self) -> Self {
         Self::new(self.key(), &Value::Null, self.expand).expect("null has no levels")
     }

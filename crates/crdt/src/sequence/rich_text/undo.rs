@@ -49,10 +49,13 @@ impl Step {
                 step.left.insert(Arc::clone(mark));
             }
         }
-        for (_, mark) in old.marks().among(dots) {
-            // A format that had no text before the step stays freed, with its value.
-            let was_unused = mark.places(old).is_some() && mark.range(old).is_none();
-            if !was_unused || mark.style.value.is_null() {
+        // A format that was unused before the step stays freed, with its value.
+        let formats = old.marks().among(dots).map(|(_, mark)| mark);
+        let empty = formats.filter(|it| !it.style.value.is_null() && it.range(old).is_none());
+        let unused = old.unused_in(empty.filter_map(|it| it.places(old)).collect());
+        let unused = CausalContext::from_iter(unused);
+        for (dot, mark) in old.marks().among(dots) {
+            if !unused.contains(dot) || mark.style.value.is_null() {
                 step.removed.insert(Arc::clone(mark));
             }
         }

@@ -36,12 +36,12 @@ fn has_unused_mark(text: &RichText) -> bool {
             let overlaps = |it: Range<Place>| it.start < own.end && own.start < it.end;
             let is_rival = other.style.key == mark.style.key && !other.style.value.is_null();
             let is_live = other.range(text).is_some() && other.places(text).is_some_and(overlaps);
-            is_rival && is_live && other < mark
+            is_rival && other.style.value != mark.style.value && is_live && other < mark
         };
         let has_arrived = !text.are_adjacent([mark.start, mark.end]);
         has_arrived
             && mark.range(text).is_none()
-            && !(mark.style.ends_a_format() && all().any(is_overridden))
+            && !(mark.style.outlasts_its_text() && all().any(is_overridden))
     })
 }
 

@@ -115,6 +115,23 @@ fn undo_of_the_edit_that_freed_a_link_does_not_restore_its_address() {
 }
 
 #[test]
+fn undo_of_the_edit_that_freed_a_format_does_not_restore_it_after_its_own_undo() {
+    let mut all = editors::<2>("green");
+    all[1].change(|text| text.format(.., "bold", true)).unwrap();
+    exchange(&mut all);
+    all[0].change(|text| text.remove(..3)).unwrap();
+    all[1].change(|text| text.remove(3..)).unwrap();
+    exchange(&mut all);
+    all[0].change(|text| text.insert(0, "!")).unwrap();
+    exchange(&mut all);
+    all[1].undo();
+    all[1].undo();
+    exchange(&mut all);
+    all[0].undo();
+    assert_eq!(show(&all[0]), "en");
+}
+
+#[test]
 fn typing_in_a_deleted_plain_word_of_a_bold_line_stays_plain() {
     let mut all = editors::<2>(json!([{"insert": "buy green tea", "attributes": {"bold": true}}]));
     all[0].change(|text| text.unformat(4..9, "bold")).unwrap();
@@ -125,6 +142,21 @@ fn typing_in_a_deleted_plain_word_of_a_bold_line_stays_plain() {
     assert_eq!(show(&all[0]), "<bold:buy >X<bold: tea>");
     all[0].change(|text| text.remove(4..5)).unwrap();
     assert_eq!(formats(&all[0]), 2);
+    all[0].change(|text| text.set(""));
+    assert_eq!(formats(&all[0]), 0);
+}
+
+#[test]
+fn typing_in_a_deleted_green_word_of_a_red_line_stays_green() {
+    let red = json!([{"insert": "buy green tea", "attributes": {"color": "red"}}]);
+    let mut all = editors::<2>(red);
+    let coloured = all[0].change(|text| text.format(4..9, "color", "green"));
+    coloured.unwrap();
+    exchange(&mut all);
+    all[0].change(|text| text.remove(4..9)).unwrap();
+    all[1].change(|text| text.insert(6, "X")).unwrap();
+    exchange(&mut all);
+    assert_eq!(all[0].attributes_at(4).unwrap()["color"], "green");
     all[0].change(|text| text.set(""));
     assert_eq!(formats(&all[0]), 0);
 }

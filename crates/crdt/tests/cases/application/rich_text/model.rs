@@ -80,7 +80,7 @@ impl Model {
         edges.map(|edge| 2 * self.index(edge) + usize::from(matches!(edge, Edge::Before(_))))
     }
 
-    /// Frees the marks without characters, except removals that override a mark with characters.
+    /// Frees the marks without characters, except those that override a value with characters.
     fn sweep(&mut self) {
         let has_text = |mark: &Mark| {
             let [start, end] = mark.edges.map(|edge| self.index(edge));
@@ -88,11 +88,13 @@ impl Model {
         };
         let overrides = |mark: &Mark, other: &Mark| {
             let [[start, end], [from, to]] = [mark, other].map(|it| self.places(it.edges));
-            let is_removal = mark.value.is_none() && other.value.is_some() && mark.key == other.key;
-            is_removal && other < mark && start < to && from < end && has_text(other)
+            let differs = other.value.is_some() && other.value != mark.value;
+            let is_rival = mark.key == other.key && differs;
+            is_rival && other < mark && start < to && from < end && has_text(other)
         };
         let is_used = |mark: &Mark| {
-            has_text(mark) || (mark.key != "header" && self.live().any(|it| overrides(mark, it)))
+            let may_stay = mark.key == "bold" || (mark.key == "link" && mark.value.is_none());
+            has_text(mark) || (may_stay && self.live().any(|it| overrides(mark, it)))
         };
         let unused = Vec::from_iter(self.live().filter(|it| !is_used(it)).cloned());
         self.dropped.extend(unused);
