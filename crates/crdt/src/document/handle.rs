@@ -414,6 +414,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Ok(())
     }
 
+    /// Starts a new version, unless `delta` is empty.
     fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
         if delta.context().is_empty() {
             return;
