@@ -1,8 +1,8 @@
 //! Reverts the changes to a [`RecordJson`].
 
 use super::RecordJson;
-use super::node::{Node, Object, scalar};
-use crate::causal::{CausalContext, DotStore as _, Edit};
+use super::node::{Node, Object, edit_optional, scalar};
+use crate::causal::{CausalContext, DotStore as _, Edit, remove_observed};
 use crate::map::undo::touched_entries;
 use crate::traits::undo::{Inverse, Undo, inverse_of};
 
@@ -75,7 +75,8 @@ impl Node {
 /// Restores the old value under another user's newer one, as if the undo had come first.
 ///
 /// That user may be removing the record too. Such a removal takes the newer value, and the restored
-/// record would otherwise lack this field.
+/// record would otherwise lack this field. If the old value would hide the newer one, the newer one
+/// is written again instead.
 fn restore_beneath(inverse: Inverse<Node>, node: &mut Edit<'_, Node>) {
     let (store, delta, events) = node.parts();
     let mut restored = Node::default();
@@ -86,11 +87,16 @@ fn restore_beneath(inverse: Inverse<Node>, node: &mut Edit<'_, Node>) {
     if joined.as_item().to_value() == store.as_item().to_value() {
         *store = joined;
         delta.join(&nothing, &restored, &nothing);
+    } else if store.generation().is_some() {
+        edit_optional(node, rewrite);
     } else {
-        // The old value would hide the newer scalar, so that scalar is written again.
-        let mut newer = scalar(node);
-        let rewrite = inverse_of([Some(&*newer), None], &newer.dot_ranges().collect());
-        newer.clear();
-        rewrite.apply(&mut newer);
+        rewrite(&mut scalar(node));
     }
+}
+
+/// Removes and restores a value, so that a concurrent removal has not seen its events.
+fn rewrite<T: Undo>(value: &mut Edit<'_, T>) {
+    let restoration = inverse_of([Some(&**value), None], &value.dot_ranges().collect());
+    remove_observed(value, &CausalContext::default());
+    restoration.apply(value);
 }

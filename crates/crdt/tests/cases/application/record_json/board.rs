@@ -419,3 +419,23 @@ fn restored_card_of_a_variant_keeps_its_fields() {
     let Block::Card(card) = block.get().unwrap();
     assert_eq!(card.to_value(), whole);
 }
+
+#[test]
+fn restored_card_keeps_a_container_that_is_older_than_the_restored_one() {
+    for old in [json!([]), json!(["green"]), json!({"a": 1}), text("tea")] {
+        let mut first = with_cards(&json!([{"id": 1, "tags": old}]));
+        let expected = first.get("/cards");
+        let opened = Document::open_with_random(&first.save().unwrap(), 2);
+        let mut second = Doc::<RecordJson>::from(opened.unwrap());
+        second.change(|it| it.set("/cards/0/tags", &json!(["red"])).unwrap());
+        first.merge(&second.save().unwrap()).unwrap();
+        first.change(|it| it.remove("/cards/0").unwrap());
+        assert!(second.undo());
+        first.merge(&second.save().unwrap()).unwrap();
+        assert!(first.undo());
+        assert_eq!(first.get("/cards"), expected);
+        second.change(|it| it.remove("/cards/0").unwrap());
+        first.merge(&second.save().unwrap()).unwrap();
+        assert_eq!(first.get("/cards"), expected);
+    }
+}
