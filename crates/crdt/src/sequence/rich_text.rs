@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 
 use self::index::Index;
 pub use self::mark::Expand;
-use self::marks::Marks;
+use self::marks::{Marks, MarksOn};
 use self::spans::Spans;
 use super::{PositionError, Text};
 use crate::causal::{Cell, Clear, Crdt, Dot, DotStore, Knows, NewJoin, Search, forward_store};
@@ -50,7 +50,7 @@ use crate::traits::view::ops::EMBED;
 /// | formats with different keys, or with equal values | all apply |
 /// | two values for one key, or a value and its removal | one wins where the ranges overlap |
 /// | a format, and typing in or after its range | the format's [`Expand`] decides |
-/// | deletion of all text of a format, and typing in it | the typed text loses that format |
+/// | deletion of all text of a format, and typing in it | the typed text loses that format, unless it overrides another value (see Cost) |
 /// | two insertions at one place, with different formats in their deltas | each keeps its own formats |
 /// | two kinds for one line: `header`, `list`, `blockquote`, `code-block` or `table` | one wins |
 ///
@@ -226,7 +226,7 @@ impl<'de> Deserialize<'de> for RichText {
 
 impl Serialize for RichText {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.parts.serialize(serializer)
+        (self.text(), MarksOn(self.marks(), self.text())).serialize(serializer)
     }
 }
 

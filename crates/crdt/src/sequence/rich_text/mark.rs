@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::EMBED;
-use crate::causal::ReplicaId;
+use crate::causal::{DotStore as _, ReplicaId};
 use crate::codec::{Cbor, InvalidBytes};
 use crate::sequence::order::Place;
 use crate::sequence::{Bias, Cursor, Text};
@@ -138,6 +138,20 @@ impl Mark {
         // An embed from a faulty peer must not hide a character that the plain text shows.
         let fits = self.style.key.is_some() || text.slice(range.clone()).ok()? == EMBED;
         (fits && !range.is_empty()).then_some(range)
+    }
+
+    /// Returns whether only merging needs this mark: it is a removal, or has outlasted its text.
+    pub(super) fn is_history(&self, text: &Text) -> bool {
+        if self.style.value.is_null() {
+            return true;
+        }
+        // Most marks still have their first character, which spares two look-ups.
+        let has_text = self.start.character.is_some_and(|it| text.is_live(it));
+        if has_text || !self.style.outlasts_its_text() {
+            return false;
+        }
+        let start = text.resolve(self.start);
+        start.is_some() && start == text.resolve(self.end)
     }
 
     /// Returns the places of both ends, if they have arrived and the start precedes the end.

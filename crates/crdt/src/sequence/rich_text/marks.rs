@@ -4,15 +4,18 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::mark::Mark;
+use crate::causal::dot_list::DeltaDots;
 use crate::causal::dot_store::{digest_of_range, look_for};
 use crate::causal::{CausalContext, Cell, Dot, DotFun, DotStore, Knows};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::codec::wire::History;
 use crate::memory_use::tree_bytes;
+use crate::sequence::Text;
 use crate::sequence::run::{first, last};
 use crate::sequence::runs::effect_of_join;
 
@@ -157,13 +160,24 @@ impl Cell for Marks {
     }
 }
 
-impl Serialize for Marks {
+/// The marks for serialising. The text decides which of them count as history.
+pub(super) struct MarksOn<'a>(pub(super) &'a Marks, pub(super) &'a Text);
+
+impl Serialize for MarksOn<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let events = self.iter().map(|(dot, mark)| {
-            let is_removal = mark.style.value.is_null();
-            (dot, History::when(is_removal, &**mark))
-        });
-        DotFun::from_decoded(events.collect()).serialize(serializer)
+        let Self(marks, text) = self;
+        let is_readable = serializer.is_human_readable();
+        let mut list = serializer.serialize_seq(Some(marks.len()))?;
+        let mut dots = DeltaDots::default();
+        for (dot, mark) in marks.iter() {
+            if is_readable {
+                list.serialize_element(&(dot, mark))?;
+            } else {
+                let event = (dots.encode(dot), mark);
+                list.serialize_element(&History::when(mark.is_history(text), event))?;
+            }
+        }
+        list.end()
     }
 }
 

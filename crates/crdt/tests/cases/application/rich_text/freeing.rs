@@ -162,6 +162,24 @@ fn typing_in_a_deleted_green_word_of_a_red_line_stays_green() {
 }
 
 #[test]
+fn replacing_a_green_word_of_a_red_line_adds_no_content() {
+    let red = json!([{"insert": "buy green tea", "attributes": {"color": "red"}}]);
+    let [mut editor] = editors(red);
+    let green = json!({"insert": "green", "attributes": {"color": "green"}});
+    let delta = json!([{"retain": 4}, green, {"delete": 5}]);
+    let mut content_after = |replacements| {
+        for _ in 0..replacements {
+            editor.change(|text| text.apply_delta(&delta)).unwrap();
+            editor.change(|text| text.splice(4..9, "green")).unwrap();
+        }
+        editor.encoded_sizes().unwrap().content_bytes
+    };
+    let early = content_after(5);
+    let late = content_after(100);
+    assert!(late <= early + 20, "{early} bytes became {late}");
+}
+
+#[test]
 fn typing_in_a_deleted_link_is_no_link_and_the_address_is_gone() {
     let mut all = editors::<2>(line_with("link", ADDRESS));
     all[0].change(|text| text.remove(4..9)).unwrap();
