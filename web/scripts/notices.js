@@ -1,7 +1,7 @@
 // Prints the licence notices of the Rust crates that are compiled into the package's module.
 
 import { execFileSync } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 const TARGET = "wasm32-unknown-unknown";
@@ -20,7 +20,9 @@ for (const { name, version, license, source, manifest_path: manifest } of packag
   if (!source || !compiled.includes(`${name} v${version}`)) continue;
   const directory = dirname(manifest);
   const isNotice = (file) => /^(licen[cs]e|copying|copyright|notice)/i.test(file);
-  const files = readdirSync(directory).filter(isNotice);
+  // A crate can have its licences in a folder.
+  const isFile = (file) => statSync(join(directory, file)).isFile();
+  const files = readdirSync(directory, { recursive: true }).filter(isNotice).filter(isFile);
   if (files.length === 0) throw new Error(`the crate ${name} has no licence file`);
   // Where a crate offers a choice, the package uses the MIT licence, whose text is short.
   const offersMit = license.includes(" OR ") && files.includes("LICENSE-MIT");
@@ -30,8 +32,8 @@ for (const { name, version, license, source, manifest_path: manifest } of packag
   }
 }
 
-console.log(`The WebAssembly module in generated/module.js contains the following Rust crates. It also
-contains parts of the Rust standard library, Copyright The Rust Project Contributors, under the
+console.log(`The WebAssembly modules in generated/ contain the following Rust crates. They also
+contain parts of the Rust standard library, Copyright The Rust Project Contributors, under the
 terms in LICENSE-APACHE.`);
 for (const [text, crates] of notices) {
   console.log(`\n${"=".repeat(80)}\n${crates.join("\n")}\n\n${text}`);

@@ -7,6 +7,8 @@ pub(crate) mod budget;
 #[cfg(feature = "postcard")]
 pub(crate) mod cbor;
 #[cfg(feature = "postcard")]
+pub(crate) mod checksum;
+#[cfg(feature = "postcard")]
 pub(crate) mod compact;
 #[cfg(feature = "postcard")]
 pub(crate) mod envelope;

@@ -3,6 +3,7 @@
 pub(crate) mod iterator;
 pub(crate) mod lazy;
 pub(crate) mod small_map;
+pub(crate) mod sort;
 pub(crate) mod sorted_map;
 pub(crate) mod text;
 pub(crate) mod tight;

@@ -8,7 +8,7 @@ use crdt::undo::Undo;
 use crdt::view::View;
 use crdt::{Doc, Document, Edit, Text};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::ops::Range;
@@ -196,11 +196,7 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
             "edits" => self.exports.edits.iter().map(|it| it.0).collect(),
             "sizes" => {
                 let sizes = document.encoded_sizes()?;
-                let fields = [
-                    ("contentBytes", sizes.content_bytes),
-                    ("historyBytes", sizes.history_bytes),
-                ];
-                Value::from_iter(fields)
+                json!({"contentBytes": sizes.content_bytes, "historyBytes": sizes.history_bytes})
             }
             "value" => T::to_json(document)?,
             "fillTemplate" => {

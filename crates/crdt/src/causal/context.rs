@@ -7,6 +7,7 @@ use core::fmt;
 use crate::causal::ranges::{Range, Ranges};
 use crate::causal::{Dot, Knows, ReplicaId, VersionVector};
 use crate::collections::small_map::SmallMap;
+use crate::collections::sort::{sort_by_key, sort_unstable_by_key};
 use crate::lattice::{Difference, Lattice};
 
 /// Replicas kept inline, without a heap allocation.
@@ -331,7 +332,7 @@ impl FromIterator<Dot> for CausalContext {
     /// Builds a context from `n` dots in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = Dot>>(iter: I) -> Self {
         let mut dots: Vec<Dot> = iter.into_iter().collect();
-        dots.sort_unstable();
+        sort_unstable_by_key(&mut dots, |it| *it);
         let mut context = Self::default();
         context.extend(dots);
         context
@@ -376,7 +377,7 @@ pub(super) fn push_range(ranges: &mut Vec<DotRange>, range: DotRange) {
 /// otherwise add 15 KB of code for each iterator type.
 pub(crate) fn sort_ranges(ranges: &mut [DotRange]) {
     // A store's ranges are a few ascending series, which the stable sort only merges.
-    ranges.sort_by_key(|range| (range.replica, range.first));
+    sort_by_key(ranges, |range| (range.replica, range.first));
 }
 
 /// Sorts `ranges`, and returns `true` if no two of them overlap.

@@ -8,6 +8,7 @@ use core::ops::Deref;
 use crate::causal::Dot;
 #[cfg(feature = "postcard")]
 use crate::causal::inspect::{Finding, Inspection};
+use crate::collections::sort::sort_by;
 
 /// One step of a [`Path`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -119,7 +120,7 @@ impl Paths {
 
     /// Returns the recorded paths in ascending order, without duplicates.
     pub fn into_vec(mut self) -> Vec<Path> {
-        self.found.sort();
+        sort_by(&mut self.found, Ord::cmp);
         self.found.dedup();
         self.found
     }

@@ -288,7 +288,7 @@ fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), Envel
 
 pub(crate) fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {
     let after_version = envelope.get(MAGIC.len() + 1..).unwrap_or_default();
-    crc32fast::hash(after_version).to_le_bytes()
+    super::checksum::checksum(after_version)
 }
 
 /// Returns `true` if `envelope` ends with the checksum of the bytes before it.

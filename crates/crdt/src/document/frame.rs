@@ -15,6 +15,8 @@
 
 use alloc::vec::Vec;
 
+use crate::codec::checksum::checksum;
+
 /// The magic bytes and the version.
 pub(super) const START: &[u8] = b"CRDT\x04";
 
@@ -86,10 +88,6 @@ fn take_checked<'a>(input: &mut &'a [u8], length: usize) -> Result<&'a [u8], Dam
     let bytes = input.split_off(..length).ok_or(Damage::Torn)?;
     let is_intact = input.split_off(..4).ok_or(Damage::Torn)? == checksum(bytes);
     is_intact.then_some(bytes).ok_or(Damage::Corrupt)
-}
-
-pub(super) fn checksum(bytes: &[u8]) -> [u8; 4] {
-    crc32fast::hash(bytes).to_le_bytes()
 }
 
 #[cfg(test)]

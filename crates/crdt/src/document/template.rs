@@ -11,6 +11,7 @@ use super::format::File;
 use super::{Document, DocumentError, Format};
 use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
 use crate::codec::Shape;
+use crate::collections::sort::collect_tree;
 use crate::traits::view::View;
 
 /// Stands for every document in the hash of a template, because a cluster that imports a document
@@ -96,7 +97,7 @@ fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
         Value::Array(items) => items.iter().map(|it| with_floats(it, convert)).collect(),
         Value::Object(fields) => {
             let field = |(key, it): (&String, _)| (key.clone(), with_floats(it, convert));
-            Value::Object(fields.iter().map(field).collect())
+            Value::Object(collect_tree(fields.iter().map(field)))
         }
         _ => json
             .as_f64()
@@ -127,7 +128,9 @@ fn misread(number: f64) -> Value {
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let exponent = exponent.parse::<i32>().ok()? - fraction.len() as i32;
         let digits = format!("{whole}{fraction}").parse::<i64>().ok()? as f64;
-        let scale: f64 = format!("1e{}", exponent.abs()).parse().ok()?;
+        // `f64::from_str` would add a second parser, of 13 KB, to a WebAssembly module.
+        let scale: Value = format!("1e{}", exponent.abs()).parse().ok()?;
+        let scale = scale.as_f64()?;
         let scaled = if exponent < 0 {
             digits / scale
         } else {

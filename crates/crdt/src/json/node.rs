@@ -10,6 +10,7 @@ use serde_json::{Number, Value};
 use super::store::Boxed;
 use crate::causal::Edit;
 use crate::codec::wire::number;
+use crate::collections::sort::collect_tree;
 use crate::float::Float;
 use crate::map::DotMap;
 use crate::register::Register;
@@ -150,7 +151,12 @@ impl Node {
     /// Returns the value that this place has if `head` wins.
     pub(super) fn value_as(&self, head: &Head) -> Value {
         match head {
-            Head::Object => (self.entries().map(|(key, node)| (&**key, node.to_value()))).collect(),
+            Head::Object => {
+                let entries = self
+                    .entries()
+                    .map(|(key, it)| (String::from(&**key), it.to_value()));
+                Value::Object(collect_tree(entries))
+            }
             Head::Array => self.items().map(Self::to_value).collect(),
             Head::Text => self.text_string().into(),
             scalar => scalar.to_scalar(),

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::node::{Head, Node};
+use crate::collections::sort::sort_by;
 use crate::sequence::diff::{Hunk, cost, hunks, unique_pairs};
 
 /// The old item that a new item continues.
@@ -34,7 +35,7 @@ fn content(value: &Value) -> Label {
         Value::Object(map) => {
             let mut entries: Vec<_> = map.iter().map(|(k, v)| (k.clone(), content(v))).collect();
             // The `preserve_order` feature of `serde_json` leaves the keys unsorted.
-            entries.sort_unstable();
+            sort_by(&mut entries, Ord::cmp);
             Label::Object(entries)
         }
         _ => Label::Scalar(Head::of(value)),

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::causal::context::sort_ranges;
 use crate::causal::{Dot, DotRange};
+use crate::collections::sort::sort_unstable_by_key;
 use crate::memory_use::tree_bytes;
 
 /// An index from live dots to keys, stored as runs of consecutive dots.
@@ -144,7 +145,7 @@ fn push_run(runs: &mut Vec<Run>, range: DotRange, key: usize) {
 ///
 /// A valid map has each dot once. If runs do overlap, the run that starts first keeps their dots.
 fn sorted_runs(mut live: Vec<Run>) -> Vec<Run> {
-    live.sort_unstable_by_key(|(range, _)| first(*range));
+    sort_unstable_by_key(&mut live, |(range, _)| first(*range));
     let mut runs: Vec<Run> = Vec::with_capacity(live.len());
     for (mut range, key) in live {
         if let Some((run, _)) = runs.last()

@@ -6,6 +6,7 @@ use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
 use crate::causal::{CausalContext, Dot, DotStore, Edit, remove_observed};
+use crate::collections::sort::collect_tree;
 use crate::map::{DotMap, Optional, RecordMap};
 use crate::traits::undo::{Inverse, Undo, inverse_of};
 
@@ -141,7 +142,7 @@ pub(crate) fn touched_entries<'a, K: Clone + Ord + Debug + Hash, T: DotStore>(
     dots: &CausalContext,
 ) -> impl Iterator<Item = (K, [Option<&'a T>; 2])> {
     let touched = maps.into_iter().flat_map(|map| map.touched(dots));
-    let keys: BTreeSet<&K> = touched.map(|(key, _)| key).collect();
+    let keys: BTreeSet<&K> = collect_tree(touched.map(|(key, _)| key));
     (keys.into_iter()).map(move |key| (key.clone(), maps.map(|map| map.get(key))))
 }
 

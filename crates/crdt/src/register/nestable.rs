@@ -8,6 +8,7 @@ use core::hash::Hash;
 
 use crate::causal::{Clear, Crdt, DotFun, Edit, forward_store};
 use crate::clock::Timestamp;
+use crate::collections::sort::sort_unstable_by_key;
 use crate::float::Float;
 use crate::traits::{Choices, Generate, Sample};
 
@@ -126,7 +127,7 @@ impl<T> Register<T> {
     #[doc(alias("conflicts", "siblings"))]
     pub fn values(&self) -> impl ExactSizeIterator<Item = &T> + '_ {
         let mut writes: Vec<_> = self.writes.iter().collect();
-        writes.sort_unstable_by_key(|(dot, (time, _))| Reverse((*time, *dot)));
+        sort_unstable_by_key(&mut writes, |(dot, (time, _))| Reverse((*time, *dot)));
         writes.into_iter().map(|(_, (_, value))| value)
     }
 

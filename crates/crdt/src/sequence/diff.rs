@@ -7,6 +7,8 @@ use alloc::vec::Vec;
 use core::iter::{successors, zip};
 use core::ops::Range;
 
+use crate::collections::sort::sort_unstable_by_key;
+
 /// The most insertions and deletions in one search. It bounds the comparisons per element.
 const MAX_EDITS: usize = 256;
 
@@ -65,7 +67,7 @@ pub(crate) fn unique_pairs<T: Ord>(sides: [impl Iterator<Item = (usize, T)>; 2])
     }
     let unique = found.into_values().filter(|(counts, _)| *counts == [1, 1]);
     let mut pairs: Vec<Pair> = unique.map(|(_, indices)| indices.into()).collect();
-    pairs.sort_unstable();
+    sort_unstable_by_key(&mut pairs, |it| *it);
     pairs
 }
 
@@ -101,7 +103,9 @@ fn compare<T: Eq>(old: &[T], new: &[T], bounds: &[Pair]) -> Vec<Hunk> {
         }
         start = end;
     }
-    hunks.sort_unstable_by_key(|hunk| core::cmp::Reverse((hunk.old.start, hunk.new.start)));
+    sort_unstable_by_key(&mut hunks, |hunk| {
+        core::cmp::Reverse((hunk.old.start, hunk.new.start))
+    });
     // The search matches elements as early as it can, which scatters the letters of a word over
     // an insertion before it. Two hunks become one if the elements between them also fit behind.
     hunks.dedup_by(|hunk, next| {

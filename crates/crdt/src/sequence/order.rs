@@ -19,6 +19,7 @@ use super::position::{ITEM_SIZE, Size, measure};
 use super::run::{Anchor, BLOCK, Head, Run, Side, first, max_len, plus, range};
 use super::runs::Runs;
 use crate::causal::{CausalContext, Dot, DotRange};
+use crate::collections::sort::sort_unstable_by_key;
 use crate::memory_use::spilled_bytes;
 use crate::sequence::Unit;
 
@@ -303,7 +304,7 @@ impl Order {
     pub(super) fn follow(&mut self, new: &Runs, obsolete: &[Head]) -> bool {
         let mut waiting: SmallVec<[&Run; 4]> = new.iter().collect();
         // A writer's parents precede their children in this order.
-        waiting.sort_unstable_by_key(|run| run.node());
+        sort_unstable_by_key(&mut waiting, |run| run.node());
         if !obsolete.is_empty() {
             let mut declared = CausalContext::default();
             declared.extend(waiting.iter().map(|run| run.nodes()));

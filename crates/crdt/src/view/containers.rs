@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::causal::{CausalContext, Edit, Segment};
+use crate::collections::sort::collect_tree;
 use crate::map::{DotMap, Optional, RecordMap};
 use crate::traits::view::{Action, Patches, View, ViewError};
 use crate::traits::view::{each_entry, from_json, to_json, write};
@@ -140,7 +141,8 @@ impl<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View> DotMap<K, T> 
     ) -> Result<(), ViewError> {
         let maps = [old, self];
         let touched = maps.iter().flat_map(|map| map.touched(dots));
-        for key in touched.map(|(key, _)| key).collect::<BTreeSet<_>>() {
+        let keys: BTreeSet<_> = collect_tree(touched.map(|(key, _)| key));
+        for key in keys {
             let values = maps.map(|map| map.get(key).filter(|it| is_present(it)));
             patches.enter(Segment::Key(key.to_string()), &name(key)?, |patches| {
                 match values {

@@ -15,6 +15,7 @@ use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::codec::envelope::DOCUMENT_CHUNK;
 use crate::codec::{Enveloped, Shape};
+use crate::collections::sort::collect_tree;
 use crate::document::DocumentError;
 use crate::document::error::refused;
 use crate::document::format::{File, decode};
@@ -161,7 +162,7 @@ impl<'a> Stored<'a> {
 
     /// Returns the chunks that no delta follows.
     fn latest(&self) -> Vec<ChunkId> {
-        let followed: BTreeSet<_> = self.deltas().flat_map(|it| &it.others).collect();
+        let followed: BTreeSet<_> = collect_tree(self.deltas().flat_map(|it| &it.others));
         self.ids().filter(|id| !followed.contains(id)).collect()
     }
 

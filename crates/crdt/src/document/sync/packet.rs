@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
+use crate::codec::checksum::checksum;
 use crate::codec::compact::{self, Tables};
 use crate::codec::{EnvelopeError, Enveloped as _, Shape};
 use crate::document::error::{refused, unreadable, unwritable};
@@ -151,7 +152,7 @@ impl Packet {
         } else {
             let end = bytes.len();
             bytes.extend_from_slice(&previous);
-            let checksum = frame::checksum(&bytes);
+            let checksum = checksum(&bytes);
             let mut short = [&[0; 2][..], &checksum, &bytes[unsent..end]].concat();
             let tag = tag(&short[2..]);
             short[..2].copy_from_slice(&tag);
@@ -171,7 +172,7 @@ impl Packet {
         check_size(bytes)?;
         let (route, hash, header, body) = match (split_short(bytes), expected) {
             (Some(_), None) => return Ok(None),
-            (Some((checksum, rest)), Some(route)) => {
+            (Some((stated, rest)), Some(route)) => {
                 let (mut checked, tables) = start(&(T::SHAPE, route), TABLE_CAPACITY)?;
                 let mut body = Body::new(rest, tables, budget);
                 let header: Header = body.take()?;
@@ -182,7 +183,7 @@ impl Packet {
                 };
                 checked.extend_from_slice(rest);
                 checked.extend_from_slice(&previous);
-                if frame::checksum(&checked) != *checksum {
+                if checksum(&checked) != *stated {
                     return Ok(None);
                 }
                 (
@@ -249,7 +250,7 @@ pub(super) fn hash_of(digest: &Digest) -> Result<Hash> {
 }
 
 fn tag(rest: &[u8]) -> [u8; 2] {
-    let [low, high, ..] = frame::checksum(rest);
+    let [low, high, ..] = checksum(rest);
     [low | 0x80, high]
 }
 

@@ -1,12 +1,13 @@
 //! The storage of a [`RecordJson`](super::RecordJson), and how its values are read.
 
-use alloc::string::ToString as _;
+use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
 use serde::de::{Error as _, Unexpected};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use crate::causal::{CausalContext, Crdt, Edit, Paths, forward_store};
+use crate::collections::sort::collect_tree;
 use crate::json::node::Head;
 use crate::json::store::Boxed;
 use crate::json::wire::check_number;
@@ -99,9 +100,9 @@ impl Held<'_> {
             Self::Scalar(head) => head.to_scalar(),
             Self::Object(object) => {
                 let entries = object.iter();
-                entries
-                    .map(|(key, it)| (&**key, it.to_value_with(text)))
-                    .collect()
+                let entries =
+                    entries.map(|(key, it)| (String::from(&**key), it.to_value_with(text)));
+                Value::Object(collect_tree(entries))
             }
             Self::Array(array) => {
                 let items = array.into_iter().flat_map(|it| it.iter());

@@ -8,6 +8,7 @@ use core::hash::Hash;
 use super::DotMap;
 use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, DotStore, Edit, live_digest};
+use crate::collections::sort::sort_by;
 use crate::collections::sorted_map::Place;
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
@@ -71,7 +72,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
     ) {
         // Sorted keys can usually be appended to the delta, without searching or moving entries.
         let mut items: Vec<(K, T)> = items.into_iter().collect();
-        items.sort_by(|a, b| a.0.cmp(&b.0));
+        sort_by(&mut items, |a, b| a.0.cmp(&b.0));
         for (key, item) in items {
             self.update(key, |value| change(value, item));
         }

@@ -10,6 +10,7 @@ use super::joining::is_brief;
 use crate::causal::edit::Touched;
 use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, DotStore, Knows, Search};
+use crate::collections::sort::sort_by;
 use crate::map::key_index::KeyIndex;
 
 /// Below this number of keys, a scan is as fast as the index.
@@ -168,7 +169,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         for range in events.ranges() {
             keys.extend(index.overlapping(range).map(|(_, key)| key));
         }
-        keys.sort();
+        sort_by(&mut keys, Ord::cmp);
         keys.dedup();
         keys
     }

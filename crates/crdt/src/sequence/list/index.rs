@@ -4,6 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::causal::{CausalContext, Dot};
+use crate::collections::sort::{collect_tree, sort_unstable_by_key};
 use crate::sequence::Unit;
 use crate::sequence::order::Order;
 use crate::sequence::run::{Anchor, Run};
@@ -36,13 +37,13 @@ impl Positions {
         let reused = runs.iter().filter(|run| run.is_undo());
         let mut positions = Self {
             pairs: BTreeSet::new(),
-            reused: reused.map(|run| (run.node(), run.dot)).collect(),
+            reused: collect_tree(reused.map(|run| (run.node(), run.dot))),
         };
         let pairs = runs.iter().filter_map(|run| match run.is_undo() {
             true => Some((positions.owner(runs, run.node())?, run.node())),
             false => Some((run.item()?, run.dot)),
         });
-        positions.pairs = pairs.collect();
+        positions.pairs = collect_tree(pairs);
         positions
     }
 
@@ -103,7 +104,7 @@ impl Index {
                 None => unplaced.push(item),
             }
         }
-        current.sort_unstable();
+        sort_unstable_by_key(&mut current, |it| *it);
         let mut order = Order::build(runs, &|run| current.binary_search(&run.dot).is_ok());
         for (node, _) in &positions.reused {
             order.set_visible(*node, current.binary_search(node).is_ok());

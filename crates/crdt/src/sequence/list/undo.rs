@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::List;
 use super::index::Positions;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
+use crate::collections::sort::collect_tree;
 use crate::map::undo::{inverse_of_entry, touched_entries};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
@@ -73,10 +74,11 @@ impl<T: Undo> List<T> {
         if before.is_bottom() && after.is_bottom() {
             return Inverse::default();
         }
-        let removed: BTreeMap<Dot, &Run> = before.iter().map(|run| (run.node(), run)).collect();
+        let removed: BTreeMap<Dot, &Run> = collect_tree(before.iter().map(|run| (run.node(), run)));
         let positions = before.iter().chain(after.iter());
         let mut moves = Vec::new();
-        for id in positions.filter_map(Run::item).collect::<BTreeSet<_>>() {
+        let ids: BTreeSet<Dot> = collect_tree(positions.filter_map(Run::item));
+        for id in ids {
             let [from, to] = [old, self].map(|list| list.position(id));
             if from != to && (from.is_some() || old.by_id(id).is_some()) {
                 let from = from.and_then(|node| removed.get(&node).copied().cloned());

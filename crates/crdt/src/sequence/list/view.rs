@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::List;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
+use crate::collections::sort::{collect_tree, sort_unstable_by_key};
 use crate::sequence::RecordList;
 use crate::sequence::run::Run;
 use crate::traits::view::{Action, Patches, View, ViewError, each_item, write};
@@ -90,7 +91,7 @@ impl<T: View> List<T> {
         let updated = old.store.1.touched(dots).chain(self.store.1.touched(dots));
         let keeps_order = before.is_bottom() && after.is_bottom()
             || self.index().order.extends(&old.index().order, &nodes);
-        keeps_order.then(|| positioned.chain(updated.map(|(id, _)| *id)).collect())
+        keeps_order.then(|| collect_tree(positioned.chain(updated.map(|(id, _)| *id))))
     }
 
     /// Records the removals from last to first, and then the insertions and moves in the new order.
@@ -139,7 +140,7 @@ impl<T: View> List<T> {
         let mut items: Vec<_> = ids
             .filter_map(|&id| Some((self.index_of(id)?, id)))
             .collect();
-        items.sort_unstable();
+        sort_unstable_by_key(&mut items, |it| *it);
         items
     }
 }

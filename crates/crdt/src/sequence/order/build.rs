@@ -10,6 +10,7 @@ use super::Order;
 use super::blocks::{Blocks, Id};
 use super::span::{HAS_LEFT, HAS_OUTER, HAS_RIGHT, IS_ROOT, Span};
 use crate::causal::Dot;
+use crate::collections::sort::{sort_by_key, sort_unstable_by_key};
 use crate::sequence::position::{ITEM_SIZE, Size, measure};
 use crate::sequence::run::{Anchor, Run, Side, key, max_len, offset_in, plus};
 use crate::sequence::runs::Runs;
@@ -76,7 +77,7 @@ impl Order {
 /// of each node agree on its anchor and character.
 fn pieces<'a>(runs: &'a Runs, is_current: &dyn Fn(&Run) -> bool) -> (Vec<Piece<'a>>, bool) {
     let mut declared: Vec<(Dot, &Run)> = runs.iter().map(|run| (run.node(), run)).collect();
-    declared.sort_unstable_by_key(|(node, _)| key(*node));
+    sort_unstable_by_key(&mut declared, |(node, _)| key(*node));
     let mut cuts: Vec<Dot> = Vec::with_capacity(3 * declared.len());
     cuts.extend(declared.iter().map(|(node, _)| *node));
     let insertions = runs.iter().filter(|run| !run.is_tombstone());
@@ -92,7 +93,7 @@ fn pieces<'a>(runs: &'a Runs, is_current: &dyn Fn(&Run) -> bool) -> (Vec<Piece<'
         Side::Right => plus(run.anchor.parent(), 1),
     }));
     // The stable sort merges the two ascending parts instead of sorting them again.
-    cuts.sort_by_key(|cut| key(*cut));
+    sort_by_key(&mut cuts, |cut| key(*cut));
     cuts.dedup();
 
     let mut pieces = Vec::with_capacity(cuts.len());
@@ -182,7 +183,7 @@ fn in_order(pieces: &[Piece], parents: &[Option<usize>], mut emit: impl FnMut(us
             None => roots.push((pieces[piece].anchor, piece)),
         }
     }
-    roots.sort_unstable();
+    sort_unstable_by_key(&mut roots, |it| *it);
     let mut steps: Vec<Step> = roots.iter().rev().map(|root| Step::Enter(root.1)).collect();
     while let Some(step) = steps.pop() {
         match step {

@@ -12,6 +12,7 @@ use super::mark::Mark;
 use super::marks::Marks;
 use super::typing::Typing;
 use crate::causal::{CausalContext, Dot};
+use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::order::Place;
 use crate::sequence::{Cursor, Text};
 
@@ -39,7 +40,7 @@ impl Index {
                 None => loose.insert(dot, Arc::clone(mark)),
             }
         }
-        sorted.sort_unstable_by_key(|(places, dot, _)| (places.start, *dot));
+        sort_unstable_by_key(&mut sorted, |(places, dot, _)| (places.start, *dot));
         Self {
             intervals: Intervals::from_sorted(&sorted).0,
             loose,
@@ -174,7 +175,7 @@ impl RichText {
 /// Sorts ranges, and unites those that overlap.
 pub(super) fn merged<N: Ord + Copy>(mut ranges: Vec<Range<N>>) -> Vec<Range<N>> {
     ranges.retain(|it| it.start < it.end);
-    ranges.sort_unstable_by_key(|it| it.start);
+    sort_unstable_by_key(&mut ranges, |it| it.start);
     ranges.dedup_by(|next, last| {
         let overlaps = next.start < last.end;
         if overlaps {

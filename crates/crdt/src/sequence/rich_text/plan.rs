@@ -7,6 +7,7 @@ use core::ops::Range;
 
 use super::mark::{BLOCKS, Expand, Style};
 use super::spans::{Spans, Styles};
+use crate::collections::sort::collect_tree;
 use crate::sequence::Text;
 
 /// Which later text the end of a mark with [`Expand::After`] takes in.
@@ -87,7 +88,7 @@ impl Plan {
         wanted: impl Iterator<Item = &'a Style>,
         end: End,
     ) {
-        let wanted = Styles(wanted.map(|style| (style.key(), style)).collect());
+        let wanted = Styles(collect_tree(wanted.map(|style| (style.key(), style))));
         for (part, found) in spans.within(new.clone()) {
             for (key, style) in &wanted.0 {
                 if *found.value(*key) != *style.value {

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::RichText;
 use super::mark::{Expand, Mark, Style};
 use crate::causal::Dot;
+use crate::collections::sort::{collect_tree, sort_unstable_by_key};
 
 /// A mark with the positions that it covers.
 #[derive(Clone, Copy, PartialEq)]
@@ -86,9 +87,8 @@ impl<'a> Styles<'a> {
     /// Returns the attributes that differ from `old`, with `null` for the removed ones.
     pub(super) fn changes_from(&self, old: &Self) -> Map<String, Value> {
         let keys = self.0.keys().chain(old.0.keys());
-        keys.filter(|key| self.value(**key) != old.value(**key))
-            .filter_map(|&key| Some((key?.into(), self.value(key).clone())))
-            .collect()
+        let changed = keys.filter(|key| self.value(**key) != old.value(**key));
+        collect_tree(changed.filter_map(|&key| Some((key?.into(), self.value(key).clone()))))
     }
 }
 
@@ -105,7 +105,7 @@ impl<'a> Spans<'a> {
                 edges.extend([(start, it), (end, it)]);
             }
         }
-        edges.sort_unstable_by_key(|(position, _)| *position);
+        sort_unstable_by_key(&mut edges, |(position, _)| *position);
         let mut open = BTreeMap::<_, BTreeSet<_>>::new();
         let (mut spans, mut styles, mut start) = (
             Vec::<(Range<usize>, Styles<'a>)>::new(),

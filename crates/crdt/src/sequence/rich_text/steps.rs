@@ -1,6 +1,5 @@
 //! Applies a checked edit, with a fixed number of searches for marks however long the edit is.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,6 +11,7 @@ use super::plan::{End, Plan, Planned};
 use super::spans::{Spans, Styles};
 use super::typing::Typing;
 use crate::causal::{CausalContext, Dot, Edit};
+use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::run::Side;
 use crate::sequence::{Bias, Text};
 
@@ -102,7 +102,10 @@ impl Edit<'_, RichText> {
         let author = self.parts().2.next_dot().replica;
         let planned = Vec::from_iter(plan.0.into_values().flatten());
         let fenced = planned.iter().filter(|it| it.end == End::Fenced);
-        for at in BTreeSet::from_iter(fenced.map(|it| it.range.end)) {
+        let mut ends = Vec::from_iter(fenced.map(|it| it.range.end));
+        sort_unstable_by_key(&mut ends, |it| *it);
+        ends.dedup();
+        for at in ends {
             // A concurrent insertion cannot come between two characters of one change.
             let next = self.order().node_beside(at - 1, Side::Right);
             if !next.is_some_and(|node| self.parts().2.is_own(node)) {

@@ -10,6 +10,7 @@ use super::spans::{Placed, Spans, Styles};
 use super::steps::{CHECKED, Step};
 use super::{EMBED, Expand, RichText, RichTextError, quill};
 use crate::causal::{CausalContext, DotStore as _, Edit};
+use crate::collections::sort::collect_tree;
 use crate::sequence::{Text, Unit};
 use crate::traits::undo::is_untouched;
 use crate::traits::view::{Action, Patches, View, ViewError, ops};
@@ -24,7 +25,7 @@ impl View for RichText {
             ops.push(op);
         }
         ops::compact(&mut ops);
-        Ok(Value::from_iter([("ops", ops)]))
+        Ok(Value::Object(collect_tree([("ops".into(), ops.into())])))
     }
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {

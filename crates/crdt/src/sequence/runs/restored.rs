@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use super::Runs;
 use crate::causal::{CausalContext, Events};
+use crate::collections::sort::sort_by_key;
 use crate::sequence::run::{Content, Run, clip, first, last, max_len};
 
 impl Runs {
@@ -17,7 +18,7 @@ impl Runs {
     ) -> Vec<Run> {
         let mut sources =
             Vec::from_iter(self.iter().filter(|run| !(with_text && run.is_tombstone())));
-        sources.sort_by_key(|run| run.node());
+        sort_by_key(&mut sources, |run| run.node());
         let (mut sources, mut runs) = (sources.into_iter().peekable(), Vec::new());
         for mut nodes in nodes.ranges() {
             while nodes.first <= nodes.last {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::{Dot, DotRange};
 use crate::collections::lazy::Lazy;
+use crate::collections::sort::sort_unstable_by_key;
 use crate::collections::tight::{GROWTH, insert_at};
 use crate::sequence::order::blocks::{Blocks, Id, block_start};
 use crate::sequence::run::{Anchor, Head, Kind, plus, range};
@@ -41,7 +42,7 @@ impl Table {
     #[cfg(feature = "serde")]
     pub(in crate::sequence) fn new(blocks: &Blocks, mut entries: Vec<Vec<Entry>>) -> Option<Self> {
         for entries in &mut entries {
-            entries.sort_unstable_by_key(|entry| entry.offset);
+            sort_unstable_by_key(entries, |entry| entry.offset);
             if !entries.is_sorted_by(|low, high| low.end() <= high.offset) {
                 return None;
             }

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Text;
 use crate::causal::{CausalContext, DotRange, DotStore as _, Edit};
+use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::Unit;
 use crate::sequence::run::{Kind, first};
 use crate::traits::view::{Action, Patches, View, ViewError, from_json};
@@ -87,7 +88,7 @@ impl Text {
             let pieces = text.order().pieces(&own).map(|(piece, _)| piece);
             let placed = pieces.filter_map(|it| Some((text.order().position_of(first(it))?.0, it)));
             let (mut placed, mut changed) = (Vec::from_iter(placed), 0);
-            placed.sort_unstable_by_key(|(position, _)| *position);
+            sort_unstable_by_key(&mut placed, |(position, _)| *position);
             for (position, piece) in placed {
                 splices.entry(position - changed).or_default()[side]
                     .extend(text.order().text(piece));

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::Layout;
 use super::siblings::{Child, MISSING, Siblings, rank};
 use crate::causal::{Dot, DotFun};
+use crate::collections::sort::{sort_by_key, sort_unstable_by_key};
 use crate::sequence::Text;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,7 +67,7 @@ impl Index {
         let nodes: Vec<_> = present.map(|id| (id, Placement::of(layout, id))).collect();
         let mut ancestors: Vec<usize> = (0..nodes.len()).collect();
         let mut by_time = ancestors.clone();
-        by_time.sort_by_key(|&node| nodes[node].1.since);
+        sort_by_key(&mut by_time, |&node| nodes[node].1.since);
         let (mut index, mut ranked) = (Self::default(), Vec::new());
         for node in by_time {
             let (id, placement) = nodes[node];
@@ -89,7 +90,7 @@ impl Index {
             index.times.insert((placement.time, id));
             ranked.push((rank(&layout.0, position.slot), id, position));
         }
-        ranked.sort_unstable();
+        sort_unstable_by_key(&mut ranked, |it| *it);
         for (rank, id, Position { parent, slot }) in ranked {
             index.note_slot(slot, rank);
             (index.children.entry(parent).or_default()).push(Child { id, slot });

@@ -11,6 +11,7 @@ use super::index::{Index, Position};
 use super::siblings::{Child, Siblings};
 use crate::causal::path::escape;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
+use crate::collections::sort::collect_tree;
 use crate::sequence::Text;
 use crate::traits::view::nodes::{name, node};
 use crate::traits::view::{Action, Patches, View, ViewError, each_entry, write};
@@ -133,9 +134,8 @@ impl<T: crate::causal::Crdt> Tree<T> {
     pub(super) fn repositioned(&self, old: &Self, touched: &BTreeSet<Dot>) -> BTreeSet<Dot> {
         let (old, new) = (old.index(), self.index());
         let ids = touched.iter().chain(&old.displaced).chain(&new.displaced);
-        (ids.copied()
-            .filter(|&id| old.position(id) != new.position(id)))
-        .collect()
+        let is_moved = |id: &Dot| old.position(*id) != new.position(*id);
+        collect_tree(ids.copied().filter(is_moved))
     }
 }
 

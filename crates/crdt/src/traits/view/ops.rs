@@ -5,13 +5,14 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use serde_json::{Map, Value};
 
+use crate::collections::sort::collect_tree;
 use crate::traits::Unit;
 
 /// The character that stands for an embed.
 pub(crate) const EMBED: &str = "\u{fffc}";
 
 pub(crate) fn insert(content: Value) -> Value {
-    Value::from_iter([("insert", content)])
+    Value::Object(collect_tree([("insert".into(), content)]))
 }
 
 /// Sets attributes of an operation. The value `null` removes one.

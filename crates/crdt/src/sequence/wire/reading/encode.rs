@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::{ADJACENT, BLOCKS, CHAINED, HEADERS, IS_REPEAT, LEFT_ADJACENT, LEFT_NEAR};
 use super::{LENGTHS, MAX_REPEATED_CHARS, MIN_RUNS, NEAR, RIGHT_NEAR, Recent, START, WINDOW};
 use crate::causal::{Dot, DotRange, DotStore as _};
+use crate::collections::sort::{sort_by_key, sort_unstable_by_key};
 use crate::sequence::Text;
 use crate::sequence::order::blocks::block_start;
 use crate::sequence::order::span::{IS_ROOT, Span};
@@ -41,7 +42,7 @@ pub(in crate::sequence::wire) fn encode(text: &Text) -> Option<TextWire> {
             span = rest.unwrap_or(span);
         }
     }
-    repeats.sort_unstable_by_key(|head| key(head.dot));
+    sort_unstable_by_key(&mut repeats, |head| key(head.dot));
     for mut head in repeats {
         while head.len > 0 {
             let most = if head.kind.has_text() {
@@ -72,7 +73,7 @@ fn disjoint(text: &Text, has_text: bool, repeats: &mut Vec<Head>) -> Vec<Head> {
             .heads()
             .filter(|it| it.kind.has_text() == has_text),
     );
-    heads.sort_by_key(|head| key(head.node));
+    sort_by_key(&mut heads, |head| key(head.node));
     let (mut disjoint, mut end) = (Vec::with_capacity(heads.len()), Anchor::ROOT.parent());
     for head in heads {
         let mut done = offset_in(head.node, head.len, end.max(head.node)).unwrap_or(head.len);
@@ -106,7 +107,7 @@ impl Writer {
     fn new(dots: impl Iterator<Item = Dot>) -> Self {
         let mut blocks = Vec::from_iter(dots.map(block_start));
         blocks.dedup();
-        blocks.sort_unstable();
+        sort_unstable_by_key(&mut blocks, |it| *it);
         blocks.dedup();
         Self {
             blocks,
