@@ -59,6 +59,8 @@
 //!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
 //!   of a register, and the creation of an entry. Conversely, a later write to a register with the
 //!   same value and the same timestamp as your overwrite counts as yours.
+//! - Restoring a `RecordJson` record writes another user's hidden value again if the restored value
+//!   would replace it. That user's undo, redo or concurrent write of the field can then be lost.
 //! - In an `OrMap` of `RecordJson`, removing a record's last key removes the record. The undo then
 //!   restores that key even if another user concurrently removes it. `RecordMap` keeps the record.
 //! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.

@@ -13,11 +13,11 @@ use crate::codec::compact::{self, Tables};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sizes {
-    /// The bytes of the values that a reader sees. Removing values lowers this number. A format
+    /// The bytes of the values that a reader sees. Removing values lowers this number. A link
     /// that concurrent deletions have left without text counts until the next edit of that text.
     pub content_bytes: usize,
     /// The bytes that only merging needs: the positions in texts, lists and trees, removed keys,
-    /// edits that a concurrent removal has hidden, and the list of writers.
+    /// edits that a concurrent removal has hidden, formats without text, and the list of writers.
     pub history_bytes: usize,
 }
 

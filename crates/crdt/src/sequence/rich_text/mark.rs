@@ -147,7 +147,7 @@ impl Mark {
         }
         // Most marks still have their first character, which spares two look-ups.
         let has_text = self.start.character.is_some_and(|it| text.is_live(it));
-        if has_text || !self.style.outlasts_its_text() {
+        if has_text || text.is_bottom() || !self.style.outlasts_its_text() {
             return false;
         }
         let start = text.resolve(self.start);

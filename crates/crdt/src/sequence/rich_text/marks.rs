@@ -13,7 +13,7 @@ use crate::causal::dot_store::{digest_of_range, look_for};
 use crate::causal::{CausalContext, Cell, Dot, DotFun, DotStore, Knows};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
-use crate::codec::wire::History;
+use crate::codec::wire::{History, has_tables};
 use crate::memory_use::tree_bytes;
 use crate::sequence::Text;
 use crate::sequence::run::{first, last};
@@ -174,7 +174,8 @@ impl Serialize for MarksOn<'_> {
                 list.serialize_element(&(dot, mark))?;
             } else {
                 let event = (dots.encode(dot), mark);
-                list.serialize_element(&History::when(mark.is_history(text), event))?;
+                let is_history = has_tables::<S::Error>() && mark.is_history(text);
+                list.serialize_element(&History::when(is_history, event))?;
             }
         }
         list.end()
