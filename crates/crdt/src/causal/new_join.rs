@@ -38,7 +38,10 @@ impl NewJoin<'_> {
 impl<S: DotStore> Causal<S> {
     /// Joins `delta`, none of whose live events is in this state's context.
     pub(crate) fn join_new(&mut self, delta: &Self) {
-        let obsolete = delta.context.intersection(&self.context);
+        let mut obsolete = CausalContext::default();
+        if delta.context.intersects(&self.context) {
+            obsolete = delta.context.intersection(&self.context);
+        }
         let join = NewJoin {
             mine: &self.context,
             theirs: &delta.context,

@@ -7,23 +7,22 @@ use smallvec::SmallVec;
 use super::Text;
 use super::form::Form;
 use super::restored::Restored;
-use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows};
+use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, NewJoin, Search};
 use crate::collections::lazy::Lazy;
 use crate::sequence::run::{Anchor, Head, Kind, Run, clip, plus, range};
 use crate::sequence::runs::{Runs, effect_of_join, live};
 
 impl Text {
     pub(in crate::sequence) fn new(runs: Runs) -> Self {
-        let inserted = runs
-            .iter()
-            .map(Run::head)
-            .filter(|head| head.kind == Kind::Inserted);
-        let inserted = inserted.map(|head| usize::from(head.len)).sum();
-        let restored = runs
-            .iter()
-            .map(Run::head)
-            .filter(|head| head.kind == Kind::Restored);
-        let restored: SmallVec<[Head; 1]> = restored.collect();
+        let mut inserted = 0;
+        let mut restored = SmallVec::<[Head; 1]>::new();
+        for head in runs.iter().map(Run::head) {
+            match head.kind {
+                Kind::Inserted => inserted += usize::from(head.len),
+                Kind::Restored => restored.push(head),
+                Kind::Deleted | Kind::Backspaced => {}
+            }
+        }
         Self::with_form(Form::Plain(runs, Lazy::new()), inserted, &restored)
     }
 
@@ -205,6 +204,16 @@ impl DotStore for Text {
         }
     }
 
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        match (among, &self.form) {
+            (Some(events), _) => search.scan(None, self.live_of(events).ranges()),
+            (None, Form::Plain(runs, _)) => search.scan(None, runs.dot_ranges()),
+            (None, Form::Packed(table, order)) => {
+                search.scan(None, table.dot_ranges(&order.blocks));
+            }
+        }
+    }
+
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let (unknown, obsolete) = effect_of_join(self, mine, other, theirs);
         let new = match unknown {
@@ -220,6 +229,18 @@ impl DotStore for Text {
             self.apply(&new, &obsolete);
         }
         is_changed
+    }
+
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        if self.is_bottom() || other.is_bottom() {
+            return join.join(self, other, removed);
+        }
+        let mut obsolete = CausalContext::default();
+        if !join.obsolete.is_empty() {
+            obsolete = self.live_of(join.obsolete);
+            removed.scan(None, obsolete.ranges());
+        }
+        self.apply(&other.form.to_runs(), &obsolete);
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
