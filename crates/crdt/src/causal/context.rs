@@ -450,8 +450,7 @@ mod wire {
     use crate::causal::ranges::Ranges;
     use crate::causal::ranges::text::Readable;
     use crate::codec::InvalidBytes;
-    use crate::codec::wire::{MaybeCompact, Number, compact, has_tables};
-    use alloc::vec::Vec;
+    use crate::codec::wire::{Few, MaybeCompact, Number, compact, has_tables};
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -478,10 +477,12 @@ mod wire {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let context = match deserializer.is_human_readable() {
                 true => checked::<Readable, D::Error>(
-                    Vec::deserialize(deserializer)?,
+                    &Few::deserialize(deserializer)?,
                     Ranges::from_readable,
                 ),
-                false => checked::<_, D::Error>(Vec::deserialize(deserializer)?, Ranges::from_wire),
+                false => {
+                    checked::<_, D::Error>(&Few::deserialize(deserializer)?, Ranges::from_wire)
+                }
             };
             context.map_err(D::Error::custom)
         }
@@ -490,16 +491,16 @@ mod wire {
     const UNSORTED: InvalidBytes = InvalidBytes::Unsorted("replicas of a context");
 
     fn checked<R, E>(
-        replicas: Vec<MaybeCompact<Number, Vec<R>>>,
+        replicas: &Few<MaybeCompact<Number, Few<R, 1>>, 1>,
         to_ranges: fn(&[R]) -> Result<Ranges, InvalidBytes>,
     ) -> Result<CausalContext, InvalidBytes> {
         let mut context = CausalContext::default();
         let mut previous = None;
-        for MaybeCompact { pair, is_compact } in replicas {
-            let is_gap = is_compact && !has_tables::<E>();
+        for MaybeCompact { pair, is_compact } in &replicas.0 {
+            let is_gap = *is_compact && !has_tables::<E>();
             let base = previous.filter(|_| is_gap).unwrap_or(0_u64);
             let id = base.checked_add(pair.0.0).ok_or(UNSORTED)?;
-            let ranges = to_ranges(&pair.1)?;
+            let ranges = to_ranges(&pair.1.0)?;
             if previous.replace(id).is_some_and(|previous| previous >= id) {
                 return Err(UNSORTED);
             }

@@ -128,7 +128,6 @@ mod wire {
     use super::DotSet;
     use crate::causal::dot_list::{self, DeltaDots};
     use crate::causal::{Cell as _, DotStore as _};
-    use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -139,8 +138,7 @@ mod wire {
                 return serializer.collect_seq(self.dots());
             }
             let mut code = DeltaDots::default();
-            let coded: Vec<_> = self.dots().map(|dot| code.encode(dot)).collect();
-            coded.serialize(serializer)
+            serializer.collect_seq(self.dots.iter().map(|(dot, ())| code.encode(dot)))
         }
     }
 

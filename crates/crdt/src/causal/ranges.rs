@@ -250,10 +250,10 @@ mod wire {
 
     use super::{Range, Ranges};
     use crate::codec::InvalidBytes;
-    use alloc::vec::Vec;
+    use smallvec::SmallVec;
 
     impl Ranges {
-        pub(crate) fn to_wire(&self) -> Vec<(u64, u64)> {
+        pub(crate) fn to_wire(&self) -> SmallVec<[(u64, u64); 2]> {
             let mut end = 0;
             self.0
                 .iter()

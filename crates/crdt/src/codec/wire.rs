@@ -1,11 +1,13 @@
 //! Serde helpers that several types share.
 
 pub(super) mod charge;
+mod few;
 pub(super) mod history;
 mod marked;
 pub(crate) mod number;
 
 pub(crate) use charge::{charged, refunded};
+pub(crate) use few::Few;
 pub(crate) use history::History;
 pub(crate) use marked::{MaybeCompact, Null, compact};
 pub(crate) use number::Number;

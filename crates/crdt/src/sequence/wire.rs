@@ -23,7 +23,6 @@
 mod reading;
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;
 use serde::de::{Error as _, SeqAccess, Visitor};
@@ -36,7 +35,7 @@ use super::runs::Runs;
 use super::{List, Text};
 use crate::causal::{Dot, DotSet, DotStore, ReplicaId};
 use crate::codec::InvalidBytes;
-use crate::codec::wire::{History, charged, has_tables};
+use crate::codec::wire::{Few, History, charged, has_tables};
 use crate::collections::small_map::SmallMap;
 
 /// The largest accepted counter. The margin lets the code add a run's length without overflow.
@@ -145,11 +144,13 @@ impl<T> List<T> {
     }
 }
 
+type Firsts = SmallVec<[Dot; 2]>;
+
 /// Encoded runs.
 #[derive(PartialEq)]
 struct Packed {
     /// The first dot of each replica, in a compact document only.
-    firsts: Option<Vec<Dot>>,
+    firsts: Option<Firsts>,
     bytes: Bytes,
 }
 
@@ -165,7 +166,9 @@ impl Serialize for Packed {
 impl<'de> Deserialize<'de> for Packed {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let (firsts, bytes) = match has_tables::<D::Error>() {
-            true => Deserialize::deserialize(from).map(|(firsts, bytes)| (Some(firsts), bytes))?,
+            true => {
+                Deserialize::deserialize(from).map(|(Few(firsts), bytes)| (Some(firsts), bytes))?
+            }
             false => (None, Bytes::deserialize(from)?),
         };
         Ok(Self { firsts, bytes })
@@ -205,7 +208,7 @@ fn encode_for<E: serde::ser::Error>(runs: &Runs) -> Result<Packed, E> {
 
 fn encode(runs: &Runs, is_compact: bool) -> Packed {
     let mut writer = Writer {
-        firsts: is_compact.then(Vec::new),
+        firsts: is_compact.then(Firsts::new),
         ..Writer::default()
     };
     let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
@@ -283,7 +286,7 @@ fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
 struct Writer {
     columns: [Column; 4],
     replicas: SmallMap<ReplicaId, usize, 2>,
-    firsts: Option<Vec<Dot>>,
+    firsts: Option<Firsts>,
 }
 
 impl Writer {
@@ -310,6 +313,7 @@ impl Writer {
     }
 }
 
+#[inline]
 fn put(bytes: &mut Column, mut number: u128) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);

@@ -1,12 +1,12 @@
 //! Decodes the compact format and postcard, which differ only in their scalars.
 
-use alloc::vec::Vec;
 use postcard::Error::{DeserializeBadBool, DeserializeBadOption, DeserializeBadUtf8};
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 use smallvec::SmallVec;
 
 use super::reader::Reader;
+use super::tables::Entries;
 use super::{DEEP, Error, Fault, MAX_DEPTH, Tables};
 use crate::codec::budget::{Budget, boxed_bytes, map_slots, string_bytes};
 use crate::codec::cbor::tree::peak_bytes;
@@ -30,10 +30,13 @@ pub(crate) fn decode<'a, T: DeserializeOwned>(
     let mut reader = Reader::<true>::new(bytes, tables, budget);
     let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
     let rest = &bytes[bytes.len() - reader.rest.len()..];
-    let strings = reader.new_strings.into_iter().take(most);
-    let strings: Vec<_> = strings.map(SmallVec::from_slice).collect();
+    let mut strings = Entries::new();
+    for string in reader.new_strings.iter().take(most) {
+        strings.push(SmallVec::from_slice(string));
+    }
+    drop(reader);
     if !strings.is_empty() {
-        tables.strings.entries.extend(strings);
+        tables.strings.entries.append(&mut strings);
     }
     tables.trim();
     Ok((value, rest))

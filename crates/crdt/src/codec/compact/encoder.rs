@@ -6,6 +6,7 @@ use postcard::Error::{SerializeSeqLengthUnknown, WontImplement};
 use serde::ser::{self, Serialize, Serializer};
 use smallvec::SmallVec;
 
+use super::tables::FEW;
 use super::{DEEP, ESCAPE, Error, FIRST_INDEX, Fault};
 use super::{LARGE, MAX_DEPTH, NEW_NUMBER, SHORT, Tables, WIDE_NUMBER};
 use crate::codec::wire::history::HISTORY;
@@ -93,28 +94,38 @@ impl<'t> Encoder<'t> {
     }
 
     #[inline]
-    fn unsigned(&mut self, number: u128) -> Result {
-        match (u64::try_from(number), self.leader.take()) {
-            (Ok(small @ ..LARGE), None) => self.code(2 * small),
-            (Ok(small @ ..LARGE), Some(leader)) => {
-                let last = mem::replace(&mut self.tables.followers[leader], small);
-                self.code(2 * (2 * small.abs_diff(last) - u64::from(small < last)))
-            }
-            (Ok(large), _) => self.large(large.to_le_bytes()),
-            (Err(_), _) => self.code(WIDE_NUMBER).and_then(|()| self.postcard(number)),
+    fn unsigned(&mut self, number: u64) -> Result {
+        if number >= LARGE {
+            return self.large(number.to_le_bytes());
         }
+        let Some(leader) = self.leader.take() else {
+            return self.code(2 * number);
+        };
+        let last = mem::replace(&mut self.tables.followers[leader], number);
+        self.code(2 * (2 * number.abs_diff(last) - u64::from(number < last)))
+    }
+
+    fn wide(&mut self, number: u128) -> Result {
+        if let Ok(number) = number.try_into() {
+            return self.unsigned(number);
+        }
+        self.leader = None;
+        self.code(WIDE_NUMBER)?;
+        self.postcard(number)
     }
 
     fn large(&mut self, number: [u8; 8]) -> Result {
         // Most documents have few writers, and comparing is faster than hashing.
-        let early = self
-            .tables
-            .numbers
+        let numbers = &mut self.tables.numbers;
+        let mut found = numbers
             .entries
             .iter()
-            .take(4)
+            .take(FEW)
             .position(|it| *it == number);
-        if let Some(index) = early.or_else(|| self.tables.numbers.find(&number)) {
+        if found.is_none() && numbers.entries.len() > FEW {
+            found = numbers.find(&number);
+        }
+        if let Some(index) = found {
             self.leader = Some(index);
             return self.code(2 * index as u64 + FIRST_INDEX);
         }
@@ -194,8 +205,8 @@ impl<'a, 't> Serializer for &'a mut Encoder<'t> {
         serialize_u8(value: u8) = self.postcard(value);
         serialize_u16(value: u16) = self.unsigned(value.into());
         serialize_u32(value: u32) = self.unsigned(value.into());
-        serialize_u64(value: u64) = self.unsigned(value.into());
-        serialize_u128(value: u128) = self.unsigned(value);
+        serialize_u64(value: u64) = self.unsigned(value);
+        serialize_u128(value: u128) = self.wide(value);
         serialize_str(value: &str) = self.string(value.as_bytes());
         serialize_bytes(value: &[u8]) = self.string(value);
         serialize_none() = self.code(0);

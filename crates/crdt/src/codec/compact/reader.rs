@@ -1,6 +1,5 @@
 //! Reads the scalars of the compact format, or of postcard.
 
-use alloc::vec::Vec;
 use postcard::Error::{DeserializeBadEncoding, DeserializeBadVarint, DeserializeUnexpectedEnd};
 use postcard::Result;
 use serde::Deserialize;
@@ -25,7 +24,7 @@ pub(super) struct Reader<'de, const COMPACT: bool> {
     old_strings: &'de [SmallVec<[u8; 24]>],
     /// The short strings that this payload introduces. They enter the table only after the payload
     /// ends, because decoding borrows from the table.
-    pub(super) new_strings: Vec<&'de [u8]>,
+    pub(super) new_strings: Entries<&'de [u8]>,
 }
 
 impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
@@ -40,7 +39,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
             followers: &mut tables.followers,
             leader: None,
             old_strings: &tables.strings.entries,
-            new_strings: Vec::new(),
+            new_strings: Entries::new(),
         }
     }
 
@@ -125,9 +124,11 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
             };
         }
         let string = self.rest.split_off(..code / 2);
-        self.new_strings
-            .extend(string.filter(|new| SHORT.contains(&new.len())));
-        string.ok_or(DeserializeUnexpectedEnd)
+        let string = string.ok_or(DeserializeUnexpectedEnd)?;
+        if SHORT.contains(&string.len()) {
+            self.new_strings.push(string);
+        }
+        Ok(string)
     }
 }
 

@@ -1,12 +1,12 @@
 //! The numbers and strings that are written by index.
 
-use core::hash::BuildHasher as _;
+use core::hash::{BuildHasher as _, Hasher as _};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
 /// Up to this number of entries, comparing is faster than hashing.
-const FEW: usize = 4;
+pub(super) const FEW: usize = 4;
 
 /// A list that needs no allocation for the IDs of a sync message.
 pub(super) type Entries<K> = SmallVec<[K; FEW]>;
@@ -55,15 +55,23 @@ pub(super) struct Table<K> {
 
 impl<K: AsRef<[u8]>> Table<K> {
     pub(super) fn find(&mut self, bytes: &[u8]) -> Option<usize> {
-        if self.entries.len() <= FEW {
-            return self.entries.iter().position(|it| it.as_ref() == bytes);
+        let entries = self.entries.as_slice();
+        if entries.len() <= FEW {
+            return entries.iter().position(|it| it.as_ref() == bytes);
         }
-        let hasher = FixedState::default();
-        let hash = |at: &usize| hasher.hash_one(self.entries[*at].as_ref());
-        for at in self.index.len()..self.entries.len() {
-            self.index.insert_unique(hash(&at), at, hash);
+        let hash_at = |at: &usize| hash(entries[*at].as_ref());
+        for at in self.index.len()..entries.len() {
+            self.index.insert_unique(hash_at(&at), at, hash_at);
         }
-        let is_equal = |at: &usize| self.entries[*at].as_ref() == bytes;
-        self.index.find(hasher.hash_one(bytes), is_equal).copied()
+        let is_equal = |at: &usize| entries[*at].as_ref() == bytes;
+        self.index.find(hash(bytes), is_equal).copied()
     }
+}
+
+#[inline]
+fn hash(bytes: &[u8]) -> u64 {
+    // `hash_one` would hash the length in a round of its own.
+    let mut hasher = FixedState::default().build_hasher();
+    hasher.write(bytes);
+    hasher.finish()
 }

@@ -11,7 +11,7 @@ use crate::sequence::order::blocks::block_start;
 use crate::sequence::order::span::{IS_ROOT, Span};
 use crate::sequence::run::{Anchor, BLOCK, Head, Kind, Side, clip};
 use crate::sequence::run::{first, key, last, max_len, offset_in, plus, range};
-use crate::sequence::wire::{Bytes, Column, Packed, TextWire, put};
+use crate::sequence::wire::{Bytes, Column, Firsts, Packed, TextWire, put};
 
 /// Encodes `text`, unless it has few runs or irregular events.
 pub(in crate::sequence::wire) fn encode(text: &Text) -> Option<TextWire> {
@@ -173,7 +173,7 @@ impl Writer {
     }
 
     fn finish(mut self) -> Packed {
-        let mut firsts = Vec::new();
+        let mut firsts = Firsts::new();
         for blocks in core::mem::take(&mut self.blocks).chunk_by(|a, b| a.replica == b.replica) {
             firsts.push(blocks[0]);
             self.put(BLOCKS, 0);
