@@ -261,7 +261,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             (self.replica).change_into(&mut delta, is_logged, self.format, change);
         mem::forget(guard);
         match (is_changed, is_logged) {
-            (true, true) => self.log.push(None, delta),
+            (true, true) => self.log.push(None, delta, None),
             (true, false) => self.log.skip(),
             (false, _) => {}
         }
@@ -285,7 +285,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (result, delta) = draft.change_returning(self.format, change);
         if result.is_ok() {
             self.replica = draft;
-            self.record(None, delta);
+            self.record(None, delta, None);
         }
         result
     }
@@ -370,15 +370,17 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         other.validate()?;
         let news = other.difference(self.replica.state());
         self.join_news(&news, paths)?;
-        self.record(origin, news);
+        self.record(origin, news, None);
         Ok(())
     }
 
     /// Joins like [`join`](Self::join) the delta of a message, which usually needs no difference.
+    /// [`Log::push`] takes the `estimate`.
     pub(super) fn join_message(
         &mut self,
         origin: ReplicaId,
         delta: Causal<T>,
+        estimate: Option<usize>,
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
         if !delta.is_mostly_new(self.replica.state().context()) {
@@ -386,7 +388,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         delta.validate()?;
         self.join_news(&delta, paths)?;
-        self.record(Some(origin), delta);
+        self.record(Some(origin), delta, estimate);
         Ok(())
     }
 
@@ -415,12 +417,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Starts a new version, unless `delta` is empty.
-    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
+    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>, estimate: Option<usize>) {
         if delta.context().is_empty() {
             return;
         }
         if self.is_logged() {
-            self.log.push(origin, delta);
+            self.log.push(origin, delta, estimate);
         } else {
             self.log.skip();
         }

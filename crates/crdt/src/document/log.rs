@@ -81,13 +81,17 @@ impl<T: DotStore + Serialize> Log<T> {
         self.version += 1;
     }
 
-    pub(super) fn push(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
-        // Only the compact format holds deeply nested JSON.
-        let size = postcard::serialize_with_flavor(&delta, Size::default()).or_else(|_| {
-            let mut bytes = Vec::new();
-            compact::encode(&delta, &mut Tables::new(0), &mut bytes).map(|()| bytes.len())
-        });
-        let Some(bytes) = size.ok().filter(|bytes| *bytes <= MAX_BYTES) else {
+    /// Starts a version. `estimate` is the size of a received delta's message plus the memory that
+    /// its decoder has counted. It spares a small delta the encoding that would measure it.
+    pub(super) fn push(
+        &mut self,
+        origin: Option<ReplicaId>,
+        delta: Causal<T>,
+        estimate: Option<usize>,
+    ) {
+        let small = estimate.filter(|bytes| *bytes <= MAX_BYTES / MAX_DELTAS);
+        let size = small.or_else(|| encoded_size(&delta));
+        let Some(bytes) = size.filter(|bytes| *bytes <= MAX_BYTES) else {
             return self.skip();
         };
         self.version += 1;
@@ -117,5 +121,34 @@ impl<T: DotStore + Serialize> Log<T> {
     /// Returns the version that the first kept delta applies to.
     fn oldest_version(&self) -> u64 {
         self.version - self.entries.len() as u64
+    }
+}
+
+fn encoded_size(delta: &impl Serialize) -> Option<usize> {
+    if let Ok(size) = postcard::serialize_with_flavor(delta, Size::default()) {
+        return Some(size);
+    }
+    // Only the compact format holds deeply nested JSON.
+    let mut bytes = Vec::new();
+    compact::encode(delta, &mut Tables::new(0), &mut bytes).ok()?;
+    Some(bytes.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causal::{CausalReplica, ObjectId};
+    use crate::sequence::Text;
+
+    #[test]
+    fn delta_with_a_large_estimate_is_kept_or_dropped_by_its_encoded_size() {
+        let mut writer = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(1));
+        let mut log = Log::default();
+        let small = writer.change(|text| text.push_str("a"));
+        log.push(None, small, Some(2 * MAX_BYTES));
+        assert!(log.reaches(0));
+        let large = writer.change(|text| text.push_str(&"a".repeat(MAX_BYTES)));
+        log.push(None, large, Some(MAX_BYTES / MAX_DELTAS + 1));
+        assert!(!log.reaches(1));
     }
 }

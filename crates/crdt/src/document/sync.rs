@@ -401,8 +401,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 body.finish().map(|events| digest?.complete(events, known))
             }
         };
+        // A digest adds removals that neither the message nor the decoder has counted.
+        let estimate = body.budget.spent.saturating_add(bytes.len());
+        let estimate = digest.is_none().then_some(estimate);
         let joined = delta.and_then(|delta| {
-            let join = |delta| self.join_message(packet.route.from, delta, paths);
+            let join = |delta| self.join_message(packet.route.from, delta, estimate, paths);
             delta.map(join).transpose()
         });
         let outcome = match &joined {

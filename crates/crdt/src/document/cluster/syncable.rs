@@ -6,8 +6,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
-use super::wire::{decode_delta, encode_checked};
+use super::wire::{decode_within, encode_checked};
 use crate::causal::{Causal, CausalContext, Crdt, Digest, ReplicaId};
+use crate::codec::budget::Budget;
 use crate::codec::{EnvelopeError, Shape};
 use crate::document::handle::Renamed;
 use crate::document::{Chunk, Document, DocumentError, SavePoint, Sizes, frame};
@@ -125,7 +126,10 @@ impl<T: DocumentType> Syncable for Document<T> {
     }
 
     fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError> {
-        self.join_message(NODE, decode_delta(delta)?, None)
+        let mut budget = Budget::unlimited();
+        let decoded = decode_within(delta, &mut budget)?;
+        let estimate = budget.spent.saturating_add(delta.len());
+        self.join_message(NODE, decoded, Some(estimate), None)
     }
 }
 

@@ -321,13 +321,9 @@ pub(super) fn encode_checked<D: Shape + Serialize + DeserializeOwned>(
 ) -> Result<Bytes, DocumentError> {
     let bytes = encode_delta(delta)?;
     if !D::ALWAYS_DECODES {
-        decode_delta::<D>(&bytes).map_err(unreadable)?;
+        decode_within::<D>(&bytes, &mut Budget::unlimited()).map_err(unreadable)?;
     }
     Ok(bytes)
-}
-
-pub(super) fn decode_delta<D: DeserializeOwned>(bytes: &[u8]) -> Result<D, DocumentError> {
-    decode_within(bytes, &mut Budget::unlimited())
 }
 
 /// Decodes a delta, and charges its memory to `budget`.

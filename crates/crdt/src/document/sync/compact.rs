@@ -64,6 +64,7 @@
 //! some time after A replied to B, so it is not confirmed. The predecessor has therefore
 //! acknowledged A's current version, which A already had when it replied. B includes that version.
 
+use alloc::borrow::Cow;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::mem;
@@ -239,7 +240,7 @@ impl Link {
             },
             hash: fingerprint.map(|it| it.hash),
         };
-        let (bytes, tables) = packet.encode(delta.as_ref(), chain)?;
+        let (bytes, tables) = packet.encode(delta.as_deref(), chain)?;
         if delta.is_some() {
             let flight = self.flight.get_or_insert_with(|| Flight {
                 probe: *probes,
@@ -347,11 +348,11 @@ impl Link {
     }
 
     /// Chooses the content of the next packet, and its delta.
-    fn content<T: DotStore + Serialize>(
+    fn content<'a, T: DotStore + Serialize>(
         &self,
         state: &Causal<T>,
-        log: &Log<T>,
-    ) -> (Content, Option<Causal<T>>) {
+        log: &'a Log<T>,
+    ) -> (Content, Option<Cow<'a, Causal<T>>>) {
         let (remote, version) = (&self.remote, Some(log.version()));
         let after = self.flight.as_ref().map(|flight| flight.sent);
         if remote.included == version && !remote.owed.digest {
@@ -364,7 +365,7 @@ impl Link {
         let uses_log = remote.is_confirmed && !remote.owed.digest;
         let base = after.or(remote.included).filter(|_| uses_log);
         match base.and_then(|base| log.since(base, id)) {
-            Some(delta) => (Content::Delta { after }, Some(delta.into_owned())),
+            Some(delta) => (Content::Delta { after }, Some(delta)),
             None if after.is_some() => (Content::Pending, None),
             None => {
                 let guess = self.guess.as_ref().unwrap_or(state.context()).clone();
@@ -377,7 +378,7 @@ impl Link {
                     Some(sketch) => Content::Sketch(sketch.into()),
                     None => Content::CatchUp(digest.into()),
                 };
-                (content, Some(events))
+                (content, Some(Cow::Owned(events)))
             }
         }
     }

@@ -111,7 +111,7 @@ pub(super) struct Chain([u8; 4], Tables);
 pub(super) struct Body<'a> {
     rest: &'a [u8],
     pub(super) tables: Tables,
-    budget: Budget,
+    pub(super) budget: Budget,
 }
 
 impl Packet {
@@ -132,13 +132,18 @@ impl Packet {
     where
         T: DotStore + Shape + Serialize + DeserializeOwned,
     {
-        let (mut bytes, mut tables) = match self.hash {
-            Some(hash) => start(&(self.route, hash), usize::MAX)?,
-            None => start(&(T::SHAPE, self.route), TABLE_CAPACITY)?,
+        let mut tables = Tables::new(self.hash.map_or(TABLE_CAPACITY, |_| usize::MAX));
+        let mut bytes = match self.hash {
+            Some(hash) => start(&(self.route, hash), &mut tables)?,
+            None => start(&(T::SHAPE, self.route), &mut tables)?,
         };
         let unsent = bytes.len();
         compact::encode(&self.header, &mut tables, &mut bytes).map_err(unwritable)?;
-        let Chain(previous, mut tables) = chain.unwrap_or(Chain([0; 4], tables));
+        let mut previous = [0; 4];
+        if let Some(chain) = chain {
+            previous = chain.0;
+            tables = chain.1;
+        }
         if let Some(delta) = delta {
             let (at, readers) = (bytes.len(), (!T::ALWAYS_DECODES).then(|| tables.clone()));
             compact::encode(delta, &mut tables, &mut bytes).map_err(unwritable)?;
@@ -170,42 +175,39 @@ impl Packet {
         budget: Budget,
     ) -> Result<Option<(Self, Body<'a>)>> {
         check_size(bytes)?;
-        let (route, hash, header, body) = match (split_short(bytes), expected) {
-            (Some(_), None) => return Ok(None),
-            (Some((stated, rest)), Some(route)) => {
-                let (mut checked, tables) = start(&(T::SHAPE, route), TABLE_CAPACITY)?;
-                let mut body = Body::new(rest, tables, budget);
-                let header: Header = body.take()?;
-                let Chain(previous, tables) = match (header.is_chained, chain) {
-                    (true, Some(chain)) => chain.clone(),
-                    (true, None) => return Ok(None),
-                    (false, _) => Chain([0; 4], body.tables),
-                };
-                checked.extend_from_slice(rest);
-                checked.extend_from_slice(&previous);
-                if checksum(&checked) != *stated {
-                    return Ok(None);
-                }
-                (
-                    route,
-                    None,
-                    header,
-                    Body::new(body.rest, tables, body.budget),
-                )
-            }
-            (None, _) => {
-                let mut body = Body::new(
-                    unframe::<Message<T>>(bytes)?,
-                    Tables::new(usize::MAX),
-                    budget,
-                );
-                let (route, hash): Hello = body.take()?;
-                (route, Some(hash), body.take()?, body)
-            }
+        let Some((stated, rest)) = split_short(bytes) else {
+            let payload = unframe::<Message<T>>(bytes)?;
+            let mut body = Body::new(payload, Tables::new(usize::MAX), budget);
+            let (route, hash): Hello = body.take()?;
+            let packet = Self {
+                route,
+                hash: Some(hash),
+                header: body.take()?,
+            };
+            return Ok(Some((packet, body)));
         };
+        let Some(route) = expected else {
+            return Ok(None);
+        };
+        let mut body = Body::new(rest, Tables::new(TABLE_CAPACITY), budget);
+        let mut checked = start(&(T::SHAPE, route), &mut body.tables)?;
+        let header: Header = body.take()?;
+        checked.extend_from_slice(rest);
+        if header.is_chained {
+            let Some(Chain(previous, tables)) = chain else {
+                return Ok(None);
+            };
+            checked.extend_from_slice(previous);
+            body.tables = tables.clone();
+        } else {
+            checked.extend_from_slice(&[0; 4]);
+        }
+        if checksum(&checked) != *stated {
+            return Ok(None);
+        }
         let packet = Self {
             route,
-            hash,
+            hash: None,
             header,
         };
         Ok(Some((packet, body)))
@@ -246,7 +248,7 @@ pub(super) fn split_short(bytes: &[u8]) -> Option<(&[u8; 4], &[u8])> {
 
 /// Returns the 128-bit XXH3 hash of the encoded digest.
 pub(super) fn hash_of(digest: &Digest) -> Result<Hash> {
-    Ok(twox_hash::XxHash3_128::oneshot(&start(digest, 0)?.0).to_le_bytes())
+    Ok(twox_hash::XxHash3_128::oneshot(&start(digest, &mut Tables::new(0))?).to_le_bytes())
 }
 
 fn tag(rest: &[u8]) -> [u8; 2] {
@@ -255,10 +257,9 @@ fn tag(rest: &[u8]) -> [u8; 2] {
 }
 
 /// Encodes a first part.
-fn start(part: &impl Serialize, capacity: usize) -> Result<(Vec<u8>, Tables)> {
+fn start(part: &impl Serialize, tables: &mut Tables) -> Result<Vec<u8>> {
     // The packet of a keystroke fits, with its unsent bytes.
     let mut bytes = Vec::with_capacity(96);
-    let mut tables = Tables::new(capacity);
-    compact::encode(part, &mut tables, &mut bytes).map_err(unwritable)?;
-    Ok((bytes, tables))
+    compact::encode(part, tables, &mut bytes).map_err(unwritable)?;
+    Ok(bytes)
 }
