@@ -14,7 +14,7 @@ export interface ClientOptions {
   token: Token;
   /** A name for the IndexedDB database, one per user and cluster. Without it, nothing is kept. */
   storage?: string;
-  /** Your own module, in place of the one with this package's types. */
+  /** The module with the document types: your own, or one of `crdt-client/wasm/*`. */
   wasm?: WasmModule;
 }
 
@@ -34,14 +34,24 @@ export class Client {
   #forgotten = 0;
 
   /** Creates a client, also offline. It uploads the edits that earlier clients have left. */
-  static async open(options: ClientOptions): Promise<Client> {
-    checkOptions(options);
-    const [wasm, isPersistent] = await Promise.all([load(options.wasm), askBrowser("persisted")]);
-    return new Client(wasm, options, isPersistent);
+  static open(options: ClientOptions & { wasm: WasmModule }): Promise<Client> {
+    return Client.create(options);
   }
 
-  private constructor(wasm: Exports, options: ClientOptions, isPersistent: boolean) {
+  /** @internal */
+  protected static async create(options: ClientOptions, fallback?: WasmModule): Promise<Client> {
+    checkOptions(options);
+    const module = options.wasm || fallback;
+    const advice = 'pass a module such as `import * as wasm from "crdt-client/wasm/rich-text"`';
+    checkArgument(module !== undefined, `crdt-client/core needs the option \`wasm\`; ${advice}`);
+    const [wasm, isPersistent] = await Promise.all([load(module), askBrowser("persisted")]);
+    return new this(wasm, options, isPersistent);
+  }
+
+  protected constructor(loaded: WasmModule, options: ClientOptions, isPersistent: boolean) {
     const { urls, token, storage } = options;
+    // The package has no declaration of `Exports`, so the signature cannot name it.
+    const wasm = loaded as Exports;
     this.#wasm = wasm;
     this.#database = new Database(storage, (name) => this.#afterOtherTab(name));
     const hasStorage = this.#database.isEnabled;

@@ -1,7 +1,6 @@
 // The classes of crates/crdt-client/src/web, which documents them. They throw strings.
 
 import { checkArgument, CrdtError } from "./error.js";
-import { glue, gzipped } from "./generated/module.js";
 import type { WasmModule } from "./types.js";
 
 export const INTERFACE = 2;
@@ -70,7 +69,7 @@ export interface Content {
 
 type Open = (name: string, random: bigint, chunks: Uint8Array, marks: number) => Content;
 
-export interface Exports {
+export interface Exports extends WasmModule {
   CrdtDevice: new (version: number, random: bigint, hasStorage: boolean) => Device;
   [type: string]: unknown;
 }
@@ -78,10 +77,10 @@ export interface Exports {
 /** Two concurrent calls of a module's initialiser would create two instances. */
 const loading = new Map<unknown, Promise<Exports>>();
 
-/** Initialises a module once. The default is the module of this package. */
-export function load(module?: WasmModule): Promise<Exports> {
-  const key = module && (module.CrdtDevice ?? module);
-  const loaded = loading.get(key) ?? (module ? initialise(module) : initialiseOwn());
+/** Initialises a module once. */
+export function load(module: WasmModule): Promise<Exports> {
+  const key = module.CrdtDevice ?? module;
+  const loaded = loading.get(key) ?? initialise(module);
   loading.set(key, loaded);
   loaded.catch(() => loading.delete(key));
   return loaded;
@@ -98,22 +97,16 @@ export function opener(exports: Exports, type: string): Open {
 
 export const random = () => crypto.getRandomValues(new BigUint64Array(1))[0]!;
 
-async function initialise(module: WasmModule, bytes?: ArrayBuffer): Promise<Exports> {
+async function initialise(module: WasmModule): Promise<Exports> {
   const isModule = typeof module.default === "function" && "CrdtDevice" in module;
   checkArgument(isModule, "`wasm` must be `import * as wasm` of `wasm-bindgen --target web`");
   try {
-    await module.default(bytes && { module_or_path: bytes });
+    await module.default();
   } catch (cause) {
     if (!(cause instanceof WebAssembly.CompileError || cause instanceof EvalError)) throw cause;
     const advice = "a Content-Security-Policy needs 'wasm-unsafe-eval' in script-src";
     const message = `the WebAssembly module does not compile; ${advice}: ${cause.message}`;
     throw new CrdtError("incompatible", message, { cause });
   }
-  return module as unknown as Exports;
-}
-
-async function initialiseOwn(): Promise<Exports> {
-  const bytes = Uint8Array.from(atob(gzipped), (byte) => byte.charCodeAt(0));
-  const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
-  return initialise(glue, await new Response(stream).arrayBuffer());
+  return module as Exports;
 }

@@ -58,6 +58,29 @@ const files = {
     import { sharedText } from "crdt-client/codemirror";
     const client = await Client.open({ urls: [], token: "" });
     new EditorView({ extensions: sharedText(await client.document(Json, "lists/a"), "/body") });`,
+  "core.ts": `
+    import { Client, RichText } from "crdt-client/core";
+    import * as wasm from "crdt-client/wasm/rich-text";
+    const client: import("crdt-client").Client = await Client.open({ urls: [], token: "", wasm });
+    await client.document(RichText, "notes/a");
+    // @ts-expect-error This entry has no default module.
+    await Client.open({ urls: [], token: "" });`,
+  "module.js": `
+    import { Client as Full } from "crdt-client";
+    import { Client, documentType } from "crdt-client/core";
+    const [module, type, name, template, absent] = process.argv.slice(2);
+    const options = { urls: ["${cluster.urls[0]}"], token: "writer" };
+    const small = await Client.open({ ...options, wasm: await import(module) });
+    const written = await small.document(documentType(type), name);
+    written.fillTemplate(JSON.parse(template));
+    await written.stored();
+    const full = await Full.open(options);
+    const read = await full.document(documentType(type), name);
+    await read.refresh();
+    const refused = [small.document(documentType(absent), "other"), Client.open(options)];
+    const codes = await Promise.all(refused.map((it) => it.catch((error) => error.code)));
+    console.log(JSON.stringify({ written: written.value, read: read.value, codes }));
+    await Promise.all([small.close(), full.close()]);`,
   "worker.js": `
     import { Client, Json } from "crdt-client";
     async function store() {
@@ -106,8 +129,26 @@ test("under Node.js, the package needs no browser global, and lets the process e
 test("the examples and the declarations pass a strict type check", async () => {
   const tsc = (...options) => run(join(web, "node_modules/.bin/tsc"), "--noEmit", ...options);
   assert.equal(await tsc(), "");
-  assert.equal(await tsc("--strict", "--module", "nodenext", "--target", "es2022", "code.ts"), "");
+  const forNode = ["--strict", "--module", "nodenext", "--target", "es2022"];
+  assert.equal(await tsc(...forNode, "code.ts", "core.ts"), "");
 });
+
+for (const [module, type, name, template, absent] of [
+  ["rich-text", "RichText", "notes/small", "tea", "Json"],
+  ["json", "Json", "lists/small", ["tea"], "RecordJson"],
+  ["record-json", "RecordJson", "records/small", { name: "tea" }, "Tree"],
+  ["tree", "Tree", "boards/small", [{ value: { name: "tea" } }], "RichText"],
+  ["tree", "RecordJson", "records/tree", { name: "tea" }, "Json"],
+]) {
+  test(`the module ${module} syncs ${type} with the whole package, and lacks ${absent}`, async () => {
+    const args = [`crdt-client/wasm/${module}`, type, name, JSON.stringify(template), absent];
+    const output = await run("node", "--experimental-websocket", "module.js", ...args);
+    const { written, read, codes } = JSON.parse(output);
+    assert.match(JSON.stringify(read), /"tea"/);
+    assert.deepEqual(read, written);
+    assert.deepEqual(codes, ["invalidArgument", "invalidArgument"]);
+  });
+}
 
 test("the React board keeps the caret while typing, moves a card, and undoes", async (context) => {
   const server = await createServer({ ...config, optimizeDeps: { entries: ["*.html"] } });

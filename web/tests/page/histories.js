@@ -1,6 +1,7 @@
 // Random concurrent histories of three real Quill editors, against rules that a user would state.
 // The documents exchange their files directly, so that a seed decides everything.
 
+import * as all from "crdt-client/wasm/all";
 import { bindQuill } from "crdt-client/quill";
 import Quill from "quill";
 import { Database, NO_COPY } from "../../dist/database.js";
@@ -161,7 +162,7 @@ class History {
 
 /** Returns the rule that the history breaks with its evidence, or nothing. */
 export async function playHistory(seed, bug) {
-  const wasm = await load();
+  const wasm = await load(all);
   const users = [1, 2, 3].map((id) => new User(wasm, id, bug));
   const history = new History(seed);
   // An undo gives formats back, which the second rule does not follow.
