@@ -1,7 +1,8 @@
 // `bindInput`, with real keys and a real input method.
 /* global field */
 
-import { gives, newName, open, serveSite, test, until } from "./support.js";
+import assert from "node:assert/strict";
+import { errors, eventually, gives, newName, open, serveSite, test, until } from "./support.js";
 
 await serveSite();
 
@@ -135,6 +136,15 @@ test("an input type without a selection is refused, and stays unbound", async ()
     );
     await gives(page, () => app.codeOf(() => doc.splice("/title", 0, 0, "2")), "no error");
   }
+});
+
+test("a field shows a plain string, and refuses a key with the reason", async () => {
+  const page = await bound("", 0, { before: () => doc.edit.set("/title", "plain") });
+  await gives(page, () => field.value, "plain");
+  await page.keyboard.type("x");
+  await eventually(() => errors.length, 1);
+  assert.match(errors.pop(), /a plain string/);
+  await gives(page, () => [field.value, doc.value.title], ["plain", "plain"]);
 });
 
 test("a key survives an earlier input listener that edits the document", async () => {

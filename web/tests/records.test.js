@@ -90,7 +90,7 @@ test("a refused edit of a tree names its cause, and changes nothing", async () =
     "own subtree",
     "no node",
     "/nodes/ID/value",
-    "editable text",
+    "a plain string",
   ];
   causes.forEach((it, index) => assert.match(messages[index], RegExp(`^invalidArgument: .*${it}`)));
   assert.ok(isSame);

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::texts::{Edited, Texts};
+use super::texts::{Edited, Texts, text_of};
 use super::{Arguments, Exports, Failure};
 
 type Nodes = Tree<RecordJson>;
@@ -64,8 +64,8 @@ impl Records for Nodes {
 
 impl Texts for RecordJson {
     fn text_at(&self, pointer: &str) -> Option<Cow<'_, Text>> {
-        let empty = || (self.get(pointer)? == "").then(Cow::default);
-        self.text(pointer).map(Cow::Borrowed).or_else(empty)
+        let plain = || Some(Cow::Owned(text_of(self.get(pointer)?.as_str()?)));
+        self.text(pointer).map(Cow::Borrowed).or_else(plain)
     }
 
     fn splice(edit: &mut Edit<'_, Self>, at: &str, range: Range<usize>, text: &str) -> Edited {

@@ -1,7 +1,6 @@
 //! The values that contain texts for an editor.
 
-use crdt::document::cluster::internal::object_id;
-use crdt::{Document, Edit, Json, RichText, Text};
+use crdt::{CausalReplica, Edit, Json, ObjectId, ReplicaId, RichText, Text};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -46,10 +45,7 @@ impl Texts for Json {
         if let Some(text) = self.text(pointer) {
             return Some(Cow::Borrowed(text));
         }
-        let plain = plain_string(self, pointer)?;
-        let mut scratch = Document::<Self>::new_with_random(object_id(""), 0);
-        scratch.change(|it| it.set_text("", &plain)).ok()?;
-        Some(Cow::Owned(scratch.text("").cloned().unwrap_or_default()))
+        Some(Cow::Owned(text_of(&plain_string(self, pointer)?)))
     }
 
     fn splice(edit: &mut Edit<'_, Self>, at: &str, range: Range<usize>, text: &str) -> Edited {
@@ -62,6 +58,12 @@ impl Texts for Json {
         }
         Ok(edit.splice(at, range, text)?)
     }
+}
+
+/// Returns a plain string as a text that belongs to no document, so that an editor can show it.
+pub(super) fn text_of(plain: &str) -> Text {
+    let mut scratch = CausalReplica::<Text>::new(ObjectId(0), ReplicaId(1));
+    scratch.change(|it| it.push_str(plain)).store().clone()
 }
 
 fn plain_string(json: &Json, pointer: &str) -> Option<String> {
