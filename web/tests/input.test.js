@@ -139,7 +139,11 @@ test("an input type without a selection is refused, and stays unbound", async ()
 });
 
 test("a field shows a plain string, and refuses a key with the reason", async () => {
-  const page = await bound("", 0, { before: () => doc.edit.set("/title", "plain") });
+  const before = () => {
+    doc.edit.remove("/title");
+    doc.edit.set("/title", "plain");
+  };
+  const page = await bound("", 0, { before });
   await gives(page, () => field.value, "plain");
   await page.keyboard.type("x");
   await eventually(() => errors.length, 1);
