@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::{Dot, DotRange};
 use crate::collections::lazy::Lazy;
+#[cfg(feature = "serde")]
 use crate::collections::sort::sort_unstable_by_key;
 use crate::collections::tight::{GROWTH, insert_at};
 use crate::sequence::order::blocks::{Blocks, Id, block_start};
