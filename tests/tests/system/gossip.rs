@@ -257,7 +257,7 @@ fn sparse_lists(seed: u64) -> BTreeMap<NodeId, Vec<NodeId>> {
 /// way, and reaches all, though messages are lost.
 #[test]
 fn nodes_that_have_heard_of_one_other_each_end_with_the_same() {
-    for seed in 0..10 {
+    for seed in 0..super::sample(1, 10) {
         let mut config = SimConfig::new(config(40, 2), seed);
         config.peers = sparse_lists(seed);
         config.checks_every_step = false;

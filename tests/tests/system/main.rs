@@ -12,3 +12,8 @@ mod mixed;
 mod own_merge;
 mod siblings;
 mod timestamped;
+
+/// Returns `full` under `tests/full`, and otherwise `usual`.
+fn sample<T>(usual: T, full: T) -> T {
+    std::env::var_os("FULL_TESTS").map_or(usual, |_| full)
+}

@@ -101,13 +101,15 @@ fn apply(party: &mut Edit<'_, Party>, op: Op) {
 
 #[test]
 fn simulator_accepts_a_correct_merge_and_its_invariant() -> TestResult {
-    let seeds = std::env::var("APPLICATION_SEEDS").map_or(Ok(4), |it| it.parse())?;
+    let seeds =
+        std::env::var("APPLICATION_SEEDS").map_or(Ok(super::sample(1, 4)), |it| it.parse())?;
     let were_invited = |party: &Party| party.guests.banned.is_subset(&party.guests.invited);
     let test = DocumentTest::new(apply).invariant("only guests are banned", were_invited);
     Ok(test.check(0..seeds)?)
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn simulator_rejects_a_merge_that_is_not_commutative_with_a_short_schedule() {
     let test = DocumentTest::new(|party, op| match op {
         Op::Erase => invite(party, SELFISH),
@@ -128,6 +130,7 @@ fn simulator_rejects_a_merge_that_is_not_commutative_with_a_short_schedule() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn simulator_rejects_an_invariant_that_only_concurrent_edits_break() {
     let seat = |party: &mut Edit<'_, Party>, op: Op| {
         if let (Op::Invite(guest), true) = (op, party.guests.invited.is_empty()) {

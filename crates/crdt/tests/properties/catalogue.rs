@@ -76,6 +76,7 @@ fn require_useful(entry: &Entry, violation: &LawViolation) -> Result<(), String>
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn proptest_rejects_each_faulty_type_with_a_minimal_script() {
     for_each_entry(|entry, seed| {
         match run_proptest(PROPTEST_CASES, seed, |script| entry.check_faulty(script)) {

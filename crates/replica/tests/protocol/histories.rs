@@ -43,6 +43,7 @@ fn run(seed: u64, one_by_one: bool) -> Simulation {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn quorum_reads_are_refuted_as_linearizable_but_keep_what_they_promise() {
     let mut refuted = 0;
     for seed in 0..40 {

@@ -1,6 +1,6 @@
 //! Nodes whose storage crashes: what the rules of storage are good for, and what happens without them.
 //!
-//! `PROPTEST_CASES` sets how many scripts each property runs.
+//! `PROPTEST_CASES` sets how many scripts each property runs, from 64 up.
 
 mod world;
 
@@ -169,7 +169,8 @@ fn lose_tail(world: &mut World, node: u32, commits: usize) {
 /// Runs scripts, and says what happened in all of them together.
 fn run(new_world: fn() -> World, tails: Tails) -> Tally {
     let total = RefCell::new(Tally::default());
-    let mut runner = TestRunner::new(Cases::default());
+    // Fewer cases do not reliably reach every outcome.
+    let mut runner = TestRunner::new(Cases::with_cases(Cases::default().cases.max(64)));
     let result = runner.run(&scripts(tails), |script| {
         let mut world = new_world();
         for (number, step) in script.iter().enumerate() {

@@ -28,7 +28,7 @@ fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
 #[test]
 fn first_seeds_of_every_feature_pass() {
     for feature in Feature::ALL {
-        run_seeds(*feature, 1..5);
+        run_seeds(*feature, super::sample(1..3, 1..5));
     }
 }
 

@@ -46,7 +46,7 @@ fn run_shipped((system, feature): Workload, seed: u64, actions: usize) -> Report
 fn one_seed_of_every_workload_passes_and_partitions_switch_under_requests() {
     let reports = workloads()
         .zip(1..)
-        .map(|(w, seed)| run_shipped(w, seed, 80));
+        .map(|(w, seed)| run_shipped(w, seed, super::sample(30, 80)));
     let switches = reports.map(|report| report.course.layouts.switches_with_requests);
     assert!(switches.sum::<u64>() > 0);
 }
@@ -118,6 +118,7 @@ fn rejoining_owner_does_not_wait_for_a_leaver_without_data() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn oracle_finds_a_write_that_a_sole_replica_has_trimmed_from_its_log() {
     run((System::Majority, Some(Feature::Atomic)), 14);
 }

@@ -30,6 +30,20 @@ fn say(what: &str) {
     writeln!(out, "{what}").expect("standard error takes a line");
 }
 
+/// Returns `full` under `tests/full`, and otherwise `usual`.
+fn sample<T>(usual: T, full: T) -> T {
+    std::env::var_os("FULL_TESTS").map_or(usual, |_| full)
+}
+
+/// Returns the default campaign of a store. Outside `tests/full`, fewer nodes gossip.
+fn sampled_campaign(system: System) -> Campaign {
+    Campaign {
+        system,
+        nodes: sample((system == System::Gossip).then_some(8), None),
+        ..Campaign::default()
+    }
+}
+
 /// Runs a seed of a store in the shipped mode.
 fn record_shipped(seed: u64, campaign: &Campaign) -> (Report, Option<Schedule>) {
     Shipped::new(campaign.clone()).record_seed(seed)
@@ -249,9 +263,6 @@ fn after_accepted_loss_the_nodes_agree_and_go_on() {
     }
 }
 
-/// How many seeds of each system the random batch has.
-const BATCH: u64 = 2;
-
 /// Other seeds in every run. `REPLICA_SEED` is the first of them, by default the time.
 #[test]
 #[expect(
@@ -273,7 +284,7 @@ fn a_short_random_batch_of_every_system_passes() {
             system,
             ..Campaign::default()
         };
-        for seed in first..first + BATCH {
+        for seed in first..first + sample(1, 2) {
             let report = record_shipped(seed, &campaign).0;
             assert!(
                 report.violations.is_empty(),
@@ -288,11 +299,8 @@ fn a_short_random_batch_of_every_system_passes() {
 #[test]
 fn a_seed_and_its_schedule_are_the_same_run() {
     for system in System::ALL {
-        let campaign = Campaign {
-            system,
-            ..Campaign::default()
-        };
-        for seed in 0..2 {
+        let campaign = sampled_campaign(system);
+        for seed in sample(1..2, 0..2) {
             let (report, schedule) = record_shipped(seed, &campaign);
             let schedule = schedule.expect("a run of single steps");
             let again = schedule.run();

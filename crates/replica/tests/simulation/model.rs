@@ -167,6 +167,7 @@ fn linearizable_operations_of_five_nodes() {
 
 /// The negative control: what is searched is enough to break a promise that is not made.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn reads_at_level_quorum_are_refuted_as_linearizable() {
     let level = Consistency::Quorum;
     let model = World::new(Scenario {

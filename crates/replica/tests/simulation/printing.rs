@@ -173,12 +173,11 @@ fn set_of_run(schedule: &mut Schedule, name: &str, value: &str) {
 fn a_printed_schedule_says_all_that_its_seed_has_drawn() {
     for system in System::ALL {
         let campaign = Campaign {
-            system,
             actions: 40,
-            ..Campaign::default()
+            ..super::sampled_campaign(system)
         };
         let seeds = if system == System::Gossip { 4 } else { 25 };
-        for seed in 1_000..1_000 + seeds {
+        for seed in 1_000..1_000 + super::sample(3, seeds) {
             let (report, schedule) = record_seed(seed, &campaign);
             let schedule = schedule.expect("a run of single steps");
             let printed = schedule.to_string();

@@ -3,14 +3,10 @@
 use replica::sim::{Campaign, Probes, Report, System, run_seed};
 use std::ops::Range;
 
-use super::record_shipped;
+use super::{record_shipped, sample, sampled_campaign};
 
 fn run(system: System, seed: u64) -> Report {
-    let campaign = Campaign {
-        system,
-        ..Campaign::default()
-    };
-    let (report, _) = record_shipped(seed, &campaign);
+    let (report, _) = record_shipped(seed, &sampled_campaign(system));
     assert!(report.violations.is_empty(), "{report}");
     report
 }
@@ -42,7 +38,7 @@ fn run_seeds(system: System, seeds: Range<u64>) -> Probes {
 #[test]
 fn first_seeds_of_every_store_pass_and_form_batches() {
     for system in System::ALL {
-        run_seeds(system, 0..4);
+        run_seeds(system, sample(0..2, 0..4));
     }
 }
 

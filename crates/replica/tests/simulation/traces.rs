@@ -43,7 +43,7 @@ fn first_recorded_seeds_pass_and_keep_their_traces() {
             system,
             ..Campaign::default()
         };
-        for &(seed, hash) in &recorded(system)[..4] {
+        for &(seed, hash) in &recorded(system)[..super::sample(1, 4)] {
             let report = run_seed(seed, &campaign);
             assert!(report.violations.is_empty(), "{report}");
             assert_eq!(report.trace_hash, hash, "the run has changed: {report}");

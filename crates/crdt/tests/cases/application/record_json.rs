@@ -51,7 +51,7 @@ fn assert_merges(start: &Value, first: Change, second: Change, expected: &Value)
 
 #[test]
 fn type_obeys_the_laws_of_documents() {
-    check_scripts([32, 256], check_document_script::<RecordJson>);
+    check_scripts([8, 256], check_document_script::<RecordJson>);
 }
 
 #[test]

@@ -196,12 +196,7 @@ impl World {
 #[test]
 fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
     let mut effective_deliveries = 0;
-    let quick = if FORMATS[0] == Format::Compatible {
-        60
-    } else {
-        18
-    };
-    let seeds = std::env::var_os("FULL_TESTS").map_or(quick, |_| 1_000);
+    let seeds = std::env::var_os("FULL_TESTS").map_or(18, |_| 1_000);
     for seed in 0..seeds {
         let mut world = World::new(seed);
         for _ in 0..2 {

@@ -10,12 +10,12 @@ use crate::samples::check_scripts;
 
 #[test]
 fn all_field_types_obey_the_laws_under_proptest() {
-    check_scripts([24, 256], check_document_script::<Book>);
+    check_scripts([6, 256], check_document_script::<Book>);
 }
 
 #[test]
 fn json_obeys_the_laws_under_proptest() {
-    check_scripts([32, 256], check_document_script::<Json>);
+    check_scripts([8, 256], check_document_script::<Json>);
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn all_field_types_obey_the_laws_under_quickcheck() {
     let property: fn(Script) -> _ = |script| check_document_script::<Book>(&script);
     QuickCheck::new()
         .rng(Gen::new(60))
-        .tests(std::env::var_os("FULL_TESTS").map_or(8, |_| 64))
+        .tests(std::env::var_os("FULL_TESTS").map_or(2, |_| 64))
         .quickcheck(property);
 }
 

@@ -24,7 +24,7 @@ fn rich_text_obeys_the_laws_alone() {
 
 #[test]
 fn rich_text_in_a_map_obeys_the_laws_under_proptest() {
-    check_scripts([32, 256], check_document_script::<Texts>);
+    check_scripts([8, 256], check_document_script::<Texts>);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn patch_of(start: &str, change: Change) -> Patch {
 
 #[test]
 fn tree_obeys_the_laws_alone_and_in_a_removable_entry() {
-    check_scripts([16, 1_000], |script| {
+    check_scripts([4, 1_000], |script| {
         check_document_script::<Names>(script)?;
         check_document_script::<OrMap<bool, Names>>(script)
     });
