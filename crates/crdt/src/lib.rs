@@ -89,7 +89,7 @@
 //!
 //! The crate is `no_std`. It needs `alloc` and atomic compare-and-swap on pointers. It builds for
 //! targets without `std` with the features `derive`, `serde`, `postcard`, `json` and `uuid`;
-//! `.ci/run` checks this. The other features need `std` or an operating system.
+//! `.ci/full` checks this. The other features need `std` or an operating system.
 //! [`clock::SharedHybridClock`] is available only on targets with 64-bit atomics.
 //!
 //! The [`encoding`] module lists the supported serde formats and the types that cannot be
