@@ -1,5 +1,6 @@
 //! A list of nested values that can be reordered.
 
+mod appended;
 mod edit;
 mod index;
 pub(crate) mod iter;
@@ -11,6 +12,7 @@ mod view;
 use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
+use either::Either;
 
 use self::index::Index;
 use super::PositionError;
@@ -110,10 +112,10 @@ impl<T> List<T> {
 
     /// Returns the number of items.
     pub fn len(&self) -> usize {
-        match self.removal_wins {
-            true => self.index().placed() + self.index().unplaced.len(),
-            false => self.store.1.len(),
+        if !self.removal_wins || self.is_appended() {
+            return self.store.1.len();
         }
+        self.index().placed() + self.index().unplaced.len()
     }
 
     /// Returns `true` if the list has no items. It may still have positions of removed items.
@@ -134,22 +136,40 @@ impl<T> List<T> {
 
     /// Returns the ID of the item at `index`, or `None` if the index is out of range.
     pub fn id_at(&self, index: usize) -> Option<Dot> {
+        if self.is_appended() {
+            return self.store.1.keys().nth(index).copied();
+        }
         self.index().id_at(&self.store.0, index)
     }
 
     /// Returns the index of the item with the ID `id`, or `None` if it is not in the list.
     pub fn index_of(&self, id: Dot) -> Option<usize> {
+        if self.is_appended() {
+            return self.store.1.keys().position(|key| *key == id);
+        }
         self.index().index_of(id)
     }
 
     /// Iterates over the IDs of the items in list order.
     pub fn ids(&self) -> impl Iterator<Item = Dot> {
-        self.index().ids(&self.store.0)
+        if self.is_appended() {
+            return Either::Left(self.store.1.keys().copied());
+        }
+        Either::Right(self.index().ids(&self.store.0))
     }
 
     /// Iterates over the items in list order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.ids().filter_map(|id| self.by_id(id))
+    }
+
+    /// Returns the position that counts for the item `id`, even if the item was removed.
+    #[cfg(feature = "json")]
+    fn position(&self, id: Dot) -> Option<Dot> {
+        if self.is_appended() {
+            return self.by_id(id).map(|_| id);
+        }
+        self.index().positions.current(id)
     }
 
     fn index(&self) -> &Index {

@@ -6,7 +6,7 @@ use super::{Items, List};
 use crate::causal::{CausalContext, Crdt, Dot, DotStore as _, Edit};
 use crate::sequence::PositionError;
 use crate::sequence::position::{ITEM_SIZE, check};
-use crate::sequence::run::{Content, Run};
+use crate::sequence::run::{Anchor, Content, Run};
 use crate::sequence::runs::Runs;
 
 impl<T: Crdt> Edit<'_, List<T>> {
@@ -128,8 +128,16 @@ impl<T: Crdt> Edit<'_, List<T>> {
     }
 
     fn insert_at<R>(&mut self, index: usize, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        self.place_up_to(index);
-        let id = self.add_position(index, None);
+        let id = if let Some(anchor) = self.appending_anchor()
+            && index == self.store.1.len()
+        {
+            let id = self.parts().2.mint();
+            self.record_position(id, anchor, id);
+            id
+        } else {
+            self.place_up_to(index);
+            self.add_position(index, None)
+        };
         self.items().update(id, |item| {
             item.first().replace();
             change(&mut item.second())
@@ -148,10 +156,10 @@ impl<T: Crdt> Edit<'_, List<T>> {
 
     /// Generates a visible position at `at` for the item `id` or for a new item. Returns the ID.
     fn add_position(&mut self, at: usize, id: Option<Dot>) -> Dot {
-        let (list, delta, events) = self.parts();
+        let (list, _, events) = self.parts();
         let dot = events.mint();
         let item = id.unwrap_or(dot);
-        let (runs, index) = list.indexed();
+        let (_, index) = list.indexed();
         // Only a faulty peer can have referred to the ID of a new item.
         let is_claimed = id.is_none()
             && (index.positions.current(item).is_some()
@@ -162,20 +170,26 @@ impl<T: Crdt> Edit<'_, List<T>> {
         }
         let (anchor, is_ordered) = index.order.insert(at, dot, ITEM_SIZE, "");
         index.positions.pairs.insert((item, dot));
+        if !is_ordered || is_claimed {
+            list.index.forget();
+        }
+        self.record_position(dot, anchor, item);
+        item
+    }
+
+    /// Adds the position `dot` to the list and to the delta, but not to the list's index.
+    fn record_position(&mut self, dot: Dot, anchor: Anchor, item: Dot) {
+        let (list, delta, events) = self.parts();
         let run = Run {
             dot,
             len: 1,
             anchor,
             content: Content::Item(item),
         };
-        runs.insert_copy(&run);
+        list.store.0.insert_copy(&run);
         if events.needs_delta() {
             delta.store.0.insert(run);
             delta.index.forget();
         }
-        if !is_ordered || is_claimed {
-            list.index.forget();
-        }
-        item
     }
 }

@@ -114,10 +114,6 @@ impl<T: Undo> List<T> {
         })
     }
 
-    fn position(&self, id: Dot) -> Option<Dot> {
-        self.index().positions.current(id)
-    }
-
     fn undeclared(&self, nodes: &CausalContext) -> CausalContext {
         if nodes.is_empty() {
             return CausalContext::default();

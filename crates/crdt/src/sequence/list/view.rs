@@ -101,7 +101,7 @@ impl<T: View> List<T> {
         ids: &BTreeSet<Dot>,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        let place = |list: &Self, id| list.by_id(id).map(|_| list.index().positions.current(id));
+        let place = |list: &Self, id| list.by_id(id).map(|_| list.position(id));
         let changed = || ids.iter().filter(|&&id| place(old, id) != place(self, id));
         // The *gap* of an item is the number of unchanged items before it.
         let mut leaving = Vec::new();

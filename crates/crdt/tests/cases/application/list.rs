@@ -31,6 +31,8 @@ fn two_replicas() -> [CausalReplica<Words>; 2] {
     let [mut a, mut b] = [1, 2].map(replica::<Words>);
     b.join(&a.change(abc)).unwrap();
     assert_eq!(read(&b), "[a, b, c]");
+    // Counting gives only the first list an index, which its edits and joins must then maintain.
+    assert_eq!(a.mark_count(), 0);
     [a, b]
 }
 
