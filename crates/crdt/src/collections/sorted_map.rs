@@ -28,6 +28,9 @@ const CHUNK: usize = 256;
 /// and the first write to a chunk after a snapshot copies it.
 const CHUNK_BYTES: usize = 6144;
 
+/// Up to this many entries, a chunk grows by one. Most maps of a document are records of few fields.
+const TIGHT: usize = 8;
+
 /// Entries in key order, cut into chunks that clones share until one of them writes.
 ///
 /// **Invariants.** Keys ascend strictly. No chunk is empty or larger than `LIMIT`. `first` is the
@@ -297,6 +300,9 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         }
         let entries = Arc::make_mut(&mut held.entries);
         if entries.len() < Self::LIMIT {
+            if entries.len() < TIGHT {
+                entries.reserve_exact(1);
+            }
             entries.insert(at, (key, value));
             return;
         }
