@@ -217,7 +217,10 @@ impl<S: DotStore> Causal<S> {
     /// A peer passes the digest to [`delta_since`](Self::delta_since) to compute exactly the
     /// changes that this state lacks.
     pub fn digest(&self) -> Digest {
-        Digest::new(joined_ranges(&self.store).collect(), self.context.clone())
+        Digest::new(
+            joined_ranges(&self.store).into_iter().collect(),
+            self.context.clone(),
+        )
     }
 
     /// Returns the changes that a peer lacks, given the peer's `digest`.
@@ -301,7 +304,7 @@ impl<S: DotStore> Difference for Causal<S> {
         if self.is_known_equal(other) {
             return Self::default();
         }
-        let live = joined_ranges(&self.store).collect();
+        let live = joined_ranges(&self.store).into_iter().collect();
         let store = match other.context.intersects(&live) {
             true => self.store.unknown_to(&other.context),
             false => self.store.clone(),

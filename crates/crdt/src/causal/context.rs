@@ -349,7 +349,7 @@ impl FromIterator<DotRange> for CausalContext {
             return context;
         };
         context.insert_range(first);
-        let mut ranges = Vec::new();
+        let mut ranges = RangeList::new();
         for range in iter {
             push_range(&mut ranges, range);
         }
@@ -361,8 +361,12 @@ impl FromIterator<DotRange> for CausalContext {
     }
 }
 
+/// Ranges that need no allocation for a small change.
+pub(crate) type RangeList = smallvec::SmallVec<[DotRange; 2]>;
+
 /// Extends the last range if possible, because many stores list each dot as a range of its own.
-pub(super) fn push_range(ranges: &mut Vec<DotRange>, range: DotRange) {
+#[inline]
+pub(super) fn push_range(ranges: &mut RangeList, range: DotRange) {
     let is_continued = |last: &&mut DotRange| {
         let are_valid = (1..=last.last).contains(&last.first) && range.first <= range.last;
         are_valid && last.replica == range.replica && last.last.checked_add(1) == Some(range.first)

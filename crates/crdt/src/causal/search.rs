@@ -1,15 +1,13 @@
 //! A walk through nested stores that needs no context or iterator at each level.
 
-use alloc::vec::Vec;
-
-use crate::causal::context::push_range;
+use crate::causal::context::{RangeList, push_range};
 use crate::causal::{CausalContext, DotRange, DotStore, Knows as _};
 
 /// The progress of [`DotStore::search_dots`].
 #[derive(Debug, Default)]
 pub struct Search {
     /// The live ranges that overlap the wanted events, unless `wants_any` is set.
-    pub(crate) found: Vec<DotRange>,
+    pub(crate) found: RangeList,
     pub(crate) hits: usize,
     /// The number of map entries that were visited.
     pub(crate) visits: usize,
@@ -44,8 +42,10 @@ impl Search {
                 if self.wants_any {
                     return;
                 }
-                // Most values then need one allocation.
-                self.found.reserve(if self.hits == 1 { 16 } else { 1 });
+                // Most larger values then need one allocation.
+                if self.found.len() == self.found.inline_size() {
+                    self.found.reserve(12);
+                }
                 if self.joins_ranges {
                     push_range(&mut self.found, range);
                 } else {
@@ -61,20 +61,20 @@ impl Search {
 pub(crate) fn live_ranges(
     store: &impl DotStore,
     among: Option<&CausalContext>,
-) -> alloc::vec::IntoIter<DotRange> {
+) -> <RangeList as IntoIterator>::IntoIter {
     let mut search = Search::default();
     store.search_dots(among, &mut search);
     search.found.into_iter()
 }
 
 /// Returns all live dots of `store`, in fewer ranges than [`live_ranges`].
-pub(crate) fn joined_ranges(store: &impl DotStore) -> alloc::vec::IntoIter<DotRange> {
+pub(crate) fn joined_ranges(store: &impl DotStore) -> RangeList {
     let mut search = Search {
         joins_ranges: true,
         ..Search::default()
     };
     store.search_dots(None, &mut search);
-    search.found.into_iter()
+    search.found
 }
 
 /// Returns `true` if any of `events` is live in `store`.
