@@ -79,14 +79,16 @@ impl Serialize for Node {
         let count = container_count(self);
         let mut parts = serializer.serialize_seq(Some(1 + count))?;
         parts.serialize_element(&self.parts.0)?;
-        if count >= 1 {
-            parts.serialize_element(self.object().unwrap_or(&Object::default()))?;
-        }
-        if count >= 2 {
-            parts.serialize_element(self.array().unwrap_or(&List::default()))?;
-        }
-        if let Some(text) = self.text() {
-            parts.serialize_element(text)?;
+        if let Some((object, (array, text))) = self.parts.1.get() {
+            if count >= 1 {
+                parts.serialize_element(object)?;
+            }
+            if count >= 2 {
+                parts.serialize_element(array)?;
+            }
+            if let Some(text) = text.get() {
+                parts.serialize_element(text)?;
+            }
         }
         parts.end()
     }

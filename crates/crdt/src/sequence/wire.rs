@@ -22,6 +22,7 @@
 
 mod reading;
 
+use alloc::borrow::Cow;
 use alloc::string::String;
 use core::fmt;
 use core::marker::PhantomData;
@@ -72,10 +73,10 @@ const TRUNCATED: InvalidBytes = InvalidBytes::Sequence("the data ends inside a r
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Text")]
-struct TextWire {
+struct TextWire<T = String> {
     #[serde(serialize_with = "as_history", deserialize_with = "charged_runs")]
     runs: Packed,
-    text: String,
+    text: T,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,7 +97,11 @@ impl Serialize for Text {
             return wire.serialize(serializer);
         }
         let runs = self.form.to_runs();
-        let text = runs.iter().map(|run| run.text((0, run.len))).collect();
+        // The text of a single run is only borrowed.
+        let mut text = Cow::Borrowed("");
+        for run in runs.iter() {
+            text += run.text((0, run.len));
+        }
         let runs = encode_for::<S::Error>(&runs)?;
         TextWire { runs, text }.serialize(serializer)
     }
@@ -104,7 +109,7 @@ impl Serialize for Text {
 
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let TextWire { runs, text } = TextWire::deserialize(deserializer)?;
+        let TextWire { runs, text } = TextWire::<String>::deserialize(deserializer)?;
         let text = match (&runs.firsts, runs.bytes.0.strip_prefix(&reading::START)) {
             (Some(firsts), Some(columns)) => reading::decode(firsts, columns, &text),
             _ => decode(&runs, Some(&text)).map(Self::new),

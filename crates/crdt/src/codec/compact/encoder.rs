@@ -34,6 +34,7 @@ pub(crate) fn encode_counting<T: Serialize>(
         tables,
         half_full: None,
         leader: None,
+        recent: (0, 0),
         depth: 0,
         limit: crate::codec::MAX_ENVELOPE_DEPTH,
         history_nibbles: 0,
@@ -51,6 +52,8 @@ struct Encoder<'t> {
     half_full: Option<usize>,
     /// The index of the previous unsigned integer, if that was large.
     leader: Option<usize>,
+    /// The large number that was last found in the table and its index, or zeros.
+    recent: (u64, usize),
     depth: usize,
     limit: usize,
     history_nibbles: usize,
@@ -96,7 +99,11 @@ impl<'t> Encoder<'t> {
     #[inline]
     fn unsigned(&mut self, number: u64) -> Result {
         if number >= LARGE {
-            return self.large(number.to_le_bytes());
+            let (recent, index) = self.recent;
+            if number == recent {
+                return self.known(index);
+            }
+            return self.large(number);
         }
         let Some(leader) = self.leader.take() else {
             return self.code(2 * number);
@@ -114,7 +121,15 @@ impl<'t> Encoder<'t> {
         self.postcard(number)
     }
 
-    fn large(&mut self, number: [u8; 8]) -> Result {
+    /// Writes the large number that has this index in the table.
+    #[inline]
+    fn known(&mut self, index: usize) -> Result {
+        self.leader = Some(index);
+        self.code(2 * index as u64 + FIRST_INDEX)
+    }
+
+    fn large(&mut self, value: u64) -> Result {
+        let number = value.to_le_bytes();
         // Most documents have few writers, and comparing is faster than hashing.
         let numbers = &mut self.tables.numbers;
         let mut found = numbers
@@ -126,8 +141,8 @@ impl<'t> Encoder<'t> {
             found = numbers.find(&number);
         }
         if let Some(index) = found {
-            self.leader = Some(index);
-            return self.code(2 * index as u64 + FIRST_INDEX);
+            self.recent = (value, index);
+            return self.known(index);
         }
         self.leader = Some(self.tables.followers.len());
         self.tables.numbers.entries.push(number);

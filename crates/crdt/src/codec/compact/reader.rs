@@ -63,11 +63,10 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
                 byte & 0xf
             }
         };
-        let excess: u64 = if nibble == ESCAPE {
-            self.postcard()?
-        } else {
-            0
-        };
+        if nibble < ESCAPE {
+            return narrow(nibble.into());
+        }
+        let excess: u64 = self.postcard()?;
         narrow(excess.saturating_add(nibble.into()))
     }
 
