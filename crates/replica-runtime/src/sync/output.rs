@@ -58,7 +58,7 @@ struct Queue {
     /// The size of the batch that is being written.
     taken: Share,
     taken_at: Instant,
-    /// The time of the last message, or of the first request after it.
+    /// The time of the last heartbeat or start of a batch, or of the first request after that.
     silent_since: Instant,
 }
 
@@ -171,17 +171,20 @@ impl Output {
             own += delta.len();
         }
         // Slow devices go first. They could otherwise fill the buffers just enough to harm others.
-        let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() >= SLOW_WRITE;
-        let shares = if is_slow { 1 } else { 2 };
-        if own > OWN_BYTES && queue.queued.total() > self.total_limit.saturating_mul(shares) {
+        if own > OWN_BYTES {
+            let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() >= SLOW_WRITE;
+            let shares = if is_slow { 1 } else { 2 };
             let limit = self.total_limit;
-            return Err(self.resources.exhausted("total_buffer_bytes", limit));
+            if queue.queued.total() > limit.saturating_mul(shares) {
+                return Err(self.resources.exhausted("total_buffer_bytes", limit));
+            }
         }
         SyncError::check_limit("queued output", queue.queued.own(), self.limit)
     }
 
     fn add(&self, queue: &mut Queue, channel: u64, message: &ToDevice) {
         let mut bytes = queue.queued.own();
+        let starts_batch = bytes == 0;
         if let ToDevice::Presence(entry) = message {
             let mut latest = Vec::new();
             encode(channel, message, &mut latest);
@@ -192,7 +195,9 @@ impl Output {
             bytes += encode(channel, message, &mut queue.batch.stream);
         }
         queue.queued.set(bytes);
-        queue.silent_since = Instant::now();
+        if starts_batch || matches!(message, ToDevice::Ping { .. }) {
+            queue.silent_since = Instant::now();
+        }
         match message {
             ToDevice::Opened { .. } => queue.batch.has_opened = true,
             ToDevice::Ping { .. } => queue.batch.has_heartbeat = true,
@@ -205,7 +210,9 @@ impl Output {
             queue.batch.is_last = true;
             self.closed.cancel();
         }
-        self.is_filled.notify_one();
+        if starts_batch {
+            self.is_filled.notify_one();
+        }
     }
 
     fn count(&self, error: &SyncError) {
