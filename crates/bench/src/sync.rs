@@ -5,6 +5,8 @@ mod servers;
 mod typing;
 
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time;
 
 pub use servers::run_node;
@@ -180,16 +182,31 @@ async fn store(editor: &mut impl Editor, text: &str) -> Fallible<()> {
 /// Returns one server's growth in resident memory per connection. Ten share each document.
 async fn idle<E: Editor>() -> Fallible<f64> {
     let servers = Servers::start(E::SYSTEM, NODES).await?;
-    let mut editors = vec![E::open(servers.url(0), "first").await?];
+    let _first = E::open(servers.url(0), "first").await?;
     let before = servers.resident_bytes();
+    let (end, ended) = watch::channel(());
+    let mut editors = JoinSet::new();
     for index in 0..IDLE_CONNECTIONS {
-        editors.push(E::open(servers.url(0), &format!("note {}", index / 10)).await?);
+        let editor = E::open(servers.url(0), &format!("note {}", index / 10)).await?;
+        editors.spawn_local(stay_idle(editor, ended.clone()));
     }
     time::sleep(Duration::from_secs(11)).await;
     let growth = servers.resident_bytes().saturating_sub(before);
-    // This fails if the server has dropped a connection.
-    for editor in &mut editors {
-        store(editor, "x").await?;
+    drop(end);
+    while let Some(stored) = editors.join_next().await {
+        stored??;
     }
     Ok(growth as f64 / IDLE_CONNECTIONS as f64)
+}
+
+/// Replies to heartbeats until the end. Then stores an edit, which fails if the server has dropped
+/// the connection.
+async fn stay_idle(mut editor: impl Editor, mut ended: watch::Receiver<()>) -> Fallible<()> {
+    loop {
+        tokio::select! {
+            received = editor.receive() => received?,
+            _ = ended.changed() => break,
+        }
+    }
+    store(&mut editor, "x").await
 }
