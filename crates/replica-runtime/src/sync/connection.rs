@@ -7,7 +7,7 @@ use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
     CONNECTION, MAX_FRAME_BYTES, PROTOCOL_2, ToDevice, encode,
 };
-use futures_util::stream::{FuturesUnordered, SplitSink};
+use futures_util::stream::SplitSink;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::sync::Arc;
 use tokio::time;
@@ -45,27 +45,15 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
     let session = Session::new(&server, Arc::clone(&output), upgrade);
     tokio::select! {
         Err(error) = read(frames, &session) => close(&output, error),
-        Some(error) = run_timers(&session) => close(&output, error),
+        error = session.send_heartbeats() => close(&output, error),
+        Some(error) = session.make_way() => close(&output, error),
+        never = session.reauthorise() => match never {},
         never = output.reassure() => match never {},
         () = output.closed.cancelled() => {}
     }
     drop(session);
     // A device that reads nothing does not learn the reason.
     let _ended = time::timeout(server.limits.heartbeat, writer).await;
-}
-
-/// Does the periodic work of a connection, until that finds a reason to end it.
-async fn run_timers(session: &Session<'_>) -> Option<SyncError> {
-    // The set has its own waker, so a frame from the device does not poll the timers.
-    let mut timers = FuturesUnordered::new();
-    timers.push(async {
-        tokio::select! {
-            error = session.send_heartbeats() => error,
-            Some(error) = session.make_way() => error,
-            never = session.reauthorise() => match never {},
-        }
-    });
-    timers.next().await
 }
 
 impl Writer {

@@ -58,7 +58,7 @@ struct Queue {
     /// The size of the batch that is being written.
     taken: Share,
     taken_at: Instant,
-    /// The time of the last heartbeat or start of a batch, or of the first request after that.
+    /// The time of the last message, or of the first request after it.
     silent_since: Instant,
 }
 
@@ -171,20 +171,17 @@ impl Output {
             own += delta.len();
         }
         // Slow devices go first. They could otherwise fill the buffers just enough to harm others.
-        if own > OWN_BYTES {
-            let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() >= SLOW_WRITE;
-            let shares = if is_slow { 1 } else { 2 };
+        let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() >= SLOW_WRITE;
+        let shares = if is_slow { 1 } else { 2 };
+        if own > OWN_BYTES && queue.queued.total() > self.total_limit.saturating_mul(shares) {
             let limit = self.total_limit;
-            if queue.queued.total() > limit.saturating_mul(shares) {
-                return Err(self.resources.exhausted("total_buffer_bytes", limit));
-            }
+            return Err(self.resources.exhausted("total_buffer_bytes", limit));
         }
         SyncError::check_limit("queued output", queue.queued.own(), self.limit)
     }
 
     fn add(&self, queue: &mut Queue, channel: u64, message: &ToDevice) {
         let mut bytes = queue.queued.own();
-        let starts_batch = bytes == 0;
         if let ToDevice::Presence(entry) = message {
             let mut latest = Vec::new();
             encode(channel, message, &mut latest);
@@ -195,9 +192,7 @@ impl Output {
             bytes += encode(channel, message, &mut queue.batch.stream);
         }
         queue.queued.set(bytes);
-        if starts_batch || matches!(message, ToDevice::Ping { .. }) {
-            queue.silent_since = Instant::now();
-        }
+        queue.silent_since = Instant::now();
         match message {
             ToDevice::Opened { .. } => queue.batch.has_opened = true,
             ToDevice::Ping { .. } => queue.batch.has_heartbeat = true,
@@ -210,9 +205,7 @@ impl Output {
             queue.batch.is_last = true;
             self.closed.cancel();
         }
-        if starts_batch {
-            self.is_filled.notify_one();
-        }
+        self.is_filled.notify_one();
     }
 
     fn count(&self, error: &SyncError) {

@@ -133,8 +133,7 @@ impl Task {
         let Some(engine) = self.engine.upgrade() else {
             return false;
         };
-        // Reading this clock is a system call, and members pay only for replies.
-        let started = matches!(event, Event::Replied(_)).then(Stopwatch::start);
+        let started = Stopwatch::start();
         let has_chunks = matches!(&event, Event::Replied(Ok(it)) if !it.chunks.is_empty());
         self.handle(state, event);
         let mut payers = Vec::new();
@@ -165,9 +164,7 @@ impl Task {
                 ),
             }
         }
-        if let Some(started) = started
-            && !payers.is_empty()
-        {
+        if !payers.is_empty() {
             let share = started.elapsed() / payers.len() as u32;
             for member in payers {
                 state.charge(member, share);
