@@ -32,6 +32,7 @@ mod changes;
 mod check;
 mod create;
 mod database;
+mod dense;
 mod engine;
 mod entry;
 mod error;

@@ -16,6 +16,9 @@ const CHECKSUM_BYTES: usize = 8;
 /// A redb table.
 pub(super) type Entries<'n> = TableDefinition<'n, &'static [u8], &'static [u8]>;
 
+/// A table that is open for writing.
+pub(super) type OpenTable<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
+
 /// The name suffix of the companion table that holds the remainders of [large
 /// values](super::long_values).
 const RESTS: &str = "/rests";

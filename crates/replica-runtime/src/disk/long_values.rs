@@ -8,7 +8,9 @@
 
 use redb::{ReadTransaction, TableError, WriteTransaction};
 
-use super::entry::{Piece, TableName};
+use super::changes::Change;
+use super::dense;
+use super::entry::{OpenTable, Piece, TableName};
 use super::error::ReadError;
 use super::record::{LAYOUT, note_layout};
 
@@ -18,8 +20,6 @@ const LEAST_PAGE_BYTES: usize = 16 << 10;
 /// The maximum overhead of a page beyond key and value: redb's header and lengths, and the
 /// checksum.
 const FRAME_BYTES: usize = 32;
-
-type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 
 /// Returns the length of a value's head, if splitting the value saves space.
 fn head_bytes(key: usize, value: usize) -> Option<usize> {
@@ -33,7 +33,7 @@ fn head_bytes(key: usize, value: usize) -> Option<usize> {
 pub(super) struct TableWriter<'t> {
     transaction: &'t WriteTransaction,
     name: &'t TableName,
-    table: Table<'t>,
+    table: OpenTable<'t>,
     buffer: Vec<u8>,
 }
 
@@ -52,6 +52,13 @@ impl<'t> TableWriter<'t> {
             table,
             buffer: Vec::new(),
         })
+    }
+
+    /// Applies changes that are in key order.
+    pub(super) fn put_sorted(&mut self, changes: &[Change<'_>]) -> Result<(), redb::Error> {
+        let done = dense::rewrite(&mut self.table, self.name, changes)?;
+        let mut rest = changes[done..].iter();
+        rest.try_for_each(|&(key, value)| self.put(key, value))
     }
 
     /// Sets the value of a key, or removes the key if `value` is `None`.

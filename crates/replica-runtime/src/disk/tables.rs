@@ -13,6 +13,9 @@ use super::journal::JOURNAL_TABLE;
 use super::long_values::{TableWriter, with_rest};
 use super::record::RECORD_TABLE;
 
+/// The most rows in a range that is [rewritten](super::dense) at once.
+const BATCH_ROWS: usize = 1 << 10;
+
 /// A point-in-time view of a store.
 pub(super) struct View {
     pub(super) transaction: ReadTransaction,
@@ -115,7 +118,13 @@ pub(super) fn put_rows<'c>(
 ) -> Result<(), redb::Error> {
     let name = name_of(place);
     let mut table = TableWriter::open(transaction, &name)?;
-    rows.try_for_each(|(key, value)| table.put(key, value))
+    loop {
+        let batch: Vec<_> = rows.by_ref().take(BATCH_ROWS).collect();
+        table.put_sorted(&batch)?;
+        if batch.len() < BATCH_ROWS {
+            return Ok(());
+        }
+    }
 }
 
 /// Removes all entries of all partitions.
