@@ -117,6 +117,11 @@ impl Database {
         failure(operation, &self.path, cause)
     }
 
+    /// Returns the size of the file, or 0 if it cannot be determined.
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.medium.len().unwrap_or(0)
+    }
+
     /// Waits until no other thread changes the database.
     pub(super) fn writer(&self) -> Writer<'_> {
         Writer {

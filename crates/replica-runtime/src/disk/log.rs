@@ -14,6 +14,8 @@
 
 mod location;
 mod ring;
+#[cfg(test)]
+mod tests;
 
 use replica::StorageError;
 use std::io;
@@ -23,7 +25,7 @@ use std::thread::{self, JoinHandle};
 use super::changes::Changes;
 use super::database::{Database, Durability, Writer};
 use super::error::ReadError;
-use super::options::{StoreOptions, SyncPolicy};
+use super::options::{StoreOptions, StoreSettings, SyncPolicy};
 use super::record::{put_log, separates_slots};
 use super::reserve::Reserve;
 use super::state::{LogState, MAX_CAPACITY, MIN_CAPACITY};
@@ -31,9 +33,20 @@ use crate::system::lock;
 pub(super) use location::{Location, log_path};
 use ring::{Appender, RECORD_HEADER_BYTES, Ring};
 
+/// A smaller log was chosen to save memory or disk space, and keeps its size.
+const MIN_GROWING_CAPACITY: u64 = if cfg!(test) {
+    MIN_CAPACITY
+} else {
+    StoreSettings::DEFAULT.waiting_bytes as u64
+};
+
+/// The log doubles when the database is more than this many times as large.
+const MAX_DATABASE_RATIO: u64 = 16;
+
 /// The log of a running store.
 pub(super) struct Log {
     database: Arc<Database>,
+    reserve: Arc<Reserve>,
     ring: Arc<Ring>,
     /// The state of the log when this run began.
     initial: LogState,
@@ -75,6 +88,14 @@ struct Positions {
 }
 
 impl LogState {
+    /// Returns whether the capacity can double at the end of a checkpoint, while appends continue.
+    ///
+    /// A position in an even lap has the same offset under both sizes, and appends stay within half
+    /// of a lap from `applied`.
+    const fn can_double(self) -> bool {
+        self.applied % (2 * self.capacity) <= self.capacity / 2
+    }
+
     /// Durably records that a checkpoint is about to write the changes up to `end` to the tables.
     pub(super) fn begin_checkpoint(
         mut self,
@@ -99,9 +120,13 @@ impl Log {
             return Ok(None);
         };
         let separates = database.checked(|| separates_slots(&database.writer().begin_read()?));
+        let mut capacity = (options.waiting_bytes as u64).clamp(MIN_CAPACITY, MAX_CAPACITY);
+        while should_grow(capacity, database, reserve) {
+            capacity *= 2;
+        }
         let empty = LogState {
             id: getrandom::u64().map_err(io::Error::other)?,
-            capacity: (options.waiting_bytes as u64).clamp(MIN_CAPACITY, MAX_CAPACITY),
+            capacity,
             applied: 0,
             applying: Some(0),
             has_separate_slots: separates.map_err(io::Error::other)?,
@@ -112,6 +137,7 @@ impl Log {
         let appender = Appender::open(&ring, Arc::clone(reserve), applied..end, may_have_gaps)?;
         Ok(Some(Self {
             database: Arc::clone(database),
+            reserve: Arc::clone(reserve),
             ring,
             initial,
             syncs: options.policy != SyncPolicy::None,
@@ -133,13 +159,14 @@ impl Log {
         LogState {
             applied: positions.applied,
             applying: positions.applying,
+            capacity: self.ring.capacity(),
             ..self.initial
         }
     }
 
     /// Returns whether [`append`](Self::append) takes changes of this size.
-    pub(super) const fn fits(&self, bytes: usize) -> bool {
-        (bytes + RECORD_HEADER_BYTES) as u64 <= self.quarter()
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        (bytes + RECORD_HEADER_BYTES) as u64 <= self.ring.capacity() / 4
     }
 
     /// Appends encoded changes. Waits while the log is too far ahead of the checkpoints.
@@ -152,8 +179,8 @@ impl Log {
         let end = appender.end + (changes.len() + RECORD_HEADER_BYTES) as u64;
         let mut positions = lock(&self.positions);
         while positions.failure.is_none()
-            && (end - positions.credited > 2 * self.quarter()
-                || end - positions.applied > self.initial.capacity)
+            && (end - positions.credited > self.ring.capacity() / 2
+                || end - positions.applied > self.ring.capacity())
         {
             self.start_checkpoints(&mut positions)?;
             let woken = self.progressed.wait(positions);
@@ -165,7 +192,10 @@ impl Log {
         appended.map_err(|error| self.database.failure("writing to the log", error))?;
         let mut positions = lock(&self.positions);
         positions.end = end;
-        self.start_checkpoints(&mut positions)
+        if self.is_due(&positions) {
+            self.start_checkpoints(&mut positions)?;
+        }
+        Ok(())
     }
 
     pub(super) fn sync(&self) -> Result<(), StorageError> {
@@ -197,14 +227,11 @@ impl Log {
         let _ended = thread.map(JoinHandle::join);
     }
 
-    /// A checkpoint starts at this size, which also limits a record. A writer that waits has therefore
-    /// made a checkpoint due.
-    const fn quarter(&self) -> u64 {
-        self.initial.capacity / 4
-    }
-
-    const fn is_due(&self, positions: &Positions) -> bool {
-        positions.failure.is_none() && positions.end - positions.applied >= self.quarter()
+    /// A late start lets more changes share a page. An eighth of the log remains for the appends
+    /// that arrive before the checkpoint's first step.
+    fn is_due(&self, positions: &Positions) -> bool {
+        let unapplied = positions.end - positions.applied;
+        positions.failure.is_none() && unapplied >= self.ring.capacity() / 8 * 3
     }
 
     fn unapplied_positions(&self) -> std::ops::Range<u64> {
@@ -212,9 +239,9 @@ impl Log {
         positions.applied..positions.end
     }
 
-    /// Starts the background thread if a checkpoint is due and none is running.
+    /// Starts the background thread unless it is running.
     fn start_checkpoints(self: &Arc<Self>, positions: &mut Positions) -> Result<(), StorageError> {
-        if !positions.is_checkpointing && self.is_due(positions) {
+        if !positions.is_checkpointing {
             let (log, thread) = (Arc::clone(self), thread::Builder::new());
             let thread = thread
                 .name("store".into())
@@ -231,6 +258,8 @@ impl Log {
             let mut positions = lock(&self.positions);
             if !self.is_due(&positions) {
                 positions.is_checkpointing = false;
+                // A large record may need another checkpoint before one is due.
+                self.progressed.notify_all();
                 return;
             }
         }
@@ -256,15 +285,31 @@ impl Log {
             self.progressed.notify_all();
         })?;
         let applied = positions.end;
-        let state = LogState {
+        let mut state = LogState {
             applied,
             ..self.state()
         };
-        writer.transact(Durability::Synced, |it| put_log(it, state))?;
+        let mut durability = Durability::Synced;
+        if state.can_double() && should_grow(state.capacity, &self.database, &self.reserve) {
+            state.capacity *= 2;
+            durability = Durability::Confirmed;
+        }
+        writer.transact(durability, |it| put_log(it, state))?;
         let mut positions = lock(&self.positions);
-        (positions.applied, positions.credited) = (applied, applied);
+        self.ring.set_capacity(state.capacity);
+        positions.applied = applied;
+        positions.credited = applied;
         Ok(())
     }
+}
+
+/// Returns whether a log should grow with its database. A checkpoint may rewrite every page, so its
+/// work per logged byte is bounded only if the two sizes keep their ratio.
+fn should_grow(capacity: u64, database: &Database, reserve: &Reserve) -> bool {
+    // A checkpoint of the doubled log writes up to `capacity` bytes.
+    (MIN_GROWING_CAPACITY..=MAX_CAPACITY / 2).contains(&capacity)
+        && capacity * MAX_DATABASE_RATIO < database.file_bytes()
+        && reserve.covers(capacity)
 }
 
 /// Indexes the changes that were read from a log or a journal.

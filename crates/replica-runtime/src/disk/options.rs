@@ -56,8 +56,9 @@ pub struct StoreOptions {
     /// The size of the file cache in bytes, in addition to the operating system's page cache.
     pub cache_bytes: usize,
     /// The size of the [write-ahead log](super::Store::start_log) in bytes, between 64 KiB and 8
-    /// GiB. A checkpoint, which applies logged commits to the tables, reads a quarter to a half of
-    /// the log into memory.
+    /// GiB. A log of 64 MiB or more grows with the store, up to half of `reserve_bytes`. A
+    /// checkpoint, which applies logged commits to the tables, reads about half of the log into
+    /// memory.
     ///
     /// Under [`SyncPolicy::Interval`], this size also limits the bytes of commits that are buffered
     /// in memory until the next sync. Above the limit, a new commit waits until all buffered
@@ -94,8 +95,8 @@ pub struct StoreSettings {
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes.
     pub cache_bytes: usize,
-    /// The size of the write-ahead log in bytes. It also limits the bytes of commits that are
-    /// buffered in memory until the next sync.
+    /// The initial size of the write-ahead log in bytes. It also limits the bytes of commits that
+    /// are buffered in memory until the next sync.
     pub waiting_bytes: usize,
     /// The free disk space in bytes below which the node rejects writes.
     pub reserve_bytes: u64,

@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use super::create::create_file;
+use super::create::{create_file, directory};
 use crate::system::lock;
 
 /// The reserve is the required free space divided by this number. A large commit fits into it.
@@ -64,6 +64,13 @@ impl Reserve {
             full_bytes: reserve_bytes / PART,
             held: Mutex::new(Held { file, bytes }),
         }
+    }
+
+    /// Returns whether a full reserve holds `bytes`, and the disk is far from needing it.
+    pub(super) fn covers(&self, bytes: u64) -> bool {
+        let path = self.path.as_deref();
+        let free = path.and_then(|it| fs4::available_space(directory(it)).ok());
+        bytes <= self.full_bytes && free.is_some_and(|free| free / 2 >= self.full_bytes * PART)
     }
 
     /// Returns the number of preallocated bytes.

@@ -264,8 +264,9 @@ settings! {
         /// Size of the storage engine's page cache. Requests are served from memory, so only checkpoints and snapshots use it.
         cache_bytes: usize = Integer(MIB, 1 << 50, "bytes"), Preset("4194304");
         #[doc = " Size of the write-ahead log, up to 8 GiB. A larger log needs fewer checkpoints, \
-            but each takes more memory, and a restart after a crash takes longer. Under \
-            storage.sync = \"interval\", it also limits the writes that wait in memory."]
+            but each takes more memory, and a restart after a crash takes longer. A log of \
+            64 MiB or more grows with the store, up to half of storage.reserve_bytes. Under \
+            storage.sync = \"interval\", this setting also limits the writes that wait in memory."]
         waiting_bytes: usize = Integer(MIB, 1 << 50, "bytes"), Preset("67108864");
     }
 

@@ -20,6 +20,7 @@ use redb::StorageBackend;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use twox_hash::XxHash3_64;
 
 use crate::disk::error::{ReadError, is_unreadable};
@@ -44,7 +45,7 @@ static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 pub(super) struct Ring {
     medium: Arc<dyn StorageBackend>,
     id: u64,
-    capacity: u64,
+    capacity: AtomicU64,
     slot_offsets: [u64; 2],
     /// Where the records start in the file.
     offset: u64,
@@ -70,10 +71,19 @@ impl Ring {
         Self {
             medium,
             id,
-            capacity,
+            capacity: AtomicU64::new(capacity),
             slot_offsets,
             offset,
         }
+    }
+
+    pub(super) fn capacity(&self) -> u64 {
+        self.capacity.load(Ordering::SeqCst)
+    }
+
+    /// Changes the size. Each needed record must have the same offset under both sizes.
+    pub(super) fn set_capacity(&self, capacity: u64) {
+        self.capacity.store(capacity, Ordering::SeqCst);
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
@@ -84,7 +94,7 @@ impl Ring {
     pub(super) fn read(&self, positions: Range<u64>) -> Result<Vec<u8>, ReadError> {
         let damaged = || ReadError::Damaged("a record of the log is invalid".into());
         let length = positions.end.checked_sub(positions.start);
-        let length = length.filter(|length| *length <= self.capacity);
+        let length = length.filter(|length| *length <= self.capacity());
         let mut bytes = self.read_bytes(positions.start, length.ok_or_else(damaged)?)?;
         let (mut at, mut kept) = (0, 0);
         while at < bytes.len() {
@@ -151,7 +161,7 @@ impl Ring {
         let fits = |length: u64| {
             let is_in_file =
                 |(offset, part): (u64, Range<usize>)| offset + part.len() as u64 <= file_bytes;
-            length <= self.capacity && self.pieces(position, length as usize).all(is_in_file)
+            length <= self.capacity() && self.pieces(position, length as usize).all(is_in_file)
         };
         if !fits(4) {
             return Ok(None);
@@ -187,8 +197,9 @@ impl Ring {
     /// Splits `length` bytes at `position` into pieces that are contiguous in the file. Returns each
     /// piece's offset in the file and its range within the bytes.
     fn pieces(&self, position: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
-        let start = position % self.capacity;
-        let first = (length as u64).min(self.capacity - start) as usize;
+        let capacity = self.capacity();
+        let start = position % capacity;
+        let first = (length as u64).min(capacity - start) as usize;
         let pieces = [
             (self.offset + start, 0..first),
             (self.offset, first..length),
@@ -228,7 +239,7 @@ impl Appender {
         kept: Range<u64>,
         may_have_gaps: bool,
     ) -> io::Result<Self> {
-        let file_bytes = ring.medium.len()?.min(ring.offset + ring.capacity);
+        let file_bytes = ring.medium.len()?.min(ring.offset + ring.capacity());
         ring.medium.set_len(file_bytes)?;
         let mut appender = Self {
             ring: Arc::clone(ring),
@@ -238,7 +249,7 @@ impl Appender {
             next_slot: 0,
         };
         if may_have_gaps {
-            let free = ring.capacity.saturating_sub(kept.end - kept.start);
+            let free = ring.capacity().saturating_sub(kept.end - kept.start);
             for (offset, part) in ring.pieces(kept.end, free as usize) {
                 appender.erase(offset..file_bytes.min(offset + part.len() as u64))?;
             }
@@ -280,7 +291,7 @@ impl Appender {
         let end = offset + bytes.len() as u64;
         if end > self.file_bytes {
             let grown = end.next_multiple_of(GROWTH_BYTES);
-            let grown = grown.min(self.ring.offset + self.ring.capacity);
+            let grown = grown.min(self.ring.offset + self.ring.capacity());
             self.reserve
                 .make_room(0, || self.ring.medium.set_len(grown))?;
             self.erase(end..grown)?;
