@@ -28,6 +28,7 @@ use crate::undo::History;
 /// | revert this user's edits | [`undo`](Self::undo), [`redo`](Self::redo) |
 /// | follow it in a user interface | [`patches`](Self::patches) |
 /// | store it | [`save`](Self::save), or [`autosave`](Self::autosave) after each change |
+/// | compare and restore saved versions | [`patches_to`](Self::patches_to), [`restore_version`](Self::restore_version) |
 /// | sync through files | [`merge`](Self::merge) |
 /// | sync over a network | [`sync_message`](Self::sync_message), [`receive`](Self::receive) |
 ///
@@ -261,6 +262,47 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     ) -> Result<R, E> {
         let (history, document) = self.parts();
         history.try_change(document, change)
+    }
+
+    /// Restores the contents of `version`, the bytes of an earlier [`save`](Self::save) on any
+    /// device, as one undo step.
+    ///
+    /// A restore is an ordinary change. It reverts the changes of all users that this copy has, and
+    /// merges with those that arrive later. Characters and items keep their IDs, so cursors resolve
+    /// again, and content that two devices restore appears once. If `version` has changes that this
+    /// copy lacks, they are merged first. A [`Merged`](crate::Merged) field returns only if it was
+    /// removed. The [limits of undo](crate::undo#limits) apply.
+    ///
+    /// ```
+    /// use crdt::{Doc, Text};
+    ///
+    /// let mut note = Doc::<Text>::new()?;
+    /// note.change(|text| text.push_str("hello"));
+    /// let version = note.save()?;
+    /// note.change(|text| text.set("bye"));
+    /// assert!(!Doc::open(&version)?.patches_to(&note)?.is_empty());
+    /// note.restore_version(&version)?;
+    /// assert_eq!(note.to_string(), "hello");
+    /// note.undo();
+    /// assert_eq!(note.to_string(), "bye");
+    /// # Ok::<(), crdt::document::DocumentError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of [`merge`](Self::merge). The document is then unchanged.
+    #[doc(alias("revert", "checkout", "snapshot"))]
+    pub fn restore_version(&mut self, version: &[u8]) -> Result<(), DocumentError> {
+        let (history, document) = self.parts();
+        history.restore_version(document, version)
+    }
+
+    /// Returns the patches that turn this view into that of `other`, an earlier or later copy.
+    ///
+    /// # Errors
+    /// The errors of [`Document::patches_to`].
+    #[doc(alias("diff", "compare"))]
+    pub fn patches_to(&self, other: &Self) -> Result<Vec<Patch>, DocumentError> {
+        self.document.patches_to(&other.document, Unit::Char)
     }
 
     /// Reverts this user's last step that still has a visible effect. Returns `false` if there is

@@ -115,6 +115,8 @@ mod sketch;
 mod sync;
 #[cfg(feature = "json")]
 mod template;
+#[cfg(feature = "json")]
+pub(crate) mod versions;
 
 #[cfg(feature = "postcard")]
 pub use self::{error::DocumentError, format::MAX_DOCUMENT_BYTES, handle::Document};

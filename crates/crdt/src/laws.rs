@@ -83,6 +83,8 @@ mod small_scope;
 mod strategies;
 mod subject;
 mod tracker;
+#[cfg(feature = "json")]
+mod versions;
 mod violation;
 
 pub use crate::traits::{Choices, Generate, Sample, SampleEdit};
@@ -101,6 +103,8 @@ pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::driver::{check_and_shrink, check_script, reached_states};
 pub use subject::{Choice, Subject};
+#[cfg(feature = "json")]
+pub use versions::{check_versions, check_versions_script};
 pub use violation::LawViolation;
 pub(crate) use violation::check_equal;
 use violation::{Inputs, check_below, check_specified, violated};

@@ -173,6 +173,10 @@ impl<T: Merge> DotStore for Merged<T> {
         unknown
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        Self::from_store(self.store.reissued(offset))
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         self.store.conflict(&other.store)
     }

@@ -39,6 +39,11 @@ impl Dot {
     pub const fn new(replica: ReplicaId, counter: u64) -> Self {
         Self { replica, counter }
     }
+
+    /// Returns the dot that [`DotStore::reissued`](super::DotStore::reissued) gives to this event.
+    pub(crate) const fn reissued(self, offset: u64) -> Self {
+        Self::new(ReplicaId(self.replica.0.wrapping_add(offset)), self.counter)
+    }
 }
 
 impl fmt::Display for ReplicaId {

@@ -252,6 +252,12 @@ impl<V: Clone + Ord + Debug + Hash> DotStore for DotFun<V> {
         }
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        self.iter()
+            .map(|(dot, value)| (dot.reissued(offset), value.clone()))
+            .collect()
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         let differs = |(dot, value): &(Dot, &V)| other.value(*dot).is_some_and(|v| v != *value);
         self.iter().find(differs).map(|(dot, _)| dot)

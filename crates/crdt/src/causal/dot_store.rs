@@ -87,6 +87,18 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     #[must_use = "this returns a new store and does not modify the original"]
     fn unknown_to(&self, known: &impl Knows) -> Self;
 
+    /// Returns the same events under other dots: `offset` is added to each replica ID, with
+    /// wrapping. Counters and payloads stay.
+    ///
+    /// An older app undoes the removal of a field with `#[crdt(added)]` in this way. Implement it
+    /// if your own store is a part of such a field. The default returns an empty store, and the
+    /// undo is then refused.
+    #[must_use = "this returns a new store and does not modify the original"]
+    fn reissued(&self, offset: u64) -> Self {
+        let _ = offset;
+        Self::default()
+    }
+
     /// Returns the dots of the events in `other` that lose to an event in this store under the
     /// type's own conflict resolution, such as last-writer-wins.
     ///

@@ -52,6 +52,7 @@ pub struct Events {
     pub(crate) format: crate::codec::Format,
     /// The replica's context with the claimed dots, if this change may [claim](Self::claim) dots.
     pub(crate) known: Option<Box<CausalContext>>,
+    has_claims: bool,
 }
 
 /// A range of dots that a change generated or made obsolete.
@@ -72,6 +73,7 @@ impl Events {
             touched: SmallVec::new(),
             needs_delta: true,
             known: None,
+            has_claims: false,
             #[cfg(feature = "postcard")]
             format: crate::codec::Format::default(),
         }
@@ -205,8 +207,21 @@ impl Events {
         }
         let range = dot.into();
         known.insert_range(range);
+        self.has_claims = true;
         self.touched.push(Touched { range, is_live });
         Some(true)
+    }
+
+    /// Takes derived dots that the replica has not seen, for events that the caller stores.
+    #[cfg(feature = "json")]
+    pub(crate) fn claim_unused(&mut self, dots: &CausalContext) {
+        if let Some(known) = &mut self.known {
+            known.join(dots);
+        }
+        self.has_claims = true;
+        let is_live = true;
+        self.touched
+            .extend(dots.ranges().map(|range| Touched { range, is_live }));
     }
 
     /// Returns the events for a trial run of the rest of this change on another store.
@@ -279,8 +294,8 @@ impl Events {
             delta.extend(self.touched.iter().map(|touched| touched.range));
         }
         whole.insert_range(self.minted());
-        if let Some(known) = &self.known {
-            whole.join(known);
+        if self.has_claims {
+            whole.extend(self.touched.iter().map(|touched| touched.range));
         }
     }
 }

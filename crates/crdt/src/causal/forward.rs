@@ -100,6 +100,10 @@ macro_rules! __forward_store {
         fn unknown_to(&self, known: &impl $crate::causal::Knows) -> Self {
             Self { $field: self.$field.unknown_to(known) }
         }
+
+        fn reissued(&self, offset: u64) -> Self {
+            Self { $field: self.$field.reissued(offset) }
+        }
     };
     (cell to $field:tt) => {
         const PROVES_ITSELF: bool = false;

@@ -59,3 +59,13 @@ pub fn find_violation(store: &impl Crdt) -> Option<(&'static str, String)> {
         Some((law, format!("{place}\n{states}")))
     })
 }
+
+/// Returns the dots of all fields that [`inspect`] finds.
+pub(crate) fn found_dots(
+    store: &impl Crdt,
+    dots: &CausalContext,
+    inspection: Inspection,
+) -> CausalContext {
+    let fields = inspect(store, dots, inspection);
+    fields.iter().flat_map(|it| it.dots.ranges()).collect()
+}

@@ -86,6 +86,10 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
         (self.0.unknown_to(known), self.1.unknown_to(known))
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        (self.0.reissued(offset), self.1.reissued(offset))
+    }
+
     fn losers_in(&self, other: &Self) -> CausalContext {
         self.0
             .losers_in(&other.0)

@@ -88,6 +88,13 @@ impl DotStore for RemoveWins {
         }
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        Self {
+            adds: self.adds.reissued(offset),
+            removes: self.removes.reissued(offset),
+        }
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         let mut adds = self.adds.dots();
         let mut removes = self.removes.dots();

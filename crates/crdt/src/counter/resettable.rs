@@ -235,6 +235,15 @@ impl DotStore for ResettableCounter {
         Self { runs }
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        let mut runs = Runs::default();
+        for mut run in self.runs.iter() {
+            run.replica = run.first().reissued(offset).replica;
+            runs.insert(run);
+        }
+        Self { runs }
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         let mut both = overlaps(&self.list(), &other.list()).into_iter();
         let (range, ..) = both.find(|(_, a, b)| a != b)?;

@@ -105,6 +105,10 @@ macro_rules! __impl_store {
                     __store::unknown_to(self, known)
                 }
 
+                fn reissued(&self, offset: u64) -> Self {
+                    __store::reissued(self, offset)
+                }
+
                 fn losers_in(&self, other: &Self) -> __causal::CausalContext {
                     __store::losers_in(self, other)
                 }
@@ -419,6 +423,13 @@ macro_rules! __impl_view {
                             &$field, [_old, self], _dots, $crate::undo::Undo::inverse,
                         )
                     ),*])
+                }
+
+                fn restore_into(&self, _edit: &mut $crate::causal::Edit<'_, Self>) {
+                    $(<$Field as $crate::undo::Undo>::restore_into(
+                        ($field.get)(self),
+                        &mut $crate::derived::project(_edit, $field.get_mut),
+                    );)*
                 }
 
                 fn inverse_of_creation(

@@ -131,6 +131,12 @@ pub fn unknown_to<S: Struct, K: Knows>(this: &S, known: &K) -> S {
         |field: Crdt| *field.of_mut(unknown) = field.of(this).unknown_to(*known))
 }
 
+/// Reissues each field.
+pub fn reissued<S: Struct>(this: &S, offset: u64) -> S {
+    fold!(StructVisitor, [this: &'a S, offset: u64], reissued: S = default(),
+        |field: Crdt| *field.of_mut(reissued) = field.of(this).reissued(*offset))
+}
+
 /// Returns the dots of the events in `other` that lose in any field.
 pub fn losers_in<S: Struct>(this: &S, other: &S) -> CausalContext {
     fold!(StructVisitor, [this: &'a S, other: &'a S],

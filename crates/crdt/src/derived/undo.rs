@@ -1,7 +1,7 @@
 //! Reverts the changes to derived structs and enums.
 
 use super::{Enum, Field, project};
-use crate::causal::{CausalContext, DotStore, Edit};
+use crate::causal::{CausalContext, DotStore, Edit, remove_observed};
 use crate::document::OneOf;
 use crate::traits::undo::{Inverse, Undo};
 
@@ -29,5 +29,13 @@ impl<E: Enum<Fields: Undo> + 'static> Undo for OneOf<E> {
                 fields.apply(&mut project(edit, |it| &mut it.store.1));
             }
         })
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        let mut both = project(edit, |it| &mut it.store);
+        if both.0.get() != self.store.0.get() {
+            remove_observed(&mut both.second(), &CausalContext::default());
+        }
+        self.store.restore_into(&mut both);
     }
 }

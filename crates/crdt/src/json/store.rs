@@ -89,6 +89,11 @@ impl<S: DotStore> DotStore for Boxed<S> {
         unknown.unwrap_or_default()
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        self.get()
+            .map_or_else(Self::default, |store| Self::new(store.reissued(offset)))
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         self.get()?.conflict(other.get()?)
     }
@@ -143,6 +148,14 @@ impl<S: Undo> Undo for Boxed<S> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let inverse = inverse_of([old.get(), self.get()], dots);
         inverse.nested(|inverse, boxed| Self::edit(boxed, |it| inverse.apply(it)))
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        match self.get() {
+            Some(version) => Self::edit(edit, |it| version.restore_into(it)),
+            None if edit.is_bottom() => {}
+            None => Self::edit(edit, |it| Box::<S>::default().restore_into(it)),
+        }
     }
 }
 

@@ -3,13 +3,17 @@
 use super::Json;
 use super::assign::discard;
 use super::node::{Head, Node, NodeEdit, edit_array, edit_object, edit_text, register};
-use crate::causal::CausalContext;
+use crate::causal::{CausalContext, Edit};
 use crate::sequence::{List, Text};
-use crate::traits::undo::{Inverse, Undo, inverse_of};
+use crate::traits::undo::{Inverse, Undo, inverse_of, restore_field};
 
 impl Undo for Json {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         (self.root.inverse(&old.root, dots)).in_field(|json: &mut Self| &mut json.root)
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_field(&self.root, edit, |it| &mut it.root);
     }
 }
 
@@ -44,6 +48,11 @@ impl Undo for Node {
                 discard_tombstones(node, had);
             }
         })
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_field(&self.parts, edit, |it| &mut it.parts);
+        discard_tombstones(edit, [self.array().is_some(), self.text().is_some()]);
     }
 }
 

@@ -14,8 +14,8 @@ use super::run::{Checked, Driver, Run, Traits};
 use super::shrink::{attempt, shrinking};
 use super::{Choice, Choices, Event, Generate, Generated};
 use super::{History, LawViolation, Script, check_equal, check_script};
-use crate::causal::inspect::{Inspection, inspect};
-use crate::causal::{Causal, CausalContext, ObjectId, ReplicaId};
+use crate::causal::inspect::{Inspection, found_dots};
+use crate::causal::{Causal, ObjectId, ReplicaId};
 use crate::codec::Shape;
 use crate::document::{Document, Format, SavePoint};
 use crate::lattice::Lattice as _;
@@ -229,10 +229,7 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
     fn check_revisited(&mut self, history: &undo::History<T>) -> Checked {
         // The edits of `Merged` fields are not undone.
         let state = self.document.replica.state();
-        let mut merged = CausalContext::default();
-        for field in inspect(state.store(), state.context(), Inspection::Read) {
-            merged.join(&field.dots);
-        }
+        let merged = found_dots(state.store(), state.context(), Inspection::Read);
         let view = if merged.is_empty() {
             self.document.to_json()
         } else {

@@ -112,3 +112,14 @@ fn without_steps(script: &Script, removed: Range<usize>) -> Script {
     });
     Script::new(script.replicas, steps)
 }
+
+/// Runs `check` on the resolved steps of `script`, and shrinks a failure.
+#[cfg(feature = "json")]
+pub(super) fn shrinking_steps(script: &Script, check: fn(&Script) -> Checked) -> Checked {
+    shrinking(script, &|script| {
+        catching(&mut || check(&script.resolved())).map_err(|violation| super::LawViolation {
+            script: Some(script.clone()),
+            ..violation
+        })
+    })
+}

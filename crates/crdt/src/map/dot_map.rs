@@ -266,6 +266,13 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
         Self::from_ascending(unknown)
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        let entries = self
+            .iter()
+            .map(|(key, value)| (key.clone(), value.reissued(offset)));
+        Self::from_ascending(entries.filter(|(_, value)| !value.is_bottom()))
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         // A dot occurs once in each map, so the dots of an equal entry have no other location.
         let [mine, theirs] = [(self, other), (other, self)].map(|(map, other)| {

@@ -141,7 +141,7 @@ impl<K: Ord + Clone + Debug + Hash, T: Crdt> Edit<'_, RecordMap<K, T>> {
         }
     }
 
-    const fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
+    pub(super) const fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
         let (store, delta, events) = self.parts();
         Edit::nested(&mut store.entries, &mut delta.entries, events)
     }

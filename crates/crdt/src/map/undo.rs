@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
@@ -31,6 +32,15 @@ where
             .map(|(key, values)| inverse_of_entry(values, dots).in_entry(key))
             .collect()
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        for key in differing_keys(self, edit) {
+            match self.get(&key) {
+                Some(version) => edit.update(key, |value| version.restore_into(value)),
+                None => edit.remove(&key),
+            }
+        }
+    }
 }
 
 impl<K, T: Undo> Undo for RecordMap<K, T>
@@ -41,6 +51,10 @@ where
         let entries = touched_entries([&old.entries, &self.entries], dots);
         let inverses = entries.map(|(key, values)| inverse_of(values, dots).in_entry(key));
         Inverse::from_iter(inverses).in_field(|map: &mut Self| &mut map.entries)
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_records(&self.entries, &mut edit.entries());
     }
 }
 
@@ -85,6 +99,25 @@ impl<T: Undo> Undo for Optional<T> {
             edit.remove();
             restoration.apply(edit);
         })
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        let is_replaced = edit.generation() != self.generation();
+        if is_replaced {
+            edit.remove();
+        }
+        if let Some((generation, version)) = self.current() {
+            edit.generations().update(generation, |entry| {
+                if is_replaced {
+                    entry.first().replace(true);
+                }
+                version.restore_into(&mut entry.second());
+            });
+        }
+        let last = self.last_generation();
+        if edit.last_generation() < last {
+            edit.generations().update(last, |it| it.first().add(false));
+        }
     }
 }
 
@@ -167,4 +200,23 @@ pub(crate) fn inverse_of_entry<T: Undo>(
             }
         }),
     }
+}
+
+/// Restores a map whose values stay after their removal, as tombstones.
+pub(crate) fn restore_records<K: Clone + Ord + Debug + Hash, T: Undo>(
+    version: &DotMap<K, T>,
+    edit: &mut Edit<'_, DotMap<K, T>>,
+) {
+    let empty = Box::default();
+    for key in differing_keys(version, edit) {
+        let version = version.get(&key).unwrap_or(&empty);
+        edit.update(key, |value| version.restore_into(value));
+    }
+}
+
+pub(crate) fn differing_keys<K: Clone + Ord, T: Eq>(a: &DotMap<K, T>, b: &DotMap<K, T>) -> Vec<K> {
+    let keys = a.keys().chain(b.keys().filter(|key| !a.contains_key(key)));
+    keys.filter(|key| a.get(key) != b.get(key))
+        .cloned()
+        .collect()
 }

@@ -21,6 +21,16 @@ impl<T: Merge + 'static> Undo for Merged<T> {
     fn inverse_of_creation(&self, old: &Self, _: &CausalContext) -> Inverse<Self> {
         self.reversal(old, true)
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        if edit.stored().is_empty() {
+            edit.reversal(self, false).apply(edit);
+        }
+        // A marker can be all that keeps the enclosing entry present.
+        if let Some(actor) = self.store.1.values().next().filter(|_| edit.is_bottom()) {
+            edit.markers().add(*actor);
+        }
+    }
 }
 
 impl<T: Merge + 'static> Merged<T> {

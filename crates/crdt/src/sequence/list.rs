@@ -236,6 +236,10 @@ impl<T: Crdt> DotStore for List<T> {
         Self::new(self.store.unknown_to(known)).with_removal_winning(self.removal_wins)
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        Self::new(self.store.reissued(offset)).with_removal_winning(self.removal_wins)
+    }
+
     fn losers_in(&self, other: &Self) -> CausalContext {
         self.store.losers_in(&other.store)
     }

@@ -177,6 +177,10 @@ impl DotStore for RichText {
         Self::new(self.parts.unknown_to(known))
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        Self::new(self.parts.reissued(offset))
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         self.parts.conflict(&other.parts)
     }

@@ -100,10 +100,6 @@ pub(super) enum Content {
     Item(Dot),
     /// A node, and the list item to which an undo gives it again. The run has one event. It
     /// declares the node as a tombstone does, and the index of the list shows the node.
-    #[cfg_attr(
-        not(feature = "serde"),
-        expect(dead_code, reason = "only undo and decoding make it")
-    )]
     Reused(Box<(Dot, Dot)>),
     /// Tombstones for the nodes from this one on, in ascending order.
     Deleted(Dot),
@@ -290,6 +286,21 @@ impl Run {
         let head = self.head().slice((from, to));
         let anchor = self.anchor.along(self.node(), head.node);
         head.to_run(anchor, || self.text((from, to)).into())
+    }
+
+    /// Returns a run of another writer that declares the same nodes.
+    pub(super) fn reissued(&self, offset: u64) -> Self {
+        let content = match self.content.clone() {
+            Content::Text(text) => Content::Restored((self.dot, text).into()),
+            Content::Item(item) => Content::Reused((self.dot, item).into()),
+            other => other,
+        };
+        let dot = self.dot.reissued(offset);
+        Self {
+            dot,
+            content,
+            ..*self
+        }
     }
 
     /// Keeps the first `len` events.

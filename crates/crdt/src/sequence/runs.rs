@@ -366,6 +366,10 @@ impl DotStore for Runs {
         self.only(&known.unknown_of(&live(self)))
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        self.iter().map(|run| run.reissued(offset)).collect()
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         other.iter().find_map(|theirs| {
             self.within(theirs.dots()).find_map(|mine| {

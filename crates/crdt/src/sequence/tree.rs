@@ -248,6 +248,10 @@ impl<T: Crdt> DotStore for Tree<T> {
         Self::new(self.store.unknown_to(known))
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        Self::new(self.store.reissued(offset))
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         self.store.conflict(&other.store)
     }

@@ -332,6 +332,15 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
         Self::of(self.adds.unknown_to(known))
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        let mut set = Self::default();
+        for (dot, element) in self.adds.iter() {
+            let dot = dot.reissued(offset);
+            set.insert_with(dot, element.clone(), digest_of_range(dot.into()));
+        }
+        set
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         let differs = |(dot, e): &(Dot, &E)| other.adds.get(*dot).is_some_and(|held| held != *e);
         self.adds.iter().find(differs).map(|(dot, _)| dot)

@@ -6,7 +6,10 @@ use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
-use crate::causal::{CausalContext, Crdt, DotFun, DotStore, Edit, Events};
+use crate::causal::dot_store::digest_of_range;
+use crate::causal::search::joined_ranges;
+use crate::causal::{CausalContext, Crdt, DotFun, DotStore, Edit, Events, remove_observed};
+use crate::lattice::Lattice as _;
 
 /// A CRDT whose changes a [`History`](crate::undo::History) can revert.
 ///
@@ -28,6 +31,16 @@ pub trait Undo: Crdt + 'static {
     /// state, an event of `self` can have a new dot of the local replica, because a later change
     /// removed the event and was undone.
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self>;
+
+    /// Edits the value of `edit` so that it reads like `self`, which is a saved version of it.
+    ///
+    /// The default applies the [`inverse`](Self::inverse) of all changes between the two. Override
+    /// it if that inverse reverts only the local writer's changes, and test it with
+    /// [`check_versions`](crate::laws::check_versions). If `self` has an event, so must the result,
+    /// or a map would lose its key.
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_by_inverse(self, edit);
+    }
 
     /// Returns the inverse of a change that created the entry or variant around this value. It also
     /// covers the `Merged` fields, whose edits are otherwise not undone.
@@ -133,6 +146,69 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
     }
 }
 
+/// The distance between the ID of a writer and that of its reissued events. It is small, so the
+/// writers almost always keep their order. All versions must agree on it.
+pub(crate) const REISSUE_OFFSET: u64 = 0x9_e377_9b97;
+
+pub(crate) fn live(store: &impl DotStore) -> CausalContext {
+    joined_ranges(store).into_iter().collect()
+}
+
+/// Returns the dots that are live in only one of the stores.
+pub(crate) fn differing<S: DotStore>(a: &S, b: &S) -> CausalContext {
+    let [a, b] = [a, b].map(live);
+    a.difference(&b).joined(&b.difference(&a))
+}
+
+pub(crate) fn restore_by_inverse<T: Undo>(version: &T, edit: &mut Edit<'_, T>) {
+    T::inverse(edit, version, &differing(version, edit)).apply(edit);
+}
+
+pub(crate) fn restore_field<S: DotStore, T: Undo>(
+    version: &T,
+    edit: &mut Edit<'_, S>,
+    field: fn(&mut S) -> &mut T,
+) {
+    let (store, delta, events) = edit.parts();
+    version.restore_into(&mut Edit::new(field(store), field(delta), events));
+}
+
+/// Runs `restore` on a sequence, and again on an empty one unless the result is right.
+///
+/// A version lacks positions if a removal of the whole sequence was concurrent with an edit. Once
+/// an undo has brought those positions back, even their tombstones give another order.
+pub(crate) fn restore_sequence<T: DotStore>(
+    edit: &mut Edit<'_, T>,
+    restore: impl Fn(&mut Edit<'_, T>),
+    is_right: impl Fn(&T) -> bool,
+) {
+    restore(edit);
+    if !is_right(edit) {
+        remove_observed(edit, &CausalContext::default());
+        restore(edit);
+    }
+}
+
+/// Writes removed events again under derived writer IDs, so that they exist once if several
+/// replicas do this concurrently.
+pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
+    let (store, delta, events) = edit.parts();
+    if let Some(known) = &events.known {
+        while known.intersects(&live(&removed)) {
+            removed = removed.reissued(REISSUE_OFFSET);
+        }
+    } else {
+        // Without the context, only a random offset avoids the dots that are taken.
+        let unique = events.mint();
+        events.supersede(unique);
+        removed = removed.reissued(digest_of_range(unique.into()) as u64);
+    }
+    let dots = live(&removed);
+    events.claim_unused(&dots);
+    store.join(&CausalContext::default(), &removed, &dots);
+    delta.join(&CausalContext::default(), &removed, &dots);
+}
+
 impl<A: Undo, B: Undo> Undo for (A, B) {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         Inverse::from_iter([
@@ -157,6 +233,11 @@ impl<A: Undo, B: Undo> Undo for (A, B) {
             first.in_field(|pair: &mut Self| &mut pair.0),
             second.in_field(|pair: &mut Self| &mut pair.1),
         ])
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        self.0.restore_into(&mut edit.first());
+        self.1.restore_into(&mut edit.second());
     }
 }
 

@@ -204,6 +204,22 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         self.record(document, |document| document.change(change))
     }
 
+    /// Restores a version like [`Document::restore_version`], and records that as one undo step.
+    ///
+    /// # Errors
+    /// The errors of `Document::restore_version`.
+    pub fn restore_version(
+        &mut self,
+        document: &mut Document<T>,
+        version: &[u8],
+    ) -> Result<(), DocumentError> {
+        let version = document.merge_version(version)?;
+        self.is_open = false;
+        self.record(document, |document| document.restore(&version));
+        self.is_open = false;
+        Ok(())
+    }
+
     /// Reverts the last step. Returns `false` if there is none.
     ///
     /// The document stays the same if other users have overwritten or removed everything that the

@@ -8,7 +8,7 @@ use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::map::undo::touched_entries;
 use crate::register::{MvCell, Register, Siblings};
 use crate::set::RemoveWinsSet;
-use crate::traits::undo::{Inverse, Overwrite, Undo, inverse_of, is_untouched};
+use crate::traits::undo::{Inverse, Overwrite, Undo, inverse_of, is_untouched, restore_field};
 
 /// Returns the writes that the change in progress has made.
 fn written<V: Clone>(writes: &DotFun<V>, events: &Events) -> DotFun<V> {
@@ -20,6 +20,14 @@ impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for DotFun<V> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         inverse_of_writes([old, self], dots, |_| false)
     }
+
+    /// The writes keep their order, so a register keeps its winner.
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        if !self.values().eq(edit.values()) {
+            edit.clear();
+            self.values().for_each(|value| edit.add(value.clone()));
+        }
+    }
 }
 
 impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for Register<V> {
@@ -27,6 +35,10 @@ impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for Register<V>
         // Every first write has the time 0, also that of a user who creates the register again.
         inverse_of_writes([&old.writes, &self.writes], dots, |(time, _)| time.0 > 0)
             .in_field(|register: &mut Self| &mut register.writes)
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_field(&self.writes, edit, |it| &mut it.writes);
     }
 }
 
@@ -89,6 +101,10 @@ macro_rules! forward_undo {
             fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
                 let inverse = self.$field.inverse(&old.$field, dots);
                 inverse.in_field(|it: &mut Self| &mut it.$field)
+            }
+
+            fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+                restore_field(&self.$field, edit, |it| &mut it.$field);
             }
         })*
     };

@@ -27,6 +27,10 @@ impl Undo for Counter {
         }
         Inverse::new(move |edit: &mut Edit<'_, Self>| edit.revert(&removed, added, was_empty))
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        super::restore::restore(self, edit);
+    }
 }
 
 impl Edit<'_, Counter> {
@@ -40,6 +44,7 @@ impl Edit<'_, Counter> {
         if own.is_some() && !now.contains_key(&local) {
             return;
         }
+        let remaining = self.by_writer();
         let mut sum = self.take_own_total();
         sum = sum.saturating_sub(own.map_or(0, |(_, total)| total));
         let mut has_total = false;
@@ -48,7 +53,8 @@ impl Edit<'_, Counter> {
                 own.is_none() && self.claim(dot, None, now.is_empty()) == Some(false)
             } else {
                 // The new total of another writer includes its removed total.
-                now.contains_key(writer) || self.claim(dot, Some(total), now.is_empty()).is_some()
+                remaining.contains_key(writer)
+                    || self.claim(dot, Some(total), now.is_empty()).is_some()
             };
             if !is_restored {
                 sum = sum.saturating_add(total);

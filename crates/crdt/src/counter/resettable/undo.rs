@@ -2,7 +2,7 @@
 
 use super::{ResettableCounter, Run, restricted_to};
 use crate::causal::{CausalContext, DotStore as _, Edit, remove_observed};
-use crate::traits::undo::{Inverse, Undo, is_untouched};
+use crate::traits::undo::{Inverse, Undo, is_untouched, reissue};
 
 /// The most increments that restore one sum. It bounds the work for a forged sum above 2^83.
 const MAX_INCREMENTS: usize = 1 << 20;
@@ -37,6 +37,13 @@ impl Undo for ResettableCounter {
                 edit.add(-1);
             }
         })
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        if edit.is_bottom() || edit.value() != self.value() {
+            remove_observed(edit, &self.live());
+            reissue(edit, self.unknown_to(&edit.live()));
+        }
     }
 }
 

@@ -1,10 +1,10 @@
 //! Reverts the changes to a [`RecordJson`].
 
 use super::RecordJson;
-use super::node::{Node, Object, edit_optional, scalar};
+use super::node::{Node, Object, edit_optional, entries, scalar};
 use crate::causal::{CausalContext, DotStore as _, Edit, remove_observed};
-use crate::map::undo::touched_entries;
-use crate::traits::undo::{Inverse, Undo, inverse_of};
+use crate::map::undo::{restore_records, touched_entries};
+use crate::traits::undo::{Inverse, Undo, inverse_of, restore_field};
 
 impl Undo for RecordJson {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -22,6 +22,10 @@ impl Undo for RecordJson {
         let inverse = self.root.inverse_of_removal(&old.root, dots);
         inverse.in_field(|json: &mut Self| &mut json.root)
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_field(&self.root, edit, |it| &mut it.root);
+    }
 }
 
 /// Unlike that of a plain map, the undo of a creation leaves the tombstone of its container.
@@ -32,6 +36,10 @@ impl Undo for Object {
 
     fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         self.revert(old, dots, true)
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_records(&self.entries, &mut entries(edit));
     }
 }
 
@@ -50,6 +58,10 @@ impl Object {
 impl Undo for Node {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         self.revert(old, dots, self.is_bottom())
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        restore_field(&self.parts, edit, |it| &mut it.parts);
     }
 }
 

@@ -7,11 +7,11 @@ use super::List;
 use super::index::Positions;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
 use crate::collections::sort::collect_tree;
-use crate::map::undo::{inverse_of_entry, touched_entries};
+use crate::map::undo::{differing_keys, inverse_of_entry, touched_entries};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::traits::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Undo, restore_sequence};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {
@@ -57,12 +57,24 @@ impl<T: Undo> Undo for List<T> {
         }
         Inverse::from_iter(inverses)
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        let restore = |list: &mut Edit<'_, Self>| {
+            self.restore_positions(list);
+            self.restore_items(list);
+        };
+        restore_sequence(edit, restore, |list| list.ids().eq(self.ids()));
+    }
 }
 
 impl<T: Undo> Undo for RecordList<T> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         List::inverse(self, old, dots)
             .nested(|inverse, edit: &mut Edit<'_, Self>| inverse.apply(&mut edit.list()))
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        List::restore_into(self, &mut edit.list());
     }
 }
 
@@ -103,15 +115,59 @@ impl<T: Undo> List<T> {
                 new.insert(tombstones);
             }
             for (id, from) in moves.into_iter().filter_map(|it| Some((it.id, it.from?))) {
-                new.insert(Run {
-                    dot: events.mint(),
-                    len: 1,
-                    anchor: from.anchor,
-                    content: Content::Reused((from.node(), id).into()),
-                });
+                new.insert(reuse(&from, id, events.mint()));
             }
             edit.replace_positions(&obsolete, new);
         })
+    }
+
+    fn restore_positions(&self, edit: &mut Edit<'_, Self>) {
+        let runs = &self.store.0;
+        if *runs == edit.store.0 {
+            return;
+        }
+        let positions = &edit.index().positions;
+        let mut obsolete = Vec::new();
+        let mut reused = Vec::new();
+        for id in self
+            .ids()
+            .filter(|id| self.position(*id) != positions.current(*id))
+        {
+            obsolete.extend(
+                positions
+                    .of(id)
+                    .flat_map(|it| positions.events(&edit.store.0, it)),
+            );
+            let event = |node| self.index().positions.events(runs, node).next();
+            reused.extend(
+                self.position(id)
+                    .and_then(event)
+                    .and_then(|it| Some((id, runs.get(it)?))),
+            );
+        }
+        let absent = edit.undeclared(&runs.iter().map(Run::nodes).collect());
+        let absent = absent.difference(&reused.iter().map(|(_, run)| run.node()).collect());
+        let events = edit.parts().2;
+        let mut new = Runs::from_iter(runs.redeclare(&absent, false, events));
+        for (id, position) in reused {
+            new.insert(reuse(position, id, events.mint()));
+        }
+        edit.replace_positions(&obsolete.into_iter().collect(), new);
+    }
+
+    /// Leaves the edits that a removal hides, because another user's undo may need them.
+    fn restore_items(&self, edit: &mut Edit<'_, Self>) {
+        for id in differing_keys(&self.store.1, &edit.store.1) {
+            let version = self.store.1.get(&id);
+            // Such edits can also be all that keeps the enclosing entry present.
+            let is_needed = edit.store.0.is_bottom() || self.by_id(id).is_some();
+            if let Some(version) = version.filter(|_| is_needed) {
+                edit.items().update(id, |item| version.restore_into(item));
+            } else if edit.by_id(id).is_some() {
+                edit.items().remove(&id);
+            }
+            edit.parts().0.refresh(id);
+        }
     }
 
     fn undeclared(&self, nodes: &CausalContext) -> CausalContext {
@@ -120,5 +176,15 @@ impl<T: Undo> List<T> {
         }
         let declared = self.index().order.pieces(nodes);
         nodes.difference(&declared.map(|(piece, _)| piece).collect())
+    }
+}
+
+/// Returns the event `dot`, which gives the node of `position` to the item `id` again.
+fn reuse(position: &Run, id: Dot, dot: Dot) -> Run {
+    Run {
+        dot,
+        len: 1,
+        anchor: position.anchor,
+        content: Content::Reused((position.node(), id).into()),
     }
 }

@@ -129,6 +129,12 @@ impl DotStore for Marks {
         self.iter().filter(|(dot, _)| !known.knows(*dot)).collect()
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        self.iter()
+            .map(|(dot, mark)| (dot.reissued(offset), mark))
+            .collect()
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         let differs =
             |(dot, mark): &(Dot, &Arc<Mark>)| other.get(*dot).is_some_and(|it| it != *mark);

@@ -8,7 +8,8 @@ use super::RichText;
 use super::mark::Mark;
 use crate::causal::{CausalContext, Dot, Edit};
 use crate::sequence::{Bias, Cursor, Text};
-use crate::traits::undo::{Inverse, Undo, is_untouched};
+use crate::traits::undo::{Inverse, Undo, is_untouched, restore_by_inverse, restore_sequence};
+use crate::traits::view::View as _;
 
 type Set = BTreeSet<Arc<Mark>>;
 
@@ -37,6 +38,28 @@ impl Undo for RichText {
         }
         let step = Step::new(old, self, dots);
         Inverse::new(move |edit| step.revert(characters, edit))
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        if *self == **edit {
+            return;
+        }
+        let latest = edit.latest_time();
+        let restore = |edit: &mut Edit<'_, Self>| {
+            edit.edit_text(|text| restore_by_inverse(self.text(), text));
+            let mut missing = Set::new();
+            missing.extend(self.marks().iter().map(|(_, mark)| Arc::clone(mark)));
+            let mut obsolete = Vec::new();
+            for (dot, mark) in edit.marks().iter() {
+                if !missing.remove(mark) && !mark.is_clock() {
+                    obsolete.push(dot);
+                }
+            }
+            edit.remove_marks(&obsolete);
+            edit.add_marks(missing);
+        };
+        restore_sequence(edit, restore, |text| text.to_json() == self.to_json());
+        edit.keep_time(latest);
     }
 }
 

@@ -247,6 +247,10 @@ impl DotStore for Text {
         Self::new(self.form.only(&known.unknown_of(&live(self))))
     }
 
+    fn reissued(&self, offset: u64) -> Self {
+        Self::new(self.form.to_runs().reissued(offset))
+    }
+
     fn conflict(&self, other: &Self) -> Option<Dot> {
         match &self.form {
             Form::Plain(runs, _) => runs.conflict(&other.form.to_runs()),

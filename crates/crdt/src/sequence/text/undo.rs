@@ -6,7 +6,7 @@ use super::Text;
 use crate::causal::{CausalContext, Edit};
 use crate::lattice::Lattice as _;
 use crate::sequence::run::{Run, first};
-use crate::traits::undo::{Inverse, Undo};
+use crate::traits::undo::{Inverse, Undo, restore_by_inverse, restore_sequence};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -37,6 +37,11 @@ impl Undo for Text {
             runs.extend(before.redeclare(&absent.difference(&hidden), false, events));
             text.add_runs(runs);
         })
+    }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        let is_right = |text: &Self| text.chars().eq(self.chars());
+        restore_sequence(edit, |text| restore_by_inverse(self, text), is_right);
     }
 }
 

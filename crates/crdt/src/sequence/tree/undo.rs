@@ -8,7 +8,7 @@ use super::index::{Placement, Position};
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
 use crate::sequence::Text;
 use crate::sequence::run::plus;
-use crate::traits::undo::{Inverse, Undo, inverse_of, is_untouched};
+use crate::traits::undo::{Inverse, Undo, inverse_of, is_untouched, live, restore_sequence};
 
 /// A node that a change has moved or removed.
 struct Departure {
@@ -63,9 +63,44 @@ impl<T: Undo> Undo for Tree<T> {
             }
         })
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        if *self == **edit {
+            return;
+        }
+        let is_right = |tree: &Self| tree.descendants(None).eq(self.descendants(None));
+        restore_sequence(edit, |tree| self.restore_nodes(tree), is_right);
+        if edit.is_bottom() && !self.is_bottom() {
+            edit.new_slot(0);
+        }
+    }
 }
 
 impl<T: Undo> Tree<T> {
+    /// Places the nodes from the top down, which forms no cycle, and then removes the others.
+    fn restore_nodes(&self, tree: &mut Edit<'_, Self>) {
+        let dropped = live(self.slots()).difference(&live(tree.slots()));
+        inverse_of([Some(self.slots()), None], &dropped).apply(&mut tree.store().first().first());
+        tree.parts().0.index.forget();
+        tree.pin_displaced();
+        for (id, value) in self.iter() {
+            let target = self.index().position(id).expect("the node is present");
+            match tree.index().position(id) {
+                // With the old time, a concurrent move wins.
+                None => tree.place(id, self.pinned(id, target)),
+                Some(position) if position == target => {}
+                Some(_) => tree.place(id, tree.placement(id, target, tree.index().next_time())),
+            }
+            if tree.get(id) != Some(value) {
+                (tree.store().second()).update(id, |node| value.restore_into(&mut node.second()));
+            }
+        }
+        let added = tree.descendants(None).filter(|id| self.get(*id).is_none());
+        for id in Vec::from_iter(added).into_iter().rev() {
+            tree.discard(id);
+        }
+    }
+
     /// Returns the departures from the top of `old` down. Reverting them in that order forms no
     /// cycle, unless other changes have intervened.
     fn departures(&self, old: &Self, dots: &CausalContext, ids: &BTreeSet<Dot>) -> Vec<Departure> {
