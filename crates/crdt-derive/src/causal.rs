@@ -59,7 +59,17 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
         let (stored_name, described, ty) = (&field.stored_name, input.describe(field), &field.ty);
         quote!(#index #stored_name #described => #ty,)
     });
+    let fields = Vec::from_iter(fields);
+    // The hidden field of an enum comes last, and has no edits.
+    let declared = &fields[..fields.len() - usize::from(input.is_enum())];
+    let declared = quote!([#(#declared)*]);
     let fields = quote!([#(#fields)*]);
+    let forms = input.fields.iter().map(Field::form);
+    let deserialize = if input.fields.iter().any(Field::is_added) {
+        quote!(#krate::derived::wire::DeserializeOwned)
+    } else {
+        quote!(#krate::derived::wire::Deserialize<'__de>)
+    };
     let parameters = syntax.generics.type_params().map(|p| &p.ident);
     let name = unraw(&syntax.ident);
     let view =
@@ -69,8 +79,8 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
         #errors
         #field_list
         #krate::__impl_store!(#header #name);
-        #krate::__impl_generate!(#header #parts #fields);
-        #krate::__impl_serde!(#header #parts #fields #stored_name);
+        #krate::__impl_generate!(#header #parts #declared);
+        #krate::__impl_serde!(#header #parts #fields #stored_name [#(#forms)*] #deserialize);
         #krate::__impl_shape!(#header #parts [#(#parameters)*] #stored_name);
         #view
     }

@@ -39,6 +39,34 @@ pub(crate) struct Field {
 }
 
 impl Field {
+    /// Returns the field in which the hidden struct of an enum keeps unknown fields.
+    pub(crate) fn unknown(input: &Input<'_>) -> Self {
+        let krate = &input.krate;
+        Self {
+            variant: None,
+            member: 1.into(),
+            position: input.fields.len(),
+            name: "unknown".into(),
+            stored_name: char::MAX.into(),
+            ty: parse_quote!(#krate::Unknown),
+            is_marked_recursive: false,
+            has_view: false,
+        }
+    }
+
+    pub(crate) fn is_added(&self) -> bool {
+        self.stored_name.starts_with(':')
+    }
+
+    /// Returns the names of the functions that write and read the field.
+    pub(crate) fn form(&self) -> TokenStream {
+        if self.is_added() {
+            quote!(write_added read_added)
+        } else {
+            quote!(write read)
+        }
+    }
+
     /// Returns the name of the variable that holds the function for the field's empty value.
     pub(crate) fn empty(&self) -> Ident {
         format_ident!("__empty_{}", self.position)
@@ -77,7 +105,7 @@ impl<'a> Input<'a> {
                 variant: None,
                 member,
                 position,
-                stored_name: options.rename.unwrap_or_else(|| name.clone()),
+                stored_name: options.stored_name(&name),
                 name,
                 ty: syn::parse2(replace_self(field.ty.to_token_stream(), &this))?,
                 is_marked_recursive: options.is_recursive,
@@ -94,6 +122,10 @@ impl<'a> Input<'a> {
             fields: fields.collect::<Result<_>>()?,
             this,
         })
+    }
+
+    pub(crate) const fn is_enum(&self) -> bool {
+        matches!(self.syntax.data, syn::Data::Enum(_))
     }
 
     pub(crate) fn parts(&self) -> Parts<'_> {
@@ -215,13 +247,19 @@ impl<'a> Input<'a> {
 struct Options {
     rename: Option<String>,
     krate: Option<Path>,
+    is_added: bool,
     is_recursive: bool,
     has_view: bool,
 }
 
 impl Options {
-    /// Parses the `#[crdt(..)]` attributes. They may contain the option `allowed`, and `rename` if
-    /// `is_stored` is true.
+    fn stored_name(&self, name: &str) -> String {
+        let prefix = if self.is_added { ":" } else { "" };
+        format!("{prefix}{}", self.rename.as_deref().unwrap_or(name))
+    }
+
+    /// Parses the `#[crdt(..)]` attributes. They may contain the option `allowed`, and `rename`
+    /// and `added` if `is_stored` is true.
     fn parse(attributes: &[Attribute], allowed: &str, is_stored: bool) -> Result<Self> {
         let mut options = Self::default();
         for attribute in attributes.iter().filter(|a| a.path().is_ident("crdt")) {
@@ -229,15 +267,18 @@ impl Options {
                 let is_repeated = if is_stored && meta.path.is_ident("rename") {
                     let name = stored_name(&meta.value()?.parse()?)?;
                     options.rename.replace(name).is_some()
+                } else if is_stored && allowed != "crate" && meta.path.is_ident("added") {
+                    std::mem::replace(&mut options.is_added, true)
                 } else if allowed == "recursive" && meta.path.is_ident("view") {
                     std::mem::replace(&mut options.has_view, true)
                 } else if !meta.path.is_ident(allowed) {
-                    let rename = if is_stored && allowed != "rename" {
-                        " or `rename`"
-                    } else {
-                        ""
+                    let others = match allowed {
+                        _ if !is_stored => "",
+                        "crate" => " or `rename`",
+                        "rename" => " or `added`",
+                        _ => ", `added` or `rename`",
                     };
-                    let expected = format!("unknown option; expected `{allowed}`{rename}");
+                    let expected = format!("unknown option; expected `{allowed}`{others}");
                     return Err(meta.error(expected));
                 } else if allowed == "crate" {
                     options.krate.replace(meta.value()?.parse()?).is_some()
@@ -266,7 +307,7 @@ fn stored_name(literal: &LitStr) -> Result<String> {
 
 pub(crate) fn stored_name_of(variant: &syn::Variant) -> Result<String> {
     let options = Options::parse(&variant.attrs, "rename", true)?;
-    Ok(options.rename.unwrap_or_else(|| unraw(&variant.ident)))
+    Ok(options.stored_name(&unraw(&variant.ident)))
 }
 
 pub(crate) fn unraw(ident: &Ident) -> String {

@@ -82,6 +82,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | Attribute | On | Effect |
 /// |---|---|---|
 /// | `#[crdt(rename = "name")]` | struct, enum, variant, field | sets the stored name, which defaults to the name in Rust |
+/// | `#[crdt(added)]` | field, variant | lets older programs keep it; with serde, it needs the feature `postcard` |
 /// | `#[crdt(recursive)]` | field | marks a type that contains the struct indirectly; see [recursion](#recursion) |
 /// | `#[crdt(crate = path)]` | struct | names the `crdt` crate if it is renamed or re-exported |
 ///
@@ -92,16 +93,17 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | Change | Old data in the new program |
 /// |---|---|
 /// | add a field | opens; the new field is empty |
+/// | add or remove `added` on a released field | is rejected, or kept as unknown; the mark is part of the stored name |
 /// | reorder fields | opens; the bytes are the same |
 /// | rename a field or the struct | opens if `rename` keeps the stored name |
 /// | remove a field | is rejected if the field has data; keep the field, for example as `_unused` with `rename` |
 /// | change the type of a field | is rejected if the field has data; add a new field instead |
 /// | add, remove or change a type argument | is rejected, because type arguments are part of the struct's shape |
 ///
-/// An old program reads new data while the added fields are empty, and otherwise rejects it. It
-/// cannot just skip an unknown field. Its state would then list the field's writes as seen without
-/// storing them, which is how a removal is represented. Every replica that joined that state would
-/// delete those writes.
+/// An old program keeps a new field that has `#[crdt(added)]` if its struct has a field of the type
+/// `Unknown`. Otherwise it rejects data in the new field. It cannot just skip that data. Its state
+/// would then list the field's writes as seen without storing them, which is how a removal is
+/// represented. `laws::check_upgrade` tests two versions of a struct.
 ///
 /// ```
 /// use crdt::{Causal, CausalReplica, Counter, Crdt, ObjectId, Register, ReplicaId, decode, encode};
@@ -116,6 +118,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// struct Task {
 ///     #[crdt(rename = "title")]
 ///     summary: Register<String>,
+///     #[crdt(added)]
 ///     votes: Counter,
 /// }
 ///

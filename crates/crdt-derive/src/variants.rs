@@ -37,7 +37,10 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
     }
     let arguments = syntax.generics.split_for_impl().1;
     let of_enum = std::mem::replace(&mut input.this, quote!(__Fields #arguments));
-    let implementations = implementations(&mut input, &quote!(Self([#(#values),*])));
+    let unknown = Field::unknown(&input);
+    let empty = unknown.empty();
+    input.fields.push(unknown);
+    let implementations = implementations(&mut input, &quote!(Self([#(#values),*], #empty())));
     let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
     let (visibility, predicates, bounds) = (&syntax.vis, &input.predicates, input.crdt_bounds());
     let edit_trait = edit_trait(&input, &quote!(#krate::OneOf<#of_enum>), &bounds, &methods);
@@ -49,7 +52,7 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
         #edit_trait
         const _: () = {
             #[doc(hidden)]
-            #visibility struct __Fields<#generics>([#of_enum; #count]) where #predicates;
+            #visibility struct __Fields<#generics>([#of_enum; #count], #krate::Unknown) where #predicates;
             #implementations
 
             #[automatically_derived]
@@ -82,7 +85,10 @@ fn fields_of(
     for field in &mut fields {
         field.variant = Some((index, variant.ident.clone()));
         field.position += input.fields.len();
-        field.stored_name = format!("{stored_name}.{}", field.stored_name);
+        // A field is added if it or its variant is.
+        let name = format!("{stored_name}.{}", field.stored_name);
+        let prefix = if name.contains(':') { ":" } else { "" };
+        field.stored_name = format!("{prefix}{}", name.replace(':', ""));
         if is_unnamed {
             field.name.clear();
         }

@@ -97,6 +97,7 @@ pub(crate) mod remove_wins;
 mod replica;
 pub(crate) mod search;
 mod stable;
+pub(crate) mod unknown;
 pub(crate) mod value_index;
 mod version_vector;
 
@@ -119,6 +120,7 @@ pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
 pub use replica::{CausalReplica, IdentityReused, ObjectId};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
+pub use unknown::Unknown;
 pub use version_vector::VersionVector;
 pub(crate) use {dot::CounterOverflow, merge_report::Change, path::Paths, path::Segment};
 // `forward_store!` names these types when it expands in another crate.

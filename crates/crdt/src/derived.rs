@@ -39,12 +39,17 @@ macro_rules! fold {
     }};
 }
 
+#[cfg(feature = "postcard")]
+mod added;
+#[cfg(feature = "serde")]
+mod fragments;
 mod impls;
 pub mod product;
 pub mod sample;
 pub mod store;
 #[cfg(feature = "json")]
 pub mod undo;
+mod unknown;
 #[cfg(feature = "postcard")]
 pub mod value;
 mod value_impls;

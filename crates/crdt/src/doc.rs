@@ -112,7 +112,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Doc<T> {
         &mut self.document
     }
 
-    /// Returns the whole document as bytes. Equal copies give equal bytes.
+    /// Returns the whole document as bytes, which also serve as a version to restore later.
     ///
     /// # Errors
     /// The errors of [`Document::save`].

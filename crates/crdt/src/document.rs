@@ -100,6 +100,8 @@ pub(crate) mod follower;
 #[cfg(feature = "postcard")]
 mod format;
 #[cfg(feature = "postcard")]
+mod fragments;
+#[cfg(feature = "postcard")]
 mod frame;
 #[cfg(feature = "postcard")]
 mod handle;

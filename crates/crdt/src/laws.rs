@@ -84,6 +84,8 @@ mod strategies;
 mod subject;
 mod tracker;
 #[cfg(feature = "json")]
+mod upgrade;
+#[cfg(feature = "json")]
 mod versions;
 mod violation;
 
@@ -103,6 +105,8 @@ pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::driver::{check_and_shrink, check_script, reached_states};
 pub use subject::{Choice, Subject};
+#[cfg(feature = "json")]
+pub use upgrade::{check_upgrade, check_upgrade_script};
 #[cfg(feature = "json")]
 pub use versions::{check_versions, check_versions_script};
 pub use violation::LawViolation;

@@ -173,7 +173,7 @@ pub use self::{
 
 #[cfg(feature = "derive")]
 #[doc(inline)]
-pub use self::document::OneOf;
+pub use self::{causal::Unknown, document::OneOf};
 #[cfg(feature = "json")]
 #[doc(inline)]
 pub use self::{

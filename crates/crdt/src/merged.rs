@@ -202,7 +202,7 @@ impl<T: Merge> Crdt for Merged<T> {
             return;
         }
         let violation = match paths.inspection {
-            None => return paths.record(),
+            None | Some(Inspection::Unknown(_)) => return paths.record(),
             Some(Inspection::Read) => {
                 let _value: &T = self;
                 None

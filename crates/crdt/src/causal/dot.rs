@@ -34,6 +34,12 @@ pub struct Dot {
     pub counter: u64,
 }
 
+impl ReplicaId {
+    pub(crate) const fn reissued(self, offset: u64) -> Self {
+        Self(self.0.wrapping_add(offset))
+    }
+}
+
 impl Dot {
     /// Creates the dot for event number `counter` of `replica`.
     pub const fn new(replica: ReplicaId, counter: u64) -> Self {
@@ -42,7 +48,7 @@ impl Dot {
 
     /// Returns the dot that [`DotStore::reissued`](super::DotStore::reissued) gives to this event.
     pub(crate) const fn reissued(self, offset: u64) -> Self {
-        Self::new(ReplicaId(self.replica.0.wrapping_add(offset)), self.counter)
+        Self::new(self.replica.reissued(offset), self.counter)
     }
 }
 

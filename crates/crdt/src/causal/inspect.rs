@@ -1,4 +1,4 @@
-//! Finds the `Merged` fields of a state, and runs their merge functions.
+//! Finds the unknown fields of a state, or finds its `Merged` fields and runs their merge functions.
 //!
 //! A join never calls the application's merge, so that a stored document always opens. A node and
 //! the law kit run it through this module, which follows [`Crdt::locate`].
@@ -8,10 +8,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::path::{Path, Paths};
+use super::unknown::Field;
 use super::{CausalContext, Crdt};
 
 /// The work that each field does when it is found.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) enum Inspection {
     /// Computes the value that a reader gets.
     #[cfg_attr(
@@ -21,19 +22,20 @@ pub(crate) enum Inspection {
     Read,
     /// Checks the merge laws on the field's values.
     Laws,
+    /// Finds unknown fields and variants instead. The function selects the dots to report.
+    Unknown(fn(&Field, &CausalContext) -> CausalContext),
 }
 
 /// A field that an inspection has found.
 #[derive(Debug)]
 pub(crate) struct Finding {
     pub(crate) path: Path,
-    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "for undo"))]
     pub(crate) dots: CausalContext,
     /// The violated law, and its counterexample.
     pub(crate) violation: Option<(&'static str, String)>,
 }
 
-/// Inspects each `Merged` field of `store` that has an event in `dots`.
+/// Inspects each such field of `store` that has an event in `dots`.
 pub(crate) fn inspect(
     store: &impl Crdt,
     dots: &CausalContext,
@@ -68,4 +70,18 @@ pub(crate) fn found_dots(
 ) -> CausalContext {
     let fields = inspect(store, dots, inspection);
     fields.iter().flat_map(|it| it.dots.ranges()).collect()
+}
+
+/// Describes a field or variant that has an event in `dots`, and that the type of `store` lacks.
+#[cfg(any(feature = "cluster", feature = "json"))]
+pub(crate) fn find_unknown(store: &impl Crdt, dots: &CausalContext) -> Option<String> {
+    let found = inspect(
+        store,
+        dots,
+        Inspection::Unknown(|_, _| CausalContext::default()),
+    );
+    let path = crate::codec::compact::printable(&format!("{}", found.first()?.path));
+    Some(format!(
+        "the type lacks the added field or variant \"{path}\""
+    ))
 }

@@ -3,7 +3,7 @@
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use super::{CausalContext, Cell, DotFun, DotSet, Paths, Segment};
+use super::{CausalContext, Cell, DotFun, DotSet, Paths, Segment, Unknown};
 use crate::causal::search::has_any;
 
 /// A causal type that can be a document, a field of a struct, a value of a map or an item of a
@@ -28,6 +28,17 @@ pub trait Crdt: Cell {
         if has_any(self, dots) {
             paths.record();
         }
+    }
+
+    /// Lets a derived struct find its [`Unknown`] field, whatever the name of its type is.
+    #[doc(hidden)]
+    fn __unknown(&self) -> Option<&Unknown> {
+        None
+    }
+
+    #[doc(hidden)]
+    fn __unknown_mut(&mut self) -> Option<&mut Unknown> {
+        None
     }
 }
 

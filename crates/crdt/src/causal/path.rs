@@ -55,7 +55,7 @@ pub struct Paths {
     current: Path,
     found: Vec<Path>,
     is_in_whole_state: bool,
-    /// If this is set, the search is for `Merged` fields and fills `findings`.
+    /// If this is set, the search is for `Merged` or unknown fields and fills `findings`.
     #[cfg(feature = "postcard")]
     pub(crate) inspection: Option<Inspection>,
     #[cfg(feature = "postcard")]
@@ -100,6 +100,13 @@ impl Paths {
             dots,
             violation,
         });
+    }
+
+    /// Adds the unknown field or variant with the stored name `name`.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn record_unknown(&mut self, name: &str, dots: super::CausalContext) {
+        let name = Segment::Key(name[1..].into());
+        self.enter(name, |paths| paths.record_finding(dots, None));
     }
 
     /// Calls `locate` with `segment` appended to the current path.

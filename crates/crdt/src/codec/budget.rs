@@ -29,6 +29,15 @@ impl Budget {
         self.limit < usize::MAX
     }
 
+    /// Returns the limit for a payload inside this input.
+    pub(crate) const fn rest(&self) -> usize {
+        if self.is_limited() {
+            self.limit.saturating_sub(self.spent)
+        } else {
+            self.limit
+        }
+    }
+
     /// Checks that there is room for `bytes`, which are freed before the next charge.
     #[inline]
     pub(crate) const fn check(&self, bytes: usize) -> Result<usize, Fault> {

@@ -41,6 +41,8 @@ use core::ops::RangeInclusive;
 
 use crate::codec::EnvelopeError;
 
+#[cfg(any(feature = "derive", feature = "json"))]
+pub(crate) use decoder::decode_embedded;
 pub(crate) use decoder::{decode, decode_postcard};
 pub(crate) use encoder::{encode, encode_counting};
 pub(crate) use tables::Tables;

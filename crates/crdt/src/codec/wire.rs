@@ -1,11 +1,15 @@
 //! Serde helpers that several types share.
 
+#[cfg(feature = "derive")]
+mod allowance;
 pub(super) mod charge;
 mod few;
 pub(super) mod history;
 mod marked;
 pub(crate) mod number;
 
+#[cfg(feature = "derive")]
+pub(crate) use allowance::Allowance;
 pub(crate) use charge::{charged, refunded};
 pub(crate) use few::Few;
 pub(crate) use history::History;

@@ -238,7 +238,7 @@ impl DotStore for ResettableCounter {
     fn reissued(&self, offset: u64) -> Self {
         let mut runs = Runs::default();
         for mut run in self.runs.iter() {
-            run.replica = run.first().reissued(offset).replica;
+            run.replica = run.replica.reissued(offset);
             runs.insert(run);
         }
         Self { runs }

@@ -203,7 +203,8 @@ macro_rules! __impl_generate {
     };
 }
 
-/// Implements `Serialize` and `Deserialize`.
+/// Implements `Serialize` and `Deserialize`. `write` and `read` are functions of `wire`, and
+/// `Deserialize` is the bound that they need.
 #[cfg(feature = "serde")]
 #[doc(hidden)]
 #[macro_export]
@@ -211,6 +212,7 @@ macro_rules! __impl_serde {
     (
         [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
         [$($index:literal $stored:literal $field:expr => $Field:ty,)*] $name:literal
+        [$($write:ident $read:ident)*] $Deserialize:path
     ) => {
         const _: () = {
             use $crate::derived::wire::{self as __wire, NoShape as _};
@@ -236,7 +238,7 @@ macro_rules! __impl_serde {
                     _map: &mut __M,
                 ) -> ::core::result::Result<(), __M::Error> {
                     match index {
-                        $($index => _map.serialize_value(($field.get)(self)),)*
+                        $($index => __wire::$write(($field.get)(self), _map),)*
                         _ => ::core::result::Result::Ok(()),
                     }
                 }
@@ -261,8 +263,8 @@ macro_rules! __impl_serde {
             impl<'__de, $($generics)*> __wire::ReadFields<'__de> for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::causal::Crdt + __wire::Deserialize<'__de>,)*
-                $($key: __wire::Deserialize<'__de>,)*
+                $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
+                $($key: $Deserialize,)*
             {
                 fn read_field<__A: __wire::MapAccess<'__de>>(
                     &mut self,
@@ -270,7 +272,7 @@ macro_rules! __impl_serde {
                     _map: &mut __A,
                 ) -> ::core::result::Result<(), __A::Error> {
                     match index {
-                        $($index => __wire::read(($field.get_mut)(self), _map),)*
+                        $($index => __wire::$read(($field.get_mut)(self), _map),)*
                         _ => ::core::result::Result::Ok(()),
                     }
                 }
@@ -280,8 +282,8 @@ macro_rules! __impl_serde {
             impl<'__de, $($generics)*> __wire::Deserialize<'__de> for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::causal::Crdt + __wire::Deserialize<'__de>,)*
-                $($key: __wire::Deserialize<'__de>,)*
+                $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
+                $($key: $Deserialize,)*
             {
                 fn deserialize<__D: __wire::Deserializer<'__de>>(
                     deserializer: __D,

@@ -34,7 +34,7 @@ pub trait ViewVisitor<S> {
 pub fn to_json<S: ViewFields>(this: &S, variant: &str) -> Viewed<Value> {
     let fields = fold!(ViewVisitor, [this: &'a S, variant: &'a str],
         fields: Vec<Viewed<(&'static str, Value)>> = Vec::new(),
-        |field: View| if field.variant == *variant {
+        |field: View| if field.variant == *variant && field.of(this).__unknown().is_none() {
             fields.push(field.of(this).to_json().map(|json| (field.name, json)));
         }
     );
@@ -129,9 +129,14 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
     }
 
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Viewed {
+        if self.is_unknown() {
+            return Err(ViewError::new("this version lacks the variant; upgrade it"));
+        }
         let Some(index) = self.index() else {
             return Ok(());
         };
+        // The unknown fields belong to no variant.
+        copy(&self.store.1, "", &mut select(edit, index))?;
         copy(&self.store.1, E::NAMES[index], &mut select(edit, index))
     }
 

@@ -8,6 +8,8 @@
 //! A key of the map is the field's stored name, followed by the shape of the field's type if that
 //! type has one. Readable formats get the string `name:0123abcd`. Compact formats get bytes: the
 //! name, the byte 0xff (which UTF-8 never uses), and the shape in little-endian order.
+//!
+//! The stored name of an added field starts with a colon. Such fields may come in any order.
 
 use alloc::string::String;
 use core::fmt;
@@ -15,15 +17,22 @@ use core::marker::PhantomData;
 use serde::de::{self, DeserializeSeed, Error as _, Visitor};
 use smallvec::SmallVec;
 
-pub use serde::de::MapAccess;
+#[cfg(feature = "postcard")]
+pub use super::added::{read_added, write_added};
+pub use serde::de::{DeserializeOwned, MapAccess};
 pub use serde::ser::SerializeMap;
 pub use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::fragments::Kept;
 use super::{Struct, StructVisitor, store};
 use crate::causal::Crdt;
+use crate::causal::unknown::{ADDED, Field, Key, Unknown};
 use crate::codec::InvalidBytes;
 
 const SHAPE_FOLLOWS: u8 = 0xff;
+
+/// The longest stored name, which is that of an added field of a variant.
+const MAX_NAME_BYTES: usize = 512;
 
 /// Finds out at compile time whether `T` has a *shape*, a fingerprint of its serialised form.
 ///
@@ -87,14 +96,42 @@ pub trait ReadFields<'de>: Schema {
 /// The error of the format.
 pub fn serialize<S: WriteFields, W: Serializer>(this: &S, to: W) -> Result<W::Ok, W::Error> {
     let filled = fold!(StructVisitor, [this: &'a S], filled: SmallVec<[bool; 16]> = SmallVec::new(),
-        |field: Crdt| filled.push(!field.of(this).is_bottom()));
+        |field: Crdt| filled.push(!field.of(this).is_bottom() && field.of(this).__unknown().is_none()));
+    let unknown = unknown_of(this).map(|it| it.fields).unwrap_or_default();
     let indices = (0..filled.len()).filter(|index| filled[*index]);
-    let mut map = to.serialize_map(Some(indices.clone().count()))?;
+    let mut map = to.serialize_map(Some(indices.clone().count() + unknown.len()))?;
     for index in indices {
         map.serialize_key(&S::FIELDS[index])?;
         this.write_field(index, &mut map)?;
     }
+    for Field { key, fragments, .. } in &unknown {
+        map.serialize_entry(key, &(fragments, ()))?;
+    }
     map.end()
+}
+
+/// Returns a copy of the first [`Unknown`] field, which shares its bytes.
+fn unknown_of<S: Struct>(this: &S) -> Option<Unknown> {
+    fold!(StructVisitor, [this: &'a S], found: Option<Unknown> = None,
+        |field: Crdt| if found.is_none() {
+            *found = field.of(this).__unknown().cloned();
+        }
+    )
+}
+
+/// Moves decoded fields into the first [`Unknown`] field.
+fn keep<S: Struct>(this: &mut S, mut unknown: Unknown) -> Result<(), InvalidBytes> {
+    unknown.sort();
+    unknown.fields.shrink_to_fit();
+    if unknown.fields.windows(2).any(|it| it[0].key == it[1].key) {
+        return Err(InvalidBytes::Twice("a field of a struct"));
+    }
+    fold!(StructVisitor, [this: &'a mut S], unknown: Unknown = unknown,
+        |field: Crdt| if let Some(place) = field.of_mut(this).__unknown_mut() {
+            *place = core::mem::take(unknown);
+        }
+    );
+    Ok(())
 }
 
 /// Deserialises a struct. Missing fields are empty.
@@ -106,6 +143,14 @@ pub fn deserialize<'de, S: ReadFields<'de>, D: Deserializer<'de>>(from: D) -> Re
     let is_text = from.is_human_readable();
     let of = PhantomData;
     from.deserialize_map(Fields { is_text, of })
+}
+
+/// Writes `field` as the next value of `map`.
+///
+/// # Errors
+/// The error of the format.
+pub fn write<M: SerializeMap>(field: &impl Serialize, map: &mut M) -> Result<(), M::Error> {
+    map.serialize_value(field)
 }
 
 /// Reads the next value of `map` into `field`.
@@ -129,17 +174,26 @@ where
 
 impl Serialize for StoredField {
     fn serialize<W: Serializer>(&self, to: W) -> Result<W::Ok, W::Error> {
-        let Self { name, shape } = *self;
-        match (shape, to.is_human_readable()) {
-            (None, true) => to.serialize_str(name),
-            (Some(shape), true) => to.collect_str(&format_args!("{name}:{shape:08x}")),
-            (None, false) => to.serialize_bytes(name.as_bytes()),
-            (Some(shape), false) => {
-                let mut bytes = SmallVec::<[u8; 32]>::from_slice(name.as_bytes());
-                bytes.push(SHAPE_FOLLOWS);
-                bytes.extend(shape.to_le_bytes());
-                to.serialize_bytes(&bytes)
-            }
+        write_key(self.name, self.shape, to)
+    }
+}
+
+impl Serialize for Key {
+    fn serialize<W: Serializer>(&self, to: W) -> Result<W::Ok, W::Error> {
+        write_key(&self.name, self.shape, to)
+    }
+}
+
+fn write_key<W: Serializer>(name: &str, shape: Option<u32>, to: W) -> Result<W::Ok, W::Error> {
+    match (shape, to.is_human_readable()) {
+        (None, true) => to.serialize_str(name),
+        (Some(shape), true) => to.collect_str(&format_args!("{name}:{shape:08x}")),
+        (None, false) => to.serialize_bytes(name.as_bytes()),
+        (Some(shape), false) => {
+            let mut bytes = SmallVec::<[u8; 32]>::from_slice(name.as_bytes());
+            bytes.push(SHAPE_FOLLOWS);
+            bytes.extend(shape.to_le_bytes());
+            to.serialize_bytes(&bytes)
         }
     }
 }
@@ -158,31 +212,67 @@ impl<'de, S: ReadFields<'de>> Visitor<'de> for Fields<S> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<S, A::Error> {
-        let (name, fields) = (S::NAME, S::FIELDS);
-        let (mut result, mut last): (S, _) = (store::default(), None);
-        while let Some(index) = map.next_key_seed(FieldIndex { name, fields })? {
-            if !self.is_text && last >= Some(index) {
-                let unsorted = InvalidBytes::Unsorted("fields of a struct");
-                return Err(A::Error::custom(unsorted));
+        let mut result: S = store::default();
+        let mut unknown = unknown_of(&result);
+        let mut last = None;
+        let mut key = None;
+        while let Some(index) = map.next_key_seed(FieldIndex {
+            name: S::NAME,
+            fields: S::FIELDS,
+            unknown: unknown.is_some().then_some(&mut key),
+        })? {
+            if let Some((unknown, key)) = unknown.as_mut().zip(key.take()) {
+                unknown.fields.push(read_unknown(key, &mut map)?);
+                continue;
             }
-            last = Some(index);
+            if !self.is_text && !S::FIELDS[index].name.starts_with(ADDED) {
+                if last >= Some(index) {
+                    let unsorted = InvalidBytes::Unsorted("fields of a struct");
+                    return Err(A::Error::custom(unsorted));
+                }
+                last = Some(index);
+            }
             result.read_field(index, &mut map)?;
+        }
+        if let Some(unknown) = unknown {
+            keep(&mut result, unknown).map_err(A::Error::custom)?;
         }
         Ok(result)
     }
 }
 
-/// Decodes a key as an index into the `fields` of the struct `name`.
-struct FieldIndex {
-    name: &'static str,
-    fields: &'static [StoredField],
+fn read_unknown<'de, A: MapAccess<'de>>(key: Key, map: &mut A) -> Result<Field, A::Error> {
+    let Kept(fragments) = map.next_value()?;
+    Ok(Field {
+        key,
+        live: fragments.live,
+        fragments: fragments.list,
+    })
 }
 
-impl FieldIndex {
-    fn find<E: de::Error>(&self, field: &[u8], shape: Option<u32>) -> Result<usize, E> {
+/// Decodes a key as an index into the `fields` of the struct `name`.
+struct FieldIndex<'a> {
+    name: &'static str,
+    fields: &'static [StoredField],
+    /// Takes the key of an unknown added field, if the struct keeps such fields.
+    unknown: Option<&'a mut Option<Key>>,
+}
+
+impl FieldIndex<'_> {
+    fn find<E: de::Error>(self, field: &[u8], shape: Option<u32>) -> Result<usize, E> {
         let of = self.name;
         let Ok(index) = (self.fields).binary_search_by_key(&field, |known| known.name.as_bytes())
         else {
+            let added = str::from_utf8(field).ok();
+            let added = added.filter(|it| it.starts_with(ADDED) && it.len() <= MAX_NAME_BYTES);
+            if let Some((key, name)) = self.unknown.zip(added) {
+                *key = Some(Key {
+                    name: name.into(),
+                    shape,
+                });
+                return Ok(self.fields.len());
+            }
+            let field = added.map_or(field, |_| &field[1..]);
             let field = String::from_utf8_lossy(&field[..field.len().min(100)]);
             // `DocumentError::UnknownField` is parsed from this text.
             return Err(E::custom(format_args!(
@@ -196,14 +286,14 @@ impl FieldIndex {
                 "the field {:?} of `{of}` was written with another type: found shape \
                  {found:#010x}, expected shape {expected:#010x}; restore the field's type, and add \
                  a new field for the new type",
-                known.name
+                known.name.trim_start_matches(ADDED)
             ))),
             _ => Ok(index),
         }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for FieldIndex {
+impl<'de> DeserializeSeed<'de> for FieldIndex<'_> {
     type Value = usize;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<usize, D::Error> {
@@ -215,7 +305,7 @@ impl<'de> DeserializeSeed<'de> for FieldIndex {
     }
 }
 
-impl Visitor<'_> for FieldIndex {
+impl Visitor<'_> for FieldIndex<'_> {
     type Value = usize;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -224,7 +314,8 @@ impl Visitor<'_> for FieldIndex {
 
     fn visit_str<E: de::Error>(self, key: &str) -> Result<usize, E> {
         let with_shape = key
-            .split_once(':')
+            .rsplit_once(':')
+            .filter(|(name, _)| !name.is_empty())
             .and_then(|(name, shape)| Some((name, Some(u32::from_str_radix(shape, 16).ok()?))));
         let (name, shape) = with_shape.unwrap_or((key, None));
         self.find(name.as_bytes(), shape)

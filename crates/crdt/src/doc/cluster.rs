@@ -92,7 +92,7 @@ impl<T: DocumentType> Syncable for Doc<T> {
         self.document.edits_since(version)
     }
 
-    fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError> {
+    fn join_delta(&mut self, delta: &[u8]) -> Result<u64, DocumentError> {
         self.document.join_delta(delta)
     }
 }

@@ -38,7 +38,7 @@ pub mod internal {
     pub use super::cache::{Cache, Member, Output};
     pub use super::contents::is_same_type;
     #[cfg(feature = "json")]
-    pub use super::copy::copy_file;
+    pub use super::copy::{copy_file, open_state};
     pub use super::device::{Action, Device};
     pub use super::limits::default_memory_limit;
     pub use super::presence::{Announcement, Entry};

@@ -13,6 +13,7 @@ pub(crate) struct Follower<T> {
     pub(crate) state: Causal<T>,
     handle: ReplicaId,
     version: u64,
+    replacements: u64,
 }
 
 impl<T: Crdt + Serialize> Follower<T> {
@@ -22,6 +23,7 @@ impl<T: Crdt + Serialize> Follower<T> {
             state: document.replica.state().clone(),
             handle: document.replica.id(),
             version: document.log.version(),
+            replacements: document.replacements,
         }
     }
 
@@ -43,7 +45,7 @@ impl<T: Crdt + Serialize> Follower<T> {
 
     /// Catches up with `document`, given the result of [`missing`](Self::missing).
     pub(crate) fn advance(&mut self, document: &Document<T>, missing: Option<&Causal<T>>) {
-        match missing {
+        match missing.filter(|_| self.replacements == document.replacements) {
             Some(delta) => self.state.join_new(delta),
             None => *self = Self::new(document),
         }

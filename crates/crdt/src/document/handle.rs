@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::chunks::{Ancestry, load};
 use super::format::File;
+use super::fragments::replaceable;
 use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
@@ -71,6 +72,8 @@ pub struct Document<T> {
     format: Format,
     memory_limit: usize,
     pub(super) ancestry: Ancestry,
+    /// Counts the replacements of [fragments](super::fragments), which no delta shows.
+    pub(super) replacements: u64,
     #[cfg(feature = "cluster")]
     pub(super) templates: Templates,
 }
@@ -230,7 +233,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         self.replica.object()
     }
 
-    /// Returns the document as bytes. Equal copies give equal bytes.
+    /// Returns the document as bytes. Equal copies give equal bytes, unless they have
+    /// [unknown fields](crate::causal::Unknown).
     ///
     /// To survive a crash, write the bytes to a temporary file, fsync it, and rename it.
     ///
@@ -342,6 +346,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             format: Format::default(),
             memory_limit: usize::MAX,
             ancestry: Ancestry::default(),
+            replacements: 0,
             #[cfg(feature = "cluster")]
             templates: Templates::default(),
         }
@@ -371,6 +376,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let news = other.difference(self.replica.state());
         self.join_news(&news, paths)?;
         self.record(origin, news, None);
+        if !T::ALWAYS_DECODES {
+            let dots = replaceable::<T>(self, other);
+            if !dots.is_empty() {
+                self.replica.replace_events(other, &dots);
+                self.replacements += 1;
+            }
+        }
         Ok(())
     }
 

@@ -54,8 +54,9 @@ use crate::traits::{Choices, Generate};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// Variants and fields are stored by name, so you can add and reorder them. A program refuses data
-/// with a variant that it lacks.
+/// Variants and fields are stored by name, so you can reorder them. Mark a later one with
+/// `#[crdt(added)]`. An older program then keeps it, and reads the variant as
+/// [unknown](Self::is_unknown). It refuses data with an unmarked variant that it lacks.
 ///
 /// **Cost.** In memory, one value of the enum for each variant. Empty fields are not encoded.
 ///
@@ -68,9 +69,14 @@ pub struct OneOf<E: Enum> {
 }
 
 impl<E: Enum> OneOf<E> {
-    /// Returns the current variant, or `None` if none is chosen.
+    /// Returns the current variant, or `None` if none is chosen or if it is unknown.
     pub fn get(&self) -> Option<&E> {
         Some(E::variant(&self.store.1, self.index()?))
+    }
+
+    /// Returns `true` if the current variant was added by a later version of the enum.
+    pub fn is_unknown(&self) -> bool {
+        self.store.0.get().is_some() && self.index().is_none()
     }
 
     pub(crate) fn index(&self) -> Option<usize> {
@@ -124,12 +130,20 @@ pub fn project_variant<'a, E: Enum, F>(
     (edit.index() == Some(index)).then(|| select(edit, index).into_part(field))
 }
 
-forward_store!([E: Enum] OneOf<E>, store, |this| this.get().is_some());
+forward_store!([E: Enum] OneOf<E>, store, |this| this.store.0.get().is_some());
 
 impl<E: Enum> Clear for OneOf<E> {}
 
 impl<E: Enum> Crdt for OneOf<E> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        #[cfg(feature = "postcard")]
+        if let Some(crate::causal::inspect::Inspection::Unknown(_)) = paths.inspection {
+            for (dot, (_, name)) in self.store.0.writes.iter() {
+                if dots.contains(dot) && Self::index_of(name).is_none() {
+                    paths.record_unknown(name, CausalContext::default());
+                }
+            }
+        }
         self.store.0.locate(dots, paths);
         self.store.1.locate(dots, paths);
     }
@@ -198,6 +212,7 @@ mod wire {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     use super::{Enum, OneOf};
+    use crate::causal::unknown::ADDED;
 
     impl<E: Enum<Fields: Serialize>> Serialize for OneOf<E> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -209,7 +224,8 @@ mod wire {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let store = Deserialize::deserialize(deserializer)?;
             let this = Self { store };
-            let unknown = (this.store.0.values()).find(|it| Self::index_of(it).is_none());
+            let unknown = (this.store.0.values())
+                .find(|it| !it.starts_with(ADDED) && Self::index_of(it).is_none());
             match unknown {
                 Some(name) => Err(D::Error::unknown_variant(name, E::STORED_NAMES)),
                 None => Ok(this),

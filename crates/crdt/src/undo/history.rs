@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::watch::Watch;
 use super::{Inverse, Undo};
-use crate::causal::inspect::{Inspection, inspect};
+use crate::causal::inspect::{Inspection, find_unknown, inspect};
 use crate::causal::{Causal, CausalContext, Crdt, Edit};
 use crate::codec::{Format, Shape};
 use crate::document::follower::Follower;
@@ -332,7 +332,11 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// Without a watch every step counts, so that a caller can keep a stack beside the steps.
     fn has_effect(&self, document: &Document<T>, dots: &CausalContext) -> bool {
         let is_visible = |watch: &Watch<T>| watch.is_visible(&self.seen.state, document, dots);
+        // Newer apps see the unknown fields.
+        let has_unknown = |state: &T| !T::ALWAYS_DECODES && find_unknown(state, dots).is_some();
         self.watch.as_ref().is_none_or(is_visible)
+            || has_unknown(document)
+            || has_unknown(&self.seen.state)
     }
 
     /// Returns the inverse of `delta`, the one change that `seen` lacks.

@@ -4,6 +4,15 @@ use super::CausalReplica;
 use crate::causal::{Causal, CausalContext, DotStore, Edit, Events};
 
 impl<S: DotStore> CausalReplica<S> {
+    /// Replaces the events `dots` with their copies in `other`. They must be live in both stores.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn replace_events(&mut self, other: &Causal<S>, dots: &CausalContext) {
+        let copies = other.unknown_to(&other.context.difference(dots));
+        let Causal { store, context } = &mut self.state;
+        store.join(context, &S::default(), dots);
+        store.join(&context.difference(dots), &copies, dots);
+    }
+
     /// Applies a local change, and returns the result of the closure with the delta.
     #[cfg(feature = "postcard")]
     pub(crate) fn change_returning<R>(

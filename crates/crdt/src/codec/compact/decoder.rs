@@ -10,7 +10,7 @@ use super::tables::Entries;
 use super::{DEEP, Error, Fault, MAX_DEPTH, Tables};
 use crate::codec::budget::{Budget, boxed_bytes, map_slots, string_bytes};
 use crate::codec::cbor::tree::peak_bytes;
-use crate::codec::wire::charge::{CHARGE, REFUND};
+use crate::codec::wire::charge::{ALLOWANCE, CHARGE, REFUND};
 
 type Name = &'static str;
 type Names = &'static [Name];
@@ -40,6 +40,23 @@ pub(crate) fn decode<'a, T: DeserializeOwned>(
     }
     tables.trim();
     Ok((value, rest))
+}
+
+/// Decodes all of `bytes`, a payload with tables of its own that starts at `depth` in another.
+#[cfg(any(feature = "derive", feature = "json"))]
+pub(crate) fn decode_embedded<T: DeserializeOwned>(
+    bytes: &[u8],
+    depth: usize,
+    budget: &mut Budget,
+) -> Result<T, Fault> {
+    let mut tables = Tables::default();
+    let mut reader = Reader::<true>::new(bytes, &mut tables, budget);
+    reader.depth = depth.min(reader.limit);
+    let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
+    if !reader.rest.is_empty() {
+        return Err(postcard::Error::DeserializeBadEncoding.into());
+    }
+    Ok(value)
 }
 
 /// Decodes the payload of an [envelope](crate::encode), and returns it with the number of unread
@@ -169,6 +186,9 @@ impl<'de, const COMPACT: bool> Deserializer<'de> for &mut Reader<'de, COMPACT> {
             match name {
                 CHARGE => self.budget.charge(len)?,
                 REFUND => self.budget.spent = self.budget.spent.saturating_sub(len),
+                ALLOWANCE => {
+                    return to.visit_u128((self.depth as u128) << 64 | self.budget.rest() as u128);
+                }
                 _ => return to.visit_seq(self.fields(len)),
             }
             to.visit_unit()

@@ -9,6 +9,18 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, SeqAccess
 
 pub(crate) const CHARGE: &str = "$crdt::Charge";
 pub(crate) const REFUND: &str = "$crdt::Refund";
+#[cfg(any(feature = "derive", feature = "postcard"))]
+pub(crate) const ALLOWANCE: &str = "$crdt::Allowance";
+
+/// Returns `true` if `E` is the error type of this crate's decoder.
+#[inline]
+pub(super) fn has_budget<E>() -> bool {
+    #[cfg(feature = "postcard")]
+    if typeid::of::<E>() == typeid::of::<crate::codec::compact::Error<false>>() {
+        return true;
+    }
+    super::has_tables::<E>()
+}
 
 /// Decodes a value, and adds `bytes` of it to the estimate. Fails if that exceeds the budget.
 pub(crate) fn charged<'de, D: Deserializer<'de>, S: DeserializeSeed<'de>>(
@@ -39,12 +51,7 @@ struct Corrected<S, T> {
 impl<'de, S: DeserializeSeed<'de>> Corrected<S, S::Value> {
     #[inline]
     fn read<D: Deserializer<'de>>(self, from: D) -> Result<S::Value, D::Error> {
-        #[cfg(feature = "postcard")]
-        let has_budget = super::has_tables::<D::Error>()
-            || typeid::of::<D::Error>() == typeid::of::<crate::codec::compact::Error<false>>();
-        #[cfg(not(feature = "postcard"))]
-        let has_budget = false;
-        if has_budget {
+        if has_budget::<D::Error>() {
             from.deserialize_tuple(2, self)
         } else {
             self.seed.deserialize(from)

@@ -13,7 +13,7 @@ use super::estimate::{Estimate, decoded_bytes};
 use super::limits::{Limits, default_memory_limit};
 use super::wire::{decode_within, encode_delta};
 use super::{DocumentType, SyncError};
-use crate::causal::inspect::{Inspection, inspect};
+use crate::causal::inspect::{Inspection, find_unknown, inspect};
 use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, Knows as _, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
@@ -255,6 +255,14 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             let mut news = self.decode_input(bytes, is_file, &mut budget)?;
             if !news.is_mostly_new(self.state.context()) {
                 news = news.difference(&self.state);
+            }
+            // Nobody would have validated such a field, and newer nodes might fail to read it.
+            if !T::ALWAYS_DECODES
+                && let Some(unknown) = find_unknown(news.store(), news.context())
+            {
+                return Err(SyncError::incompatible(format_args!(
+                    "{unknown}; upgrade the node"
+                )));
             }
             let draft = self.try_merges(&news)?;
             Ok((news, draft))

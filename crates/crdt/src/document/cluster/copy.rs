@@ -1,4 +1,4 @@
-//! Copies the content of a document to a new name.
+//! Copies a document of a node into a handle, or its content to a new name.
 
 use alloc::vec::Vec;
 
@@ -15,8 +15,7 @@ pub fn copy_file<T: DocumentType + View>(
     name: &str,
     random: u64,
 ) -> Result<Vec<u8>, DocumentError> {
-    let copy = Document::<T>::new_with_random(object_id(name), random);
-    let mut copy = copy.with_format(Format::Compact);
+    let mut copy = open_state::<T>(&Causal::default(), name, random)?;
     copy.change(|edit| original.copy_contents(edit))?;
     // The original's events count as removed, so that a device does not add its template again.
     let nothing = CausalContext::default();
@@ -25,4 +24,16 @@ pub fn copy_file<T: DocumentType + View>(
         copy.join(None, &removal, None)?;
     }
     copy.save()
+}
+
+/// Returns a handle with the state of the document `name`.
+pub fn open_state<T: DocumentType>(
+    state: &Causal<T>,
+    name: &str,
+    random: u64,
+) -> Result<Document<T>, DocumentError> {
+    let document = Document::<T>::new_with_random(object_id(name), random);
+    let mut document = document.with_format(Format::Compact);
+    document.join(None, state, None)?;
+    Ok(document)
 }

@@ -66,6 +66,9 @@ pub(super) struct Link {
     /// While a channel opens with a sketch: the device's digest, and then the node's.
     sketched: Option<Box<Digest>>,
     sketch_level: u32,
+    /// The events of unknown fields that the node has failed to merge when the channel opened.
+    /// Twice as many make the device ask again.
+    fragmented: u64,
     pub(super) failures: u32,
     pub(super) denials: u32,
     pub(super) company: Company,
@@ -223,9 +226,14 @@ impl<D: Syncable + ?Sized> Synced<D> {
             return;
         }
         match self.document.join_delta(delta) {
-            Ok(()) => {
+            Ok(fragmented) => {
                 link.noticed = self.document.version();
                 link.is_loaded |= link.is_watching;
+                if link.stage == Stage::Opening {
+                    link.fragmented = fragmented;
+                } else if fragmented / 2 > link.fragmented {
+                    link.renew();
+                }
             }
             // The node would confirm this handle's next edits, and discard them.
             Err(error @ DocumentError::ReplicaIdReused { .. }) => link.end(error.into(), outbox),
@@ -370,6 +378,7 @@ impl Link {
             is_watching: false,
             sketched: None,
             sketch_level: 0,
+            fragmented: 0,
             failures: 0,
             denials: 0,
             company: Company::new(noticed.0.0),

@@ -7,9 +7,11 @@ use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
 use super::wire::{decode_within, encode_checked};
+use crate::causal::inspect::find_unknown;
 use crate::causal::{Causal, CausalContext, Crdt, Digest, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{EnvelopeError, Shape};
+use crate::document::fragments::fragmented;
 use crate::document::handle::Renamed;
 use crate::document::{Chunk, Document, DocumentError, SavePoint, Sizes, frame};
 use crate::lattice::{Difference as _, Lattice as _};
@@ -65,7 +67,9 @@ pub trait Syncable {
     fn edits_since(&self, version: Version) -> Option<Result<Bytes, DocumentError>>;
 
     /// Joins an encoded delta that a node has sent.
-    fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError>;
+    /// If the delta edits unknown fields, returns the number of their events that
+    /// [`summary`](Self::summary) would ask for again.
+    fn join_delta(&mut self, delta: &[u8]) -> Result<u64, DocumentError>;
 }
 
 impl<T: DocumentType> Syncable for Document<T> {
@@ -83,7 +87,13 @@ impl<T: DocumentType> Syncable for Document<T> {
 
     fn summary(&self) -> Option<Digest> {
         self.log.follow();
-        Some(self.replica.state().digest())
+        let digest = self.replica.state().digest();
+        if T::ALWAYS_DECODES {
+            return Some(digest);
+        }
+        let omitted = fragmented(&**self, digest.context());
+        let live = digest.live().difference(&omitted);
+        Some(Digest::new(live, digest.context().difference(&omitted)))
     }
 
     fn missing_from(&self, digest: &Digest) -> Result<Delta, DocumentError> {
@@ -125,11 +135,15 @@ impl<T: DocumentType> Syncable for Document<T> {
         Some(encode_checked(&*self.log.since(version, NODE)?))
     }
 
-    fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError> {
+    fn join_delta(&mut self, delta: &[u8]) -> Result<u64, DocumentError> {
         let mut budget = Budget::unlimited();
-        let decoded = decode_within(delta, &mut budget)?;
+        let decoded: Causal<T> = decode_within(delta, &mut budget)?;
         let estimate = budget.spent.saturating_add(delta.len());
-        self.join_message(NODE, decoded, Some(estimate), None)
+        let dots = decoded.context();
+        let has_unknown = !T::ALWAYS_DECODES && find_unknown(decoded.store(), dots).is_some();
+        let dots = has_unknown.then(|| dots.clone());
+        self.join_message(NODE, decoded, Some(estimate), None)?;
+        Ok(dots.map_or(0, |dots| fragmented(&**self, &dots).event_count()))
     }
 }
 
@@ -196,8 +210,8 @@ impl Syncable for SavedCopy {
         None
     }
 
-    fn join_delta(&mut self, _: &[u8]) -> Result<(), DocumentError> {
-        Ok(())
+    fn join_delta(&mut self, _: &[u8]) -> Result<u64, DocumentError> {
+        Ok(0)
     }
 }
 
