@@ -82,7 +82,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | Attribute | On | Effect |
 /// |---|---|---|
 /// | `#[crdt(rename = "name")]` | struct, enum, variant, field | sets the stored name, which defaults to the name in Rust |
-/// | `#[crdt(added)]` | field, variant | lets older programs keep it; with serde, it needs the feature `postcard` |
+/// | `#[crdt(added)]` | field, variant | lets older programs keep it; with serde, the field's type needs `Shape` |
 /// | `#[crdt(recursive)]` | field | marks a type that contains the struct indirectly; see [recursion](#recursion) |
 /// | `#[crdt(crate = path)]` | struct | names the `crdt` crate if it is renamed or re-exported |
 ///

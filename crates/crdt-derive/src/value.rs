@@ -88,6 +88,11 @@ fn sort_key(attributes: &mut Vec<Attribute>, ident: Option<&Ident>) -> Result<[S
         let message = "keep the stored name of a variant or field with `#[serde(rename = \"..\")]`";
         return Err(Error::new_spanned(option, message));
     }
+    if let Some(option) = find(&own, "added") {
+        let message =
+            "older programs cannot keep a new part of a `Value`; use `OneOf` or `Cbor<T>`";
+        return Err(Error::new_spanned(option, message));
+    }
     attributes.retain(|it| it.path().is_ident("serde"));
     let name = match find(&serde, "rename") {
         Some(Meta::NameValue(it)) => {

@@ -86,8 +86,10 @@
 //! # Changing the struct
 //!
 //! A program with a new field opens old files and accepts old messages. A program without that
-//! field refuses files and messages that have data in it, because dropping the data would remove
-//! it from every device. Its own edits still arrive, and it catches up after an upgrade.
+//! field keeps it, if the field has `#[crdt(added)]` and the older struct has a field of the type
+//! [`Unknown`](crate::causal::Unknown). Otherwise it refuses data in that field, because dropping
+//! the data would remove it from every device. Its own edits still arrive, and it catches up after
+//! an upgrade.
 
 #[cfg(feature = "postcard")]
 mod chunks;

@@ -202,12 +202,12 @@ impl<T: Merge> Crdt for Merged<T> {
             return;
         }
         let violation = match paths.inspection {
-            None | Some(Inspection::Unknown(_)) => return paths.record(),
             Some(Inspection::Read) => {
                 let _value: &T = self;
                 None
             }
             Some(Inspection::Laws) => self.check_laws().err(),
+            _ => return paths.record(),
         };
         let violation = violation.map(|it| (it.law, it.states));
         paths.record_finding(self.dots().collect(), violation);

@@ -91,8 +91,8 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// wrapping. Counters and payloads stay.
     ///
     /// An older app undoes the removal of a field with `#[crdt(added)]` in this way. Implement it
-    /// if your own store is a part of such a field. The default returns an empty store, and the
-    /// undo is then refused.
+    /// if your own store is a part of such a field. The default returns an empty store, and newer
+    /// apps then refuse the data of such an undo. `laws::check_upgrade` finds that.
     #[must_use = "this returns a new store and does not modify the original"]
     fn reissued(&self, offset: u64) -> Self {
         let _ = offset;

@@ -212,14 +212,13 @@ impl Events {
         Some(true)
     }
 
-    /// Takes derived dots that the replica has not seen, for events that the caller stores.
+    /// [Claims](Self::claim) dots that the replica has not seen.
     #[cfg(feature = "json")]
-    pub(crate) fn claim_unused(&mut self, dots: &CausalContext) {
+    pub(crate) fn claim_unused(&mut self, dots: &CausalContext, is_live: bool) {
         if let Some(known) = &mut self.known {
             known.join(dots);
         }
         self.has_claims = true;
-        let is_live = true;
         self.touched
             .extend(dots.ranges().map(|range| Touched { range, is_live }));
     }

@@ -22,6 +22,9 @@ pub(crate) enum Inspection {
     Read,
     /// Checks the merge laws on the field's values.
     Laws,
+    /// Finds the texts and lists in which a position lacks the one that it was inserted beside.
+    #[cfg(feature = "json")]
+    Orphans,
     /// Finds unknown fields and variants instead. The function selects the dots to report.
     Unknown(fn(&Field, &CausalContext) -> CausalContext),
 }

@@ -109,6 +109,13 @@ impl Paths {
         self.enter(name, |paths| paths.record_finding(dots, None));
     }
 
+    #[cfg(feature = "json")]
+    pub(crate) fn record_orphans(&mut self, has_orphans: impl FnOnce() -> bool) {
+        if matches!(self.inspection, Some(Inspection::Orphans)) && has_orphans() {
+            self.record_finding(super::CausalContext::default(), None);
+        }
+    }
+
     /// Calls `locate` with `segment` appended to the current path.
     pub fn enter(&mut self, segment: Segment, locate: impl FnOnce(&mut Self)) {
         self.current.0.push(segment);

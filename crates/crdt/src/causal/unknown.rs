@@ -88,6 +88,8 @@ pub(crate) struct Fragment<Live = CausalContext, Bytes = Arc<[u8]>> {
     pub(crate) offset: u64,
     /// The dots of the live events, after that offset. A decoder drops the other events.
     pub(crate) live: Live,
+    /// The dots of those other events, which may be live in a receiver.
+    pub(crate) unlisted: CausalContext,
     /// A value of the field's type in the compact format, with tables of its own.
     pub(crate) bytes: Bytes,
 }
@@ -118,13 +120,28 @@ impl Unknown {
 
 impl Field {
     /// Returns the events `live`, which must be live in this field, unless there are none.
-    fn only(&self, live: CausalContext) -> Option<Self> {
+    fn only(&self, live: &CausalContext) -> Option<Self> {
         if live.is_empty() {
             return None;
         }
         let mut field = self.clone();
-        field.remove(&self.live.difference(&live));
+        field.remove(&self.live.difference(live));
         Some(field)
+    }
+
+    /// Adds new events. Their largest fragment replaces the fragments whose events it also holds.
+    fn add(&mut self, mut new: Self) {
+        let largest = new.fragments.iter_mut().max_by_key(|it| it.bytes.len());
+        if let Some(largest) = largest.filter(|it| !it.unlisted.is_empty()) {
+            let is_covered = |it: &Fragment| largest.unlisted.includes(&it.live);
+            let covered = self.fragments.iter().filter(|it| is_covered(it));
+            let covered: CausalContext = covered.flat_map(|it| it.live.ranges()).collect();
+            self.fragments.retain(|it| !is_covered(it));
+            largest.unlisted = largest.unlisted.difference(&covered);
+            largest.live.join(&covered);
+        }
+        self.live.join(&new.live);
+        self.fragments.extend(new.fragments);
     }
 
     fn remove(&mut self, dots: &CausalContext) {
@@ -134,10 +151,22 @@ impl Field {
         self.live = self.live.difference(dots);
         for fragment in &mut self.fragments {
             if fragment.live.intersects(dots) {
+                fragment.unlisted.join(&fragment.live.intersection(dots));
                 fragment.live = fragment.live.difference(dots);
             }
         }
         self.fragments.retain(|it| !it.live.is_empty());
+    }
+}
+
+impl CausalContext {
+    /// Returns the dots that [`DotStore::reissued`] gives to these events.
+    pub(crate) fn reissued(&self, offset: u64) -> Self {
+        let ranges = self.ranges().map(|range| DotRange {
+            replica: range.replica.reissued(offset),
+            ..range
+        });
+        ranges.collect()
     }
 }
 
@@ -176,14 +205,13 @@ impl DotStore for Unknown {
         }
         let mut added = Vec::new();
         for field in &other.fields {
-            let Some(new) = field.only(self.outside(&field.key, mine.unknown_of(&field.live)))
+            let Some(new) = field.only(&self.outside(&field.key, mine.unknown_of(&field.live)))
             else {
                 continue;
             };
             is_changed = true;
             if let Some(index) = self.position(&new.key) {
-                self.fields[index].live.join(&new.live);
-                self.fields[index].fragments.extend(new.fragments);
+                self.fields[index].add(new);
             } else {
                 added.push(new);
             }
@@ -195,24 +223,18 @@ impl DotStore for Unknown {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        let unknown = |field: &Field| field.only(known.unknown_of(&field.live));
+        let unknown = |field: &Field| field.only(&known.unknown_of(&field.live));
         let fields = self.fields.iter().filter_map(unknown).collect();
         Self { fields }
     }
 
     fn reissued(&self, offset: u64) -> Self {
-        let reissued = |dots: &CausalContext| {
-            let ranges = dots.ranges().map(|range| DotRange {
-                replica: range.replica.reissued(offset),
-                ..range
-            });
-            ranges.collect()
-        };
         let mut unknown = self.clone();
         for field in &mut unknown.fields {
-            field.live = reissued(&field.live);
+            field.live = field.live.reissued(offset);
             for fragment in &mut field.fragments {
-                fragment.live = reissued(&fragment.live);
+                fragment.live = fragment.live.reissued(offset);
+                fragment.unlisted = fragment.unlisted.reissued(offset);
                 fragment.offset = fragment.offset.wrapping_add(offset);
             }
         }

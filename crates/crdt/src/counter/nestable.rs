@@ -1,8 +1,6 @@
 //! A counter that can be removed from its container, with one running total per writer.
 
 #[cfg(feature = "json")]
-mod restore;
-#[cfg(feature = "json")]
 mod undo;
 
 use core::fmt;

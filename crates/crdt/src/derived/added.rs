@@ -11,10 +11,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::fragments::Fragments;
 use crate::causal::unknown::Fragment;
 use crate::causal::{CausalContext, Crdt};
-use crate::codec::InvalidBytes;
 use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Fault, Tables};
 use crate::codec::wire::{History, charged};
+use crate::codec::{InvalidBytes, Shape};
 
 /// A decoded added field.
 struct Added<F>(F);
@@ -31,12 +31,12 @@ struct Decoded<F> {
     memory: usize,
 }
 
-/// Writes `field` as one fragment.
+/// Writes `field` as one fragment. It needs a shape, so that all versions give it the same key.
 ///
 /// # Errors
 /// The error of either format.
 pub fn write_added<M: SerializeMap>(
-    field: &(impl Crdt + Serialize),
+    field: &(impl Crdt + Serialize + Shape),
     map: &mut M,
 ) -> Result<(), M::Error> {
     let mut bytes = Vec::new();
@@ -45,6 +45,7 @@ pub fn write_added<M: SerializeMap>(
     let fragment = Fragment {
         offset: 0,
         live: History::new(CausalContext::from_iter(field.dot_ranges())),
+        unlisted: CausalContext::default(),
         bytes: Encoded {
             bytes,
             history_bytes,
@@ -99,24 +100,28 @@ impl<'de, F: Crdt + DeserializeOwned> Deserialize<'de> for Decoded<F> {
     }
 }
 
+/// Joins parts of equally many fragments, because a join may take linear time.
 fn join_fragments<F: Crdt + DeserializeOwned>(
     fragments: &[Fragment],
     depth: usize,
     budget: &mut Budget,
 ) -> Result<F, Fault> {
-    let mut field = F::default();
-    for fragment in fragments {
-        let part = live_part(
-            compact::decode_embedded(&fragment.bytes, depth, budget)?,
-            fragment,
-        )?;
-        if field.is_bottom() {
-            field = part;
-        } else {
-            field.join(&CausalContext::default(), &part, &fragment.live);
-        }
+    let join = |later, earlier| joined(&later, earlier);
+    let mut parts: Vec<F> = Vec::new();
+    for (count, fragment) in (1_usize..).zip(fragments) {
+        let events = compact::decode_embedded(&fragment.bytes, depth, budget)?;
+        let part = live_part(events, fragment)?;
+        let kept = parts.len() - count.trailing_zeros() as usize;
+        let part = parts.drain(kept..).rfold(part, join);
+        parts.push(part);
     }
-    Ok(field)
+    Ok(parts.into_iter().rev().reduce(join).unwrap_or_default())
+}
+
+fn joined<F: Crdt>(later: &F, mut earlier: F) -> F {
+    let dots: CausalContext = later.dot_ranges().collect();
+    earlier.join(&CausalContext::default(), later, &dots);
+    earlier
 }
 
 /// Validates the decoded `events` of a fragment, and returns the live ones.

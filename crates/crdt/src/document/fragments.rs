@@ -38,10 +38,10 @@ fn fullest(field: &Field, _: &CausalContext) -> CausalContext {
         .unwrap_or_default()
 }
 
-/// Returns the events of the fragments that lie within `dots`, if there are several.
+/// Returns the events of the fragments that lie within `dots`, if replacing them saves bytes.
 fn covered(field: &Field, dots: &CausalContext) -> CausalContext {
     let covered = field.fragments.iter().filter(|it| dots.includes(&it.live));
-    if covered.clone().count() < 2 {
+    if covered.clone().count() < 2 && covered.clone().all(|it| it.unlisted.is_empty()) {
         return CausalContext::default();
     }
     covered.flat_map(|it| it.live.ranges()).collect()

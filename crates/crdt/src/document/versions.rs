@@ -32,7 +32,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> Document<T> {
     /// positions in `unit`. Either of the two copies may be the earlier one.
     ///
     /// # Errors
-    /// [`DocumentError::WrongDocument`] if `other` is a copy of another document, and
+    /// [`DocumentError::WrongDocument`] if `other` is a copy of another document,
+    /// [`DocumentError::ReplicaIdReused`] if two handles had one ID, and
     /// [`DocumentError::View`] if JSON cannot hold a value.
     #[doc(alias("diff", "compare"))]
     pub fn patches_to(&self, other: &Self, unit: Unit) -> Result<Vec<Patch>, DocumentError>
@@ -42,6 +43,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> Document<T> {
         self.check_document(other.id())?;
         let from = self.replica.state();
         let to = other.replica.state();
+        self.check_dots(to)?;
         // `diff` finds single edits only towards a state that has all positions of the first one.
         let known = from.context().clone().joined(to.context());
         let writer = self.replica.id();
@@ -65,11 +67,24 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> Document<T> {
         let (file, _) = load::<T>(bytes, None, &mut self.budget())?;
         self.check_document(file.document)?;
         file.state.validate()?;
+        self.check_dots(&file.state)?;
         let missing = file.state.difference(self.replica.state());
         if !missing.context().is_empty() {
             self.merge(bytes)?;
         }
         Ok(file.state)
+    }
+
+    /// Refuses a state that gives a dot to another event than this handle does or will.
+    fn check_dots(&self, other: &Causal<T>) -> Result<(), DocumentError> {
+        let own = self.replica.id();
+        let is_ahead =
+            other.context().last_counter(own) > self.replica.state().context().last_counter(own);
+        let reused = self.replica.conflict(other).map(|dot| dot.replica);
+        match reused.or(is_ahead.then_some(own)) {
+            Some(replica) => Err(DocumentError::ReplicaIdReused { replica }),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn restore(&mut self, version: &T) {

@@ -19,6 +19,7 @@ use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::document::Document;
 use crate::lattice::{Difference as _, Lattice as _};
+use crate::traits::undo::REISSUE_OFFSET;
 use crate::undo::{History, Undo};
 use crate::view::View;
 
@@ -64,7 +65,9 @@ where
 {
     probe::<Old>(|delta| upgrade::<New>(delta).map(drop))?;
     probe::<New>(|delta| {
-        let relayed = upgrade(&convert::<Old>(OLD_READS, delta)?)?;
+        let old = convert::<Old>(OLD_READS, delta)?;
+        recode::<New>(UNDO, &old.store().reissued(REISSUE_OFFSET))?;
+        let relayed = upgrade(&old)?;
         check_equal(RELAY, &[], ("relayed", &relayed), ("sent", delta))
     })?;
     (0..32).try_for_each(|seed| check_upgrade_script::<Old, New>(&Script::from_seed(seed)))
@@ -232,6 +235,10 @@ fn convert<To: Crdt + Shape + DeserializeOwned>(
                       a struct with `#[crdt(rename = \"Name\")]`";
         return required(law, Err(reason));
     }
+    recode(law, state)
+}
+
+fn recode<To: DeserializeOwned>(law: &'static str, state: &impl Serialize) -> Checked<To> {
     let mut bytes = Vec::new();
     required(law, compact::encode(state, &mut Tables::new(0), &mut bytes))?;
     required(

@@ -11,11 +11,13 @@ use super::shrink::shrinking_steps;
 use super::violation::Inputs;
 use super::{Choice, Generate, LawViolation, Script, Step, check_equal};
 use crate::causal::ObjectId;
+use crate::causal::inspect::{Inspection, inspect};
 use crate::clock::Timestamp;
 use crate::codec::Shape;
 use crate::document::versions::with_merged_fields;
 use crate::document::{Document, Format};
 use crate::sequence::Unit;
+use crate::traits::undo::live;
 use crate::undo::{History, Undo};
 use crate::view::View;
 
@@ -30,7 +32,8 @@ const DELTA: &str = "the deltas of restores add up to the state";
 /// script restores the version of that change. Whoever has made the changes in between:
 ///
 /// - The view after a restore equals the version's view, except in [`Merged`](crate::Merged) fields.
-/// - Undo and redo of the restore revisit the two views.
+/// - Undo and redo of the restore revisit the two views. This is not checked while edits that
+///   outlived the removal of their text or list are out of place, because a restore places them.
 /// - The patches between the version and the document turn each view into the other.
 ///
 /// ```
@@ -117,7 +120,8 @@ where
     let mut history = History::of(device);
     required(RESTORE, history.restore_version(device, bytes))?;
     check_view::<T>(RESTORE, device, &version)?;
-    if undoes {
+    let has_orphans = |it: &T| !inspect(it, &live(it), Inspection::Orphans).is_empty();
+    if undoes && !has_orphans(&before) && !has_orphans(&version) {
         history.undo(device);
         check_view::<T>(UNDO, device, &before)?;
         history.redo(device);

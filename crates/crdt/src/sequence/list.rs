@@ -289,6 +289,8 @@ impl<T: Crdt> Crdt for List<T> {
     /// Records the list's own path for insertions, removals and moves, and a path through
     /// [`Segment::Item`] for each change inside an item.
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        #[cfg(feature = "json")]
+        paths.record_orphans(|| self.index().order.has_orphans());
         let (positions, items) = &self.store;
         let mut is_reordered = has_any(positions, dots);
         for (id, (presence, value)) in items.touched(dots) {

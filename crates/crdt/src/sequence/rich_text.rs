@@ -27,7 +27,10 @@ pub use self::mark::Expand;
 use self::marks::{Marks, MarksOn};
 use self::spans::Spans;
 use super::{PositionError, Text};
-use crate::causal::{Cell, Clear, Crdt, Dot, DotStore, Knows, NewJoin, Search, forward_store};
+use crate::causal::search::has_any;
+use crate::causal::{
+    CausalContext, Cell, Clear, Crdt, Dot, DotStore, Knows, NewJoin, Paths, Search, forward_store,
+};
 use crate::codec::envelope::RICH_TEXT;
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::collections::lazy::Lazy;
@@ -204,7 +207,14 @@ impl Cell for RichText {
 
 impl Clear for RichText {}
 
-impl Crdt for RichText {}
+impl Crdt for RichText {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        paths.record_orphans(|| self.order().has_orphans() || !self.has_placed_all_marks());
+        if has_any(self, dots) {
+            paths.record();
+        }
+    }
+}
 
 impl Enveloped for RichText {
     const KIND: u16 = RICH_TEXT;

@@ -27,7 +27,8 @@ use super::position::{check, check_range};
 use super::run::{BLOCK, split_chars};
 use super::runs::Runs;
 use super::{Bias, Cursor, PositionError, Unit};
-use crate::causal::{Cell, Clear, Crdt, Edit, live_digest};
+use crate::causal::search::has_any;
+use crate::causal::{Cell, Clear, Crdt, Edit, Paths, live_digest};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
@@ -368,7 +369,15 @@ impl Cell for Text {
 
 impl Clear for Text {}
 
-impl Crdt for Text {}
+impl Crdt for Text {
+    fn locate(&self, dots: &crate::causal::CausalContext, paths: &mut Paths) {
+        #[cfg(feature = "json")]
+        paths.record_orphans(|| self.order().has_orphans());
+        if has_any(self, dots) {
+            paths.record();
+        }
+    }
+}
 
 impl Generate for Text {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {

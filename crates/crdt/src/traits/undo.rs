@@ -193,18 +193,30 @@ pub(crate) fn restore_sequence<T: DotStore>(
 /// replicas do this concurrently.
 pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
     let (store, delta, events) = edit.parts();
+    let original = live(&removed);
+    let mut offset = 0_u64;
+    let mut skipped = CausalContext::default();
     if let Some(known) = &events.known {
-        while known.intersects(&live(&removed)) {
-            removed = removed.reissued(REISSUE_OFFSET);
+        // A counter would read only one of two totals that get the same writer.
+        let writers = live(store);
+        let is_taken = |dots: &CausalContext| {
+            known.intersects(dots) || dots.replicas().any(|it| writers.last_counter(it) > 0)
+        };
+        while is_taken(&original.reissued(offset)) {
+            skipped.join(&original.reissued(offset).difference(known));
+            offset = offset.wrapping_add(REISSUE_OFFSET);
         }
     } else {
         // Without the context, only a random offset avoids the dots that are taken.
         let unique = events.mint();
         events.supersede(unique);
-        removed = removed.reissued(digest_of_range(unique.into()) as u64);
+        offset = digest_of_range(unique.into()) as u64;
     }
+    removed = removed.reissued(offset);
     let dots = live(&removed);
-    events.claim_unused(&dots);
+    // Another replica may use a skipped offset, and its copies must not count too.
+    events.claim_unused(&skipped.difference(&dots), false);
+    events.claim_unused(&dots, true);
     store.join(&CausalContext::default(), &removed, &dots);
     delta.join(&CausalContext::default(), &removed, &dots);
 }

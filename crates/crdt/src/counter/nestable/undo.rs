@@ -5,10 +5,11 @@
 //! so that it can undo its additions, and cancels the successor.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use twox_hash::XxHash3_64;
 
 use super::{Counter, Total};
-use crate::causal::{CausalContext, Dot, DotStore as _, Edit, ReplicaId};
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit, ReplicaId, remove_observed};
 use crate::traits::undo::{Inverse, Undo, is_untouched};
 
 /// The last total of each writer.
@@ -20,23 +21,43 @@ impl Undo for Counter {
             return Inverse::default();
         }
         let [mut removed, mut added] = [old, self].map(Self::by_writer);
+        let result = self.value();
         let was_empty = old.is_bottom();
         for (dot, _) in self.totals.iter().filter(|(dot, _)| old.is_live(*dot)) {
             removed.remove(&dot.replica);
             added.remove(&dot.replica);
         }
-        Inverse::new(move |edit: &mut Edit<'_, Self>| edit.revert(&removed, added, was_empty))
+        Inverse::new(move |edit: &mut Edit<'_, Self>| {
+            edit.revert(&removed, added, was_empty, result);
+        })
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
-        super::restore::restore(self, edit);
+        let now = edit.by_writer();
+        let mut kept = CausalContext::default();
+        let mut missing = Vec::new();
+        for (writer, (dot, total)) in self.by_writer() {
+            let equal = now.get(&writer).filter(|it| it.1 == total).map(|it| it.0);
+            match equal.or_else(|| edit.live_copy(dot)) {
+                Some(copy) if !kept.contains(copy) => kept.extend([copy]),
+                _ => missing.push((dot, total)),
+            }
+        }
+        remove_observed(edit, &kept);
+        for (dot, total) in missing {
+            if edit.claim(dot, Some(total), true) != Some(true) {
+                let sum = edit.take_own_total().saturating_add(total);
+                edit.totals().add(Total::new(sum));
+            }
+        }
     }
 }
 
 impl Edit<'_, Counter> {
-    fn revert(&mut self, removed: &Totals, mut added: Totals, was_empty: bool) {
+    fn revert(&mut self, removed: &Totals, mut added: Totals, was_empty: bool, result: i128) {
         let local = self.parts().2.next_dot().replica;
         let now = self.by_writer();
+        let is_as_left = now.is_empty() || self.value() == result;
         let own = added.remove(&local);
         for (dot, _) in added.into_values() {
             self.remove_restored(dot);
@@ -44,17 +65,15 @@ impl Edit<'_, Counter> {
         if own.is_some() && !now.contains_key(&local) {
             return;
         }
-        let remaining = self.by_writer();
         let mut sum = self.take_own_total();
         sum = sum.saturating_sub(own.map_or(0, |(_, total)| total));
         let mut has_total = false;
         for (writer, &(dot, total)) in removed {
             let is_restored = if *writer == local {
-                own.is_none() && self.claim(dot, None, now.is_empty()) == Some(false)
+                own.is_none() && self.claim(dot, None, is_as_left) == Some(false)
             } else {
                 // The new total of another writer includes its removed total.
-                remaining.contains_key(writer)
-                    || self.claim(dot, Some(total), now.is_empty()).is_some()
+                now.contains_key(writer) || self.claim(dot, Some(total), is_as_left).is_some()
             };
             if !is_restored {
                 sum = sum.saturating_add(total);
@@ -70,12 +89,13 @@ impl Edit<'_, Counter> {
     /// Claims the successor of `removed` for `total`, or cancels it. Returns `Some(false)` if
     /// another user has restored the total, and `None` if this change cannot claim dots.
     ///
-    /// If the counter is empty, a restored total was removed again, so the next successor follows.
-    fn claim(&mut self, removed: Dot, total: Option<i128>, is_empty: bool) -> Option<bool> {
+    /// If the counter is empty or as the step has left it, a restored total was removed again, so
+    /// the next successor follows.
+    fn claim(&mut self, removed: Dot, total: Option<i128>, is_as_left: bool) -> Option<bool> {
         let (counter, delta, events) = self.parts();
         let mut dot = successor(removed);
         while !events.claim(dot, total.is_some())? {
-            if !is_empty {
+            if !is_as_left || counter.is_live(dot) {
                 return Some(false);
             }
             dot = successor(dot);
@@ -87,15 +107,21 @@ impl Edit<'_, Counter> {
         Some(true)
     }
 
-    /// Removes a total that an undo has restored, even if it was removed and restored again.
-    fn remove_restored(&mut self, mut dot: Dot) {
-        let (counter, delta, events) = self.parts();
+    /// Returns the dot under which a total is live, even if it was removed and restored.
+    fn live_copy(&mut self, mut dot: Dot) -> Option<Dot> {
+        let (counter, _, events) = self.parts();
         while !counter.is_live(dot) {
-            if !events.known.as_ref().is_some_and(|it| it.contains(dot)) {
-                return;
-            }
+            events.known.as_ref().filter(|it| it.contains(dot))?;
             dot = successor(dot);
         }
+        Some(dot)
+    }
+
+    fn remove_restored(&mut self, dot: Dot) {
+        let Some(dot) = self.live_copy(dot) else {
+            return;
+        };
+        let (counter, delta, events) = self.parts();
         events.supersede(dot);
         counter.totals.retain(|it, _| it != dot);
         delta.totals.retain(|it, _| it != dot);

@@ -23,7 +23,7 @@ impl Undo for ResettableCounter {
             if live.includes(&added) {
                 remove_observed(edit, &live.difference(&added));
                 add(edit, removed_sum);
-            } else if live.last_counter(local) > 0 {
+            } else if live.last_counter(local) > added.last_counter(local) {
                 // The undo of a later reset has restored the increments as a part of one sum.
                 add(edit, removed_sum.saturating_sub(added_sum));
             } else {
@@ -40,7 +40,7 @@ impl Undo for ResettableCounter {
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
-        if edit.is_bottom() || edit.value() != self.value() {
+        if **edit != *self {
             remove_observed(edit, &self.live());
             reissue(edit, self.unknown_to(&edit.live()));
         }

@@ -13,6 +13,11 @@ impl Order {
             && old.missing.iter().all(|node| self.find(*node).is_none())
     }
 
+    /// Returns `true` if a node lacks its parent.
+    pub(in crate::sequence) fn has_orphans(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
     /// Returns `true` if none of `nodes` is declared, and no node lacks its parent.
     pub(in crate::sequence) fn is_complete_without(&self, nodes: DotRange) -> bool {
         self.missing.is_empty() && self.chains(nodes).next().is_none()

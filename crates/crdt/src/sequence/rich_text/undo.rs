@@ -46,6 +46,11 @@ impl Undo for RichText {
         }
         let latest = edit.latest_time();
         let restore = |edit: &mut Edit<'_, Self>| {
+            // These marks get new dots, because a concurrent edit may free the old ones.
+            let is_revived = |mark: &Mark| mark.range(edit).is_none() && mark.range(self).is_some();
+            let revived = edit.marks().iter().filter(|(_, mark)| is_revived(mark));
+            let revived = Vec::from_iter(revived.map(|(dot, _)| dot));
+            edit.remove_marks(&revived);
             edit.edit_text(|text| restore_by_inverse(self.text(), text));
             let mut missing = Set::new();
             missing.extend(self.marks().iter().map(|(_, mark)| Arc::clone(mark)));

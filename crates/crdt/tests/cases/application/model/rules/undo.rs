@@ -183,6 +183,8 @@ impl<'a> Change<'a> {
     /// unless another user has done so.
     fn revert_counter(self, now: &mut Place, writer: &mut Writer) {
         let writers = BTreeSet::from_iter(now.live().map(|(id, _)| id.writer));
+        let value = |place: &Place| sum(place.live().map(|(_, total)| total));
+        let is_as_left = writers.is_empty() || value(now) == value(self.new);
         let mut added = Vec::new();
         for (mut id, total) in self.new.live().filter(|it| !self.old.knows(it.0)) {
             if id.writer == writer.id {
@@ -200,7 +202,7 @@ impl<'a> Change<'a> {
         let mut is_kept = false;
         for (id, total) in self.old.live() {
             let mut next = id.successor();
-            while writers.is_empty() && now.knows(next) {
+            while is_as_left && now.knows(next) && now.live().all(|it| it.0 != next) {
                 next = next.successor();
             }
             let is_taken = now.knows(next);
