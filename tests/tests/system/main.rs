@@ -9,6 +9,7 @@ mod examples;
 mod gossip;
 mod majority;
 mod mixed;
+mod old_devices;
 mod own_merge;
 mod siblings;
 mod timestamped;

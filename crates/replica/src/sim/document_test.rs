@@ -1,8 +1,8 @@
 //! The simulator for a user's own document type.
 
-use crdt::Edit;
 use crdt::document::cluster::DocumentType;
 use crdt::laws::Sample;
+use crdt::{Edit, Text};
 use std::cell::RefCell;
 use std::fmt::{self, Debug};
 use std::ops::Range;
@@ -15,6 +15,7 @@ use super::report::Report;
 use super::run::{Steps, play};
 use super::schedule::{Schedule, Step};
 use super::shrink::shrink_with;
+use super::workload::program::{self, Launch};
 use super::workload::{Documents, Log, Own};
 
 /// The most runs that shrinking a failure may take.
@@ -52,6 +53,7 @@ type Invariant<T> = (&'static str, Rc<dyn Fn(&T) -> bool>);
 pub struct DocumentTest<T, Op> {
     pub(super) apply: Rc<Apply<T, Op>>,
     pub(super) invariants: Vec<Invariant<T>>,
+    pub(super) launch: Launch<Own<T, Op>, (T, Text)>,
 }
 
 impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
@@ -63,12 +65,21 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
         Self {
             apply: Rc::new(apply),
             invariants: Vec::new(),
+            launch: program::current(),
         }
     }
 
     /// Adds an invariant, which must hold in the empty document and after any merge of edits.
     pub fn invariant(mut self, name: &'static str, holds: impl Fn(&T) -> bool + 'static) -> Self {
         self.invariants.push((name, Rc::new(holds)));
+        self
+    }
+
+    /// Lets half of the devices run `Old`, an earlier version of your type, in which `apply` performs
+    /// an operation. A device may upgrade or roll back whenever it reopens the document. The nodes
+    /// run the current version.
+    pub fn old_version<Old: DocumentType>(mut self, apply: fn(&mut Edit<'_, Old>, Op)) -> Self {
+        self.launch = program::either(apply);
         self
     }
 
@@ -107,6 +118,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
         let test = Self {
             apply: Rc::clone(&self.apply),
             invariants: self.invariants.clone(),
+            launch: Rc::clone(&self.launch),
         };
         Documents::new(Own::new(test, Rc::clone(log)))
     }

@@ -29,7 +29,7 @@ pub(super) use atomic::Atomic;
 pub(super) use clients::Clients;
 pub(super) use deadlines::{EXTENSION, ExpiringRegisters, LEASE, LEASE_MS};
 #[cfg(feature = "documents")]
-pub(super) use documents::{Documents, Log, Own, PlainText};
+pub(super) use documents::{Documents, Log, Own, PlainText, program};
 pub(super) use gossips::Gossips;
 pub(super) use linearizable::Linearizable;
 pub(super) use majority::Majority;

@@ -19,6 +19,7 @@ mod disk;
 mod driver;
 mod host;
 mod ledger;
+pub(in crate::sim) mod program;
 mod socket;
 mod user;
 
@@ -69,7 +70,8 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
     fn set_up(&mut self, schedule: &Schedule) {
         self.seed = schedule.seed;
         // With few devices, a lost edit has no other copy.
-        let user = |index| User::new(index, self.seed << 8 | index);
+        let launch = self.ledger.application.launch();
+        let user = |index| User::new(&launch, index, self.seed << 8 | index);
         self.users = (1..=1 + self.seed / 2 % 5).map(user).collect();
         self.ledger.paste_bytes = [1, 1_500, 1_500, 9_000][(self.seed / 3 % 4) as usize];
     }

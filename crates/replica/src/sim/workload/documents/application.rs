@@ -12,10 +12,11 @@ use std::fmt::Debug;
 use std::rc::Rc;
 
 use super::ledger::Edits;
+use super::program::{Launch, current};
 use crate::sim::DocumentTest;
 
 /// A document with a text of marks, by which the ledger recognises each edit in any copy.
-pub(in crate::sim) trait Application {
+pub(in crate::sim) trait Application: Sized {
     type Document: DocumentType + Send;
 
     /// Whether a run may remove marks and delete the document.
@@ -27,6 +28,10 @@ pub(in crate::sim) trait Application {
         document: &mut Edit<'_, Self::Document>,
         edit: impl FnOnce(&mut Edit<'_, Text>) -> u32,
     ) -> u32;
+
+    fn launch(&self) -> Launch<Self> {
+        current()
+    }
 
     /// Makes the rest of the edit that `mark` stands for.
     fn edit(&mut self, _: &str, _: u32, _: &mut Edit<'_, Self::Document>, _: &mut ChaCha8Rng) {}
@@ -89,10 +94,48 @@ impl<T, Op> Own<T, Op> {
     }
 }
 
+impl<T: DocumentType + Send, Op: Sample + Debug> Own<T, Op> {
+    /// Performs a random operation in any version of the type, and records its delta.
+    pub(super) fn perform<V: DocumentType>(
+        &mut self,
+        writer: &str,
+        mark: u32,
+        document: &mut Edit<'_, V>,
+        rng: &mut ChaCha8Rng,
+        apply: &dyn Fn(&mut Edit<'_, V>, Op),
+        upgrade: fn(&V) -> T,
+    ) {
+        let choice = Choice {
+            what: rng.random(),
+            which: rng.random(),
+            time: Timestamp(0),
+        };
+        let op: Op = choice.sample();
+        self.note(writer, &format!("performs {op:?}"));
+        let before: CausalContext = document.dot_ranges().collect();
+        apply(document, op);
+        let after: CausalContext = document.dot_ranges().collect();
+        let touched = after.difference(&before).joined(&before.difference(&after));
+        let mut log = self.log.borrow_mut();
+        if touched.is_empty() {
+            // The line was written first in case the operation panics.
+            log.lines.pop();
+        } else {
+            log.has_effect = true;
+        }
+        let added = upgrade(&document.unknown_to(&before));
+        self.deltas.insert(mark, (added, touched));
+    }
+}
+
 impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
     type Document = (T, Text);
 
     const IS_DISPOSABLE: bool = false;
+
+    fn launch(&self) -> Launch<Self> {
+        Rc::clone(&self.test.launch)
+    }
 
     fn marks(document: &(T, Text)) -> &Text {
         &document.1
@@ -112,26 +155,8 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
         document: &mut Edit<'_, (T, Text)>,
         rng: &mut ChaCha8Rng,
     ) {
-        let choice = Choice {
-            what: rng.random(),
-            which: rng.random(),
-            time: Timestamp(0),
-        };
-        let op: Op = choice.sample();
-        self.note(writer, &format!("performs {op:?}"));
-        let before: CausalContext = document.0.dot_ranges().collect();
-        (self.test.apply)(&mut document.first(), op);
-        let after: CausalContext = document.0.dot_ranges().collect();
-        let touched = after.difference(&before).joined(&before.difference(&after));
-        let mut log = self.log.borrow_mut();
-        if touched.is_empty() {
-            // The line was written first in case the operation panics.
-            log.lines.pop();
-        } else {
-            log.has_effect = true;
-        }
-        let added = document.0.unknown_to(&before);
-        self.deltas.insert(mark, (added, touched));
+        let apply = Rc::clone(&self.test.apply);
+        self.perform(writer, mark, &mut document.first(), rng, &*apply, T::clone);
     }
 
     fn check(&self, reader: &str, (copy, _): &(T, Text)) {

@@ -6,7 +6,7 @@ use crdt::document::cluster::internal::{Marks, Syncable, Synced};
 use super::ledger::Edits;
 
 #[derive(Clone, Default)]
-pub(super) struct Disk {
+pub(in crate::sim) struct Disk {
     pub(super) chunks: Vec<u8>,
     pub(super) marks: Marks,
     pub(super) replicas: Vec<u8>,

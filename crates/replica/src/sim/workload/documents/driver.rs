@@ -14,7 +14,7 @@ pub(super) struct Driver {
 }
 
 #[derive(Clone)]
-pub(super) struct Shared(pub(super) Rc<RefCell<Synced<dyn Syncable>>>);
+pub(in crate::sim) struct Shared(pub(super) Rc<RefCell<Synced<dyn Syncable>>>);
 
 impl Handle for Shared {
     fn with<R>(&self, access: impl FnOnce(&mut Synced<dyn Syncable>) -> R) -> R {

@@ -379,7 +379,8 @@ impl Host {
         let name = self.name();
         let writer = (&mut self.writer, cluster.rng().random());
         let edited = self.cache.edit(member, writer, |document| {
-            Ok::<_, ()>(ledger.edit(&name, document, true, cluster.rng()))
+            let mark = ledger.change(&name, document, cluster.rng());
+            Ok::<_, ()>(ledger.note_edit(&name, document, mark, true))
         });
         let Some(Ok(Ok(edits))) = edited else {
             panic!("the cache refuses an edit of server code: {edited:?}");

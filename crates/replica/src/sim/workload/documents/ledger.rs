@@ -24,7 +24,7 @@ const HOLES: usize = 800;
 /// Stands for the deletion. No text shows it, so no client may be served once it is stored.
 const DELETION: u32 = 0;
 
-pub(super) struct Ledger<A> {
+pub(in crate::sim) struct Ledger<A> {
     pub(super) application: A,
     /// Whether all faults and edits have ended.
     pub(super) is_final: bool,
@@ -84,17 +84,28 @@ impl<A: Application> Ledger<A> {
         self.stored.contains(&DELETION)
     }
 
-    /// Makes a random edit, and returns the edits that the document then shows.
-    pub(super) fn edit(
+    /// Makes an edit, and returns its mark.
+    pub(super) fn change(
         &mut self,
         writer: &str,
         document: &mut Edit<'_, A::Document>,
-        can_write: bool,
         rng: &mut ChaCha8Rng,
-    ) -> Edits {
-        let mut seen = edits_in(A::marks(document));
+    ) -> u32 {
         let mark = A::edit_marks(document, |text| self.mark(text, rng));
         self.application.edit(writer, mark, document, rng);
+        mark
+    }
+
+    /// Records the edit that has led to `document`, and returns all edits in it.
+    pub(super) fn note_edit(
+        &mut self,
+        writer: &str,
+        document: &A::Document,
+        mark: u32,
+        can_write: bool,
+    ) -> Edits {
+        let mut seen = edits_in(A::marks(document));
+        seen.remove(&mark);
         self.application.check(writer, document);
         if can_write {
             let causes = self.causes.entry(mark);
@@ -106,7 +117,7 @@ impl<A: Application> Ledger<A> {
     }
 
     /// Makes a random insertion or removal, and returns its mark.
-    fn mark(&mut self, text: &mut Edit<'_, Text>, rng: &mut ChaCha8Rng) -> u32 {
+    pub(super) fn mark(&mut self, text: &mut Edit<'_, Text>, rng: &mut ChaCha8Rng) -> u32 {
         let all = text.chars().map(u32::from).enumerate();
         let odd = all.filter(|(_, mark)| *mark >= FIRST_MARK && mark % 2 == 1);
         let removes = A::IS_DISPOSABLE && rng.random_bool(0.3);

@@ -1,11 +1,8 @@
 //! A device, driven as `crdt-client` drives it, and its faults.
 
-use crdt::Document;
-use crdt::document::cluster::internal::{
-    Action, Handle as _, Job, Outcome, SavedCopy, Syncable, Synced, object_id,
-};
+use crdt::document::SavePoint;
+use crdt::document::cluster::internal::{Action, Handle as _, Job, Outcome, SavedCopy, Synced};
 use crdt::document::cluster::{Status, SyncError};
-use crdt::document::{Format, SavePoint};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use std::cell::RefCell;
@@ -16,6 +13,7 @@ use super::disk::Disk;
 use super::driver::{Driver, Shared};
 use super::host::Host;
 use super::ledger::{Edits, Ledger, edits_in};
+use super::program::{Launch, Program};
 use super::socket::Socket;
 use super::{Application, Cluster, DEVICE_SPEED, NAME, TICK_MS};
 use crate::api::NodeId;
@@ -23,14 +21,13 @@ use crate::api::NodeId;
 /// The number of the device that may only read.
 const READER: u64 = 3;
 
-type Open<A> = Rc<RefCell<Synced<Document<<A as Application>::Document>>>>;
-
 pub(super) struct User<A: Application> {
     /// Counts the devices from 1. A device that replaces another keeps its number.
     number: u64,
+    launch: Launch<A>,
     driver: Driver,
     /// The document that the application has opened last, and whether it still uses it.
-    open: Open<A>,
+    open: Box<dyn Program<A, A::Document>>,
     is_in_use: bool,
     /// That document, or the saved copy that the device has read since.
     current: Shared,
@@ -64,19 +61,20 @@ pub(super) struct User<A: Application> {
 }
 
 impl<A: Application> User<A> {
-    pub(super) fn new(number: u64, random: u64) -> Self {
-        let mut user = Self::boot(number, Disk::default(), random);
+    pub(super) fn new(launch: &Launch<A>, number: u64, random: u64) -> Self {
+        let mut user = Self::boot(launch, number, Disk::default(), random);
         user.open(random);
         user
     }
 
     /// Starts the device's program, which has not opened the document yet.
-    fn boot(number: u64, disk: Disk, random: u64) -> Self {
-        let (open, saved) = load::<A>(&Disk::default(), random);
+    fn boot(launch: &Launch<A>, number: u64, disk: Disk, random: u64) -> Self {
+        let (open, saved) = launch(&Disk::default(), random);
         Self {
             number,
+            launch: Rc::clone(launch),
             driver: Driver::new(random),
-            current: Shared(open.clone()),
+            current: open.handle(),
             open,
             is_in_use: false,
             owed: Edits::new(),
@@ -105,13 +103,13 @@ impl<A: Application> User<A> {
         if was_in_use || self.driver.input().acquire(NAME).is_some() {
             return;
         }
-        let (open, saved) = load::<A>(&self.disk, random);
+        let (open, saved) = (self.launch)(&self.disk, random);
         self.open = open;
         self.saved = saved;
         self.owed.clone_from(&self.disk.owed);
         self.must_withhold = self.disk.must_withhold;
-        self.seen = (edits_in(A::marks(&self.open.borrow().document)), 0);
-        self.follow(Shared(self.open.clone()));
+        self.seen = (edits_in(A::marks(&self.open.contents())), 0);
+        self.follow(self.open.handle());
         self.driver.input().insert(NAME, self.current.clone());
     }
 
@@ -155,16 +153,16 @@ impl<A: Application> User<A> {
 
     /// Returns whether the device is stored, and has the contents and the presence of all others.
     pub(super) fn is_settled(&self, all: &[Self], ledger: &Ledger<A>) -> bool {
-        let (status, open) = (self.status(), self.open.borrow());
+        let status = self.status();
         if ledger.is_deleted() {
             return status.error == Some(SyncError::Deleted);
         }
-        let others = all.iter().filter(|it| !Rc::ptr_eq(&it.open, &self.open));
-        let handle = |it: &Self| Syncable::version(&it.open.borrow().document).0.0;
+        let others = all.iter().filter(|it| it.number != self.number);
+        let handle = |it: &Self| it.open.handle().with(|it| it.document.version().0.0);
         let present = others.map(|it| (handle(it), it.cursor.to_string().into()));
-        let is_equal = *open.document == *all[0].open.borrow().document;
+        let is_equal = self.open.contents() == all[0].open.contents();
         status.is_online
-            && *open.others() == present.collect()
+            && self.open.handle().with(|it| it.others().clone()) == present.collect()
             && self.seen.0.is_superset(&all[0].seen.0)
             && self.seen.0.is_superset(&ledger.stored)
             && (!self.can_write || (status.is_stored && is_equal))
@@ -177,10 +175,10 @@ impl<A: Application> User<A> {
         if !self.is_in_use || (!self.can_write && rng.random_bool(0.8)) {
             return;
         }
-        let open = &mut *self.open.borrow_mut();
-        let edits = open
-            .document
-            .change(|document| ledger.edit(&self.name(), document, self.can_write, rng));
+        let mark = self.open.edit(&self.name(), ledger, rng);
+        let edits = ledger.note_edit(&self.name(), &self.open.contents(), mark, self.can_write);
+        let handle = self.open.handle();
+        let open = &mut *handle.0.borrow_mut();
         self.must_withhold |= open.status().is_read_only;
         if !self.can_write && rng.random() {
             open.upload_withheld();
@@ -209,7 +207,7 @@ impl<A: Application> User<A> {
     /// Restarts a reader that has saved withheld edits, with write access and its document closed.
     pub(super) fn restart_promoted(&mut self, random: u64) {
         if self.disk.must_withhold {
-            *self = Self::boot(self.number, self.disk.clone(), random);
+            *self = Self::boot(&self.launch, self.number, self.disk.clone(), random);
             self.is_promoted = true;
         }
     }
@@ -245,7 +243,7 @@ impl<A: Application> User<A> {
                     None => "crashes and restarts",
                 };
                 let disk = backup.unwrap_or_else(|| self.disk.clone());
-                *self = Self::boot(self.number, disk, rng.random());
+                *self = Self::boot(&self.launch, self.number, disk, rng.random());
                 if rng.random() {
                     self.open(rng.random());
                 }
@@ -288,14 +286,17 @@ impl<A: Application> User<A> {
         }
         self.check(ledger);
         if self.report_stored(ledger) && self.vanishes {
-            *self = Self::new(self.number, cluster.rng().random());
+            *self = Self::new(&self.launch, self.number, cluster.rng().random());
             let replaced = "is wiped, after the cluster has confirmed one of its edits";
             ledger.application.note(&self.name(), replaced);
             ledger.count("devices gone once stored");
         }
         if self.is_in_use && self.shown_cursor.replace(self.cursor) != Some(self.cursor) {
             let cursor = Some(self.cursor.to_string().into());
-            assert_eq!(self.open.borrow_mut().set_presence(cursor), Ok(()));
+            assert_eq!(
+                self.open.handle().with(|it| it.set_presence(cursor)),
+                Ok(())
+            );
             self.driver.input().touch(NAME.into());
         }
         self.act(cluster, hosts, ledger);
@@ -303,7 +304,7 @@ impl<A: Application> User<A> {
 
     /// Checks the copy once more, although it has not changed.
     pub(super) fn check_finally(&self, ledger: &mut Ledger<A>) {
-        ledger.check(&self.name(), &self.open.borrow().document, &self.seen.0);
+        ledger.check(&self.name(), &self.open.contents(), &self.seen.0);
     }
 
     fn act(
@@ -398,11 +399,12 @@ impl<A: Application> User<A> {
     }
 
     fn check(&mut self, ledger: &mut Ledger<A>) {
-        let open = self.open.borrow();
+        let handle = self.open.handle();
+        let open = handle.0.borrow();
         if open.revision() != self.seen.1 {
             let required = self.required.take_if(|_| open.status().is_online);
             self.seen.0.extend(required.into_iter().flatten());
-            let seen = ledger.check(&self.name(), &open.document, &self.seen.0);
+            let seen = ledger.check(&self.name(), &self.open.contents(), &self.seen.0);
             self.seen = (seen, open.revision());
         }
     }
@@ -417,18 +419,4 @@ impl<A: Application> User<A> {
         }
         self.unconfirmed.len() < before
     }
-}
-
-fn load<A: Application>(disk: &Disk, random: u64) -> (Open<A>, SavePoint) {
-    let mut document = Document::<A::Document>::new_with_random(object_id(NAME), random);
-    if !disk.chunks.is_empty() {
-        let opened = Document::open_with_random(&disk.chunks, random);
-        document = opened.expect("a saved document opens");
-    }
-    let mut document = document.with_format(Format::Compact);
-    let saved = document.resume_saving(&disk.chunks);
-    let marks = (!disk.chunks.is_empty()).then_some(disk.marks);
-    let synced = Synced::new(NAME, document, marks).expect("the name is short");
-    let saved = saved.expect("the document has these chunks");
-    (Rc::new(RefCell::new(synced)), saved)
 }
