@@ -7,6 +7,7 @@ import { openBoard } from "./board.js";
 import { element, stringAt } from "./dom.js";
 import { indicate, problem } from "./indicator.js";
 import { keepPage } from "./offline.js";
+import { openVersions } from "./versions.js";
 
 const COLORS = ["#2563eb", "#c2410c", "#7c3aed", "#0f766e", "#be185d", "#4d7c0f"];
 const BOARD = "board";
@@ -97,6 +98,7 @@ async function openSelected(): Promise<void> {
     if (note) {
       note.fillTemplate(id === FIRST_NOTE ? WELCOME : "\n");
       note.subscribe(show);
+      element("history").onclick = () => openVersions(note);
       unbinders.push(bindQuill(quill, note), bindInput(title, index, `/notes/id=${id}/title`));
     }
     shareName();
@@ -122,6 +124,7 @@ function shareName(): void {
 function show(): void {
   if (!current && !failures.selected) return;
   element("board").hidden = current !== board;
+  element("history").hidden = unbinders.length === 0;
   element("note").hidden = unbinders.length === 0;
   element<HTMLButtonElement>("undo").disabled = !current?.canUndo;
   element<HTMLButtonElement>("redo").disabled = !current?.canRedo;

@@ -1,7 +1,7 @@
-import { checkArgument, CrdtError, reportLater } from "./error.js";
+import { checkArgument, CrdtError, reportLater, withCode } from "./error.js";
 import { isRecord } from "./json.js";
 import type { Slot } from "./slot.js";
-import type { Events, HistoryMode, JsonObject, JsonValue, Status } from "./types.js";
+import type { Events, HistoryMode, JsonObject, JsonValue, Patch, Status } from "./types.js";
 
 type Listeners = { [K in keyof Events]: Set<(value: Events[K]) => void> };
 
@@ -113,6 +113,26 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   /** Adds initial content once, however many devices do so. Never change a template in use. */
   fillTemplate(template: unknown): void {
     this.#slot.write("local", "fillTemplate", [template]);
+  }
+
+  /** Returns the whole document as bytes, to keep as a version. */
+  save(): Uint8Array {
+    return withCode("incompatible", () => this.#slot.content.save());
+  }
+
+  /** Returns the `value` that a saved version has. */
+  valueAt(version: Uint8Array): Value {
+    return this.#slot.view(version);
+  }
+
+  /** Returns the patches from one saved version to another, by default to the current contents. */
+  compare(from: Uint8Array, to: Uint8Array = this.save()): readonly Patch[] {
+    return this.#slot.view(from, to);
+  }
+
+  /** Restores the contents of a saved version as one undo step. Concurrent edits merge with it. */
+  restoreVersion(version: Uint8Array): void {
+    this.#slot.restore(version);
   }
 
   /** Reverts this client's last step. Returns `false` if there is none. */

@@ -6,7 +6,7 @@ import { Saver } from "./saver.js";
 import { Steps } from "./steps.js";
 import type { Change, Events, HistoryMode, JsonValue, Patch, Status } from "./types.js";
 import { patched, shared } from "./value.js";
-import type { Content, Link } from "./wasm.js";
+import { type Content, type Link, random } from "./wasm.js";
 
 /** With more patches than this since the last read, the value is read whole. */
 const MAX_UNAPPLIED = 1000;
@@ -91,9 +91,14 @@ export class Slot {
   }
 
   /** Calls a method that may change the document, even if it fails. */
-  write<T>(origin: Change["origin"], method: string, values: unknown[] = []): T {
+  write<T>(
+    origin: Change["origin"],
+    method: string,
+    values: unknown[] = [],
+    run = () => this.call<T>(method, values),
+  ): T {
     try {
-      return this.call(method, values);
+      return run();
     } finally {
       const patches = this.#publish(origin);
       if (patches.length > 0 && (method === "step" || method === "amend")) {
@@ -121,6 +126,22 @@ export class Slot {
     const reaches = (written: string) => `${pointer}/`.startsWith(`${written}/`);
     const steps = [...this.#steps].filter(([, pointers]) => [...pointers].some(reaches));
     return this.write("undo", direction, [steps.map(([id]) => id)]);
+  }
+
+  restore(version: Uint8Array): void {
+    this.#checkAccess();
+    checkArgument(!this.mode, "a restore is an undo step of its own; call it outside `change`");
+    checkVersion(version);
+    this.write("local", "step", [], () =>
+      withCode("invalidArgument", () => this.content.restore(version)),
+    );
+  }
+
+  /** Returns the value of a version, or its patches towards the version `to`. */
+  view<T>(version: Uint8Array, to?: Uint8Array): T {
+    checkVersion(version);
+    if (to !== undefined) checkVersion(to);
+    return decode(withCode("invalidArgument", () => this.content.view(version, to, random())));
   }
 
   /** Runs a named edit, or a splice. */
@@ -234,6 +255,10 @@ export class Slot {
   #emit<K extends keyof Events>(event: K, value: Events[K]): void {
     for (const user of this.users) user.emit(event, value);
   }
+}
+
+function checkVersion(version: unknown): void {
+  checkArgument(version instanceof Uint8Array, "a version is the Uint8Array that `save` returns");
 }
 
 function describe(status: Status): string {

@@ -62,6 +62,9 @@ export interface Link {
 export interface Content {
   link(): Link;
   call(method: string, json: string): string;
+  save(): Uint8Array;
+  restore(version: Uint8Array): void;
+  view(version: Uint8Array, to: Uint8Array | undefined, random: bigint): string;
   merge(chunks: Uint8Array, isAll: boolean, marks: number): void;
   next_chunk(compact: boolean): Uint8Array | undefined;
   free(): void;

@@ -68,6 +68,27 @@ test("a deleted note leaves every list, and its user can restore it", async () =
   await isListed(b, 1);
 });
 
+test("a saved version shows what changed, and its restore can be undone", async () => {
+  const [a, b] = [await newPage(), await newPage()];
+  await a.click("#new");
+  await eventually(() => a.inputValue("#title"), "");
+  await a.fill("#title", "Draft");
+  await type(a, "tea!");
+  await a.click("#history");
+  await a.click("#keep");
+  await b.getByRole("link", { name: "Draft" }).click();
+  await eventually(() => textOf(b), "tea!");
+  await type(b, "");
+  await b.keyboard.press("Backspace");
+  await type(b, " <b>");
+  await eventually(() => a.locator("#changes ins").allTextContents(), [" <b>"]);
+  assert.equal(await a.textContent("#changes del"), "!");
+  await a.click("#revert");
+  for (const page of [a, b]) await eventually(() => textOf(page), "tea!");
+  await a.click("#undo");
+  for (const page of [a, b]) await eventually(() => textOf(page), "tea <b>");
+});
+
 test("a card moves with the title that another user types meanwhile", async () => {
   const [a, b] = [await newPage(), await newPage()];
   const titles = (page) =>

@@ -208,3 +208,24 @@ test("the caret of an input stays in place through a change on both sides of it"
   await page.keyboard.type(" ");
   await gives(page, () => doc.value.title, "Xhello big worldY");
 });
+
+test("a version that two devices restore has its card once", async () => {
+  const pages = await devices("records", () => {
+    doc.fillTemplate({ todo: [{ title: app.text("Plan") }] });
+    app.version = doc.save();
+  });
+  const value = { todo: [{ title: "Plan" }] };
+  for (const page of pages) {
+    await page.evaluate(() => doc.edit.remove("/todo/0"));
+    await gives(page, () => doc.valueAt(app.version), value);
+    await gives(page, () => doc.compare(app.version).map((it) => it.action), ["removeItem"]);
+    await assert.rejects(
+      page.evaluate(() => doc.restoreVersion("x")),
+      /Uint8Array/,
+    );
+    await page.evaluate(() => doc.restoreVersion(app.version));
+  }
+  await reconnect(pages);
+  for (const page of pages) await page.evaluate(() => doc.stored());
+  for (const page of pages) await gives(page, () => doc.refresh().then(() => doc.value), value);
+});

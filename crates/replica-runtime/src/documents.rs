@@ -2,9 +2,10 @@
 
 use crdt::document::Format;
 use crdt::document::cluster::internal::{
-    Operation, Syncable as _, ToDevice, check_name, copy_file, object_id,
+    Operation, Syncable as _, ToDevice, check_name, copy_file, object_id, open_state,
 };
 use crdt::document::cluster::{DocumentType, SyncError};
+use crdt::undo::Undo;
 use crdt::view::View;
 use crdt::{Causal, Document, Edit, Shape as _};
 use replica::policies::chunks::Chunks;
@@ -138,7 +139,7 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     ///
     /// # Errors
     /// [`Error::Document`] if the document was deleted, has another type, or has a field that `T`
-    /// lacks. A document that is still empty has the type with which a sync server of this node
+    /// cannot keep. A document that is still empty has the type with which a sync server of this node
     /// serves its name. Also fails if no quorum replies.
     pub async fn read<R>(&self, read: impl FnOnce(&T) -> R) -> Result<R, Error> {
         let visit = self.visit().await?;
@@ -197,6 +198,41 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         visit.upload(file).await
     }
 
+    /// Returns the whole document as bytes, to keep as a version. [`crdt::Doc::open`] reads them.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read).
+    pub async fn save(&self) -> Result<Vec<u8>, Error> {
+        let visit = self.visit().await?;
+        let name = self.name.clone();
+        let save = move |state: Causal<T>| open_state(&state, &name, random())?.save();
+        let file = visit.membership.on_copy(save).await?;
+        Ok(file.map_err(SyncError::from)?)
+    }
+
+    /// Restores the contents of `version`, which a device or [`save`](Self::save) has saved, and
+    /// returns once the change is stored. [`crdt::Doc::restore_version`] has the rules. Decoding
+    /// `version` has no memory limit, and each call adds a writer ID to the document.
+    ///
+    /// # Errors
+    /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if `version` is not a
+    /// saved copy of this document.
+    pub async fn restore_version(&self, version: &[u8]) -> Result<(), Error>
+    where
+        T: Undo,
+    {
+        let mut visit = self.visit().await?;
+        let name = self.name.clone();
+        let version = version.to_vec();
+        let restore = move |state: Causal<T>| {
+            let mut copy = open_state(&state, &name, random())?;
+            copy.restore_version(&version)?;
+            copy.save()
+        };
+        let file = visit.membership.on_copy(restore).await?;
+        visit.upload(file.map_err(SyncError::from)?).await
+    }
+
     /// Copies the content to the new document `name`, without the history, and returns the handle of
     /// the copy once it is stored. Use this for a document that has reached its history limit.
     ///
@@ -207,7 +243,8 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     ///
     /// # Errors
     /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if the document
-    /// `name` exists, if an `MvCell` has several values, or if JSON cannot hold a value.
+    /// `name` exists, if an `MvCell` has several values, if `T` lacks an added field, or if JSON
+    /// cannot hold a value.
     pub async fn copy_to(&self, name: impl Into<String>) -> Result<Self, Error>
     where
         T: View,

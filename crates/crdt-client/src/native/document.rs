@@ -1,5 +1,6 @@
 //! The handle of a document that a client syncs.
 
+use crdt::document::DocumentError;
 use crdt::document::cluster::internal::{Bytes, Synced};
 use crdt::document::cluster::{DocumentType, Status, SyncError};
 use crdt::sequence::Unit;
@@ -233,6 +234,15 @@ impl<T: DocumentType + View + Undo> SharedDocument<T> {
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<R, E> {
         self.input(|it| it.document.try_change(change))
+    }
+
+    /// Restores a version as one undo step, like [`Doc::restore_version`]. To save a version, call
+    /// `read(|it| it.save())`.
+    ///
+    /// # Errors
+    /// The errors of `Doc::restore_version`.
+    pub fn restore_version(&self, version: &[u8]) -> Result<(), DocumentError> {
+        self.input(|it| it.document.restore_version(version))
     }
 
     /// Reverts this user's last step, like [`Doc::undo`]. Call [`with_undo`](Self::with_undo)

@@ -197,3 +197,26 @@ fn reconnection_through_a_node_costs_what_differs() {
         assert_eq!(attempts, expected_attempts, "{age}, {replacements}");
     }
 }
+
+#[tokio::test]
+async fn server_code_and_a_device_restore_each_others_versions() -> TestResult {
+    let cluster = small_cluster().await;
+    let endpoint = serve(cluster.node(1));
+    let server = cluster.node(1).document::<Note>(NAME);
+    let first = server.save().await?;
+    let note = device(&endpoint.url, "write").await?;
+    note.change(|it| it.body().set("second"));
+    let second = note.read(|it| it.save())?;
+    note.restore_version(&first)?;
+    note.stored().bounded().await?;
+    assert_eq!(read(cluster.node(1), NAME).await?, page(""));
+    server.restore_version(&second).await?;
+    until(|| body(&note) == "second").await;
+    let other = cluster.node(1).document::<Note>("other");
+    let refused = other.restore_version(&first).await;
+    assert_matches!(
+        refused,
+        Err(Error::Document(SyncError::Incompatible { .. }))
+    );
+    Ok(())
+}

@@ -67,6 +67,17 @@ impl Membership {
         contents.map(read).ok_or_else(|| state.error.clone())
     }
 
+    /// Runs `work` on a copy of the state, off the workers and without the lock.
+    pub(crate) async fn on_copy<T: DocumentType + Send, R: Send + 'static>(
+        &self,
+        work: impl FnOnce(Causal<T>) -> R + Send + 'static,
+    ) -> Result<R, Error> {
+        let copy = self.read(Causal::clone).await?;
+        Ok(Cost::Medium
+            .run(&self.room.runtime, move || work(copy))
+            .await)
+    }
+
     pub(crate) async fn edit<T: DocumentType + Send, R, E>(
         &self,
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
