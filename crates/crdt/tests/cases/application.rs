@@ -23,3 +23,4 @@ mod text_set;
 mod tree;
 mod unread_deltas;
 mod value;
+mod versions;
