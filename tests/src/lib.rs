@@ -41,6 +41,12 @@ pub struct MergeGuide;
 #[derive(Debug)]
 pub struct DocumentGuide;
 
+/// The example of the guide to changing a schema.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/schema.md")]
+#[derive(Debug)]
+pub struct SchemaGuide;
+
 /// The examples of the sync guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library/sync.md")]

@@ -208,6 +208,10 @@ where
             delta.locate(delta.context(), &mut paths);
             let path = paths.into_vec().pop().unwrap_or_default();
             violation.states += &format!("\n  after an edit of \"{path}\"");
+            if violation.law == OLD_READS {
+                violation.states += "\n  a new field or variant needs `#[crdt(added)]`, and the old \
+                                     version of a struct needs an `Unknown` field";
+            }
             violation
         })?;
     }
