@@ -46,7 +46,7 @@ trait Untyped {
     fn call(&mut self, method: &str, arguments: &mut Arguments) -> Result<Value, Failure>;
     fn save(&self) -> Result<Vec<u8>, Failure>;
     fn restore(&mut self, version: &[u8]) -> Edited;
-    fn view(&self, version: &[u8], to: Option<&[u8]>, random: u64) -> Result<Value, Failure>;
+    fn view(&self, version: &[u8], to: Option<Vec<u8>>, random: u64) -> Result<Value, Failure>;
     fn merge(&mut self, chunks: &[u8], is_all: bool, marks: u8) -> Edited;
     fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure>;
 }
@@ -168,17 +168,13 @@ impl Content {
     }
 
     /// Returns the value of a saved version as JSON, or its patches towards the version `to`.
-    #[allow(
-        clippy::needless_pass_by_value,
-        reason = "wasm-bindgen takes no optional slice"
-    )]
     pub fn view(
         &self,
         version: &[u8],
         to: Option<Vec<u8>>,
         random: u64,
     ) -> Result<String, Failure> {
-        Ok(self.0.view(version, to.as_deref(), random)?.to_string())
+        Ok(self.0.view(version, to, random)?.to_string())
     }
 
     /// Merges chunks from local storage into the document.
@@ -244,12 +240,12 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
         Ok(self.synced.borrow_mut().document.restore_version(version)?)
     }
 
-    fn view(&self, version: &[u8], to: Option<&[u8]>, random: u64) -> Result<Value, Failure> {
+    fn view(&self, version: &[u8], to: Option<Vec<u8>>, random: u64) -> Result<Value, Failure> {
         let version = Document::<T>::open_with_random(version, random)?;
         let Some(to) = to else {
             return Ok(T::to_json(&version)?);
         };
-        let to = Document::open_with_random(to, random)?;
+        let to = Document::open_with_random(&to, random)?;
         Ok(serde_json::to_value(version.patches_to(&to, Unit::Utf16)?)?)
     }
 
