@@ -280,7 +280,7 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// note.change(|text| text.push_str("hello"));
     /// let version = note.save()?;
     /// note.change(|text| text.set("bye"));
-    /// assert!(!Doc::open(&version)?.patches_to(&note)?.is_empty());
+    /// assert!(!Doc::<Text>::open(&version)?.patches_to(&note)?.is_empty());
     /// note.restore_version(&version)?;
     /// assert_eq!(note.to_string(), "hello");
     /// note.undo();

@@ -40,6 +40,7 @@ fn disk_modules_import_only_from_lower_modules() {
         "changes",
         "journal",
         "record",
+        "dense",
         "long_values",
         "tables",
         "pages",

@@ -51,6 +51,7 @@ pub struct Events {
     #[cfg(feature = "postcard")]
     pub(crate) format: crate::codec::Format,
     /// The replica's context with the claimed dots, if this change may [claim](Self::claim) dots.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "for undo"))]
     pub(crate) known: Option<Box<CausalContext>>,
     has_claims: bool,
 }
