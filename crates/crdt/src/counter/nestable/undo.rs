@@ -59,6 +59,7 @@ impl Edit<'_, Counter> {
         let now = self.by_writer();
         let is_as_left = now.is_empty() || self.value() == result;
         let own = added.remove(&local);
+        let is_restore = !added.is_empty();
         for (dot, _) in added.into_values() {
             self.remove_restored(dot);
         }
@@ -72,8 +73,10 @@ impl Edit<'_, Counter> {
             let is_restored = if *writer == local {
                 own.is_none() && self.claim(dot, None, is_as_left) == Some(false)
             } else {
-                // The new total of another writer includes its removed total.
-                now.contains_key(writer) || self.claim(dot, Some(total), is_as_left).is_some()
+                // The new total of another writer includes its removed total, unless that writer has
+                // continued from a restored one.
+                (now.contains_key(writer) && !is_restore)
+                    || self.claim(dot, Some(total), is_as_left).is_some()
             };
             if !is_restored {
                 sum = sum.saturating_add(total);

@@ -99,6 +99,21 @@ fn counters_return_once_from_devices_that_have_seen_different_changes() -> TestR
 }
 
 #[test]
+fn undo_of_a_restore_keeps_the_total_of_a_writer_who_has_continued() -> TestResult {
+    let mut b = board();
+    let version = b.save()?;
+    edit(&mut b, |card| card.votes().add(3));
+    let mut a: New = copy(&b);
+    a.restore_version(&version)?;
+    sync(&mut a, &mut b);
+    edit(&mut b, |card| card.votes().add(1));
+    sync(&mut a, &mut b);
+    assert!(a.undo());
+    assert_eq!(card(&a).1, 9);
+    Ok(())
+}
+
+#[test]
 fn restored_word_keeps_the_format_that_a_concurrent_edit_frees() -> TestResult {
     let mut a = Doc::<RichText>::new()?;
     a.change(|text| text.push_str("word."));
