@@ -1,8 +1,8 @@
 //! Old and new devices on the state machine of a node.
 
 use crdt::document::cluster::internal::{
-    Action, Cache, Decoder, Device, Handle, Output, Reply, Syncable, Synced, ToDevice, ToNode,
-    encode,
+    Action, Bytes, Cache, Decoder, Device, Handle, Output, Reply, Syncable, Synced, ToDevice,
+    ToNode, copy_file, encode,
 };
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -21,6 +21,9 @@ impl Handle for Shared {
 struct Node {
     cache: Cache,
     devices: Vec<(Device<Shared>, u64)>,
+    /// The chunks that the cache has written, and those that its next reply brings.
+    written: Vec<Bytes>,
+    unread: Vec<Bytes>,
 }
 
 impl Node {
@@ -28,6 +31,8 @@ impl Node {
         Self {
             cache: Cache::new::<T>("board", 1 << 20),
             devices: Vec::new(),
+            written: Vec::new(),
+            unread: Vec::new(),
         }
     }
 
@@ -48,7 +53,12 @@ impl Node {
                 is_busy = true;
                 match output {
                     Output::Send(member, message) => self.send(member as usize, &message),
-                    Output::Request(..) => self.cache.handle_reply(Reply::default()).unwrap(),
+                    Output::Request(_, operation) => {
+                        self.written.extend(operation.changes);
+                        let mut reply = Reply::default();
+                        reply.chunks.append(&mut self.unread);
+                        self.cache.handle_reply(reply).unwrap();
+                    }
                     _ => {}
                 }
             }
@@ -143,4 +153,20 @@ fn node_merges_the_fragments_of_alternating_keystrokes() -> TestResult {
     let channels = node.devices[1].1;
     assert!((2..40).contains(&channels), "{channels}");
     Ok(())
+}
+
+#[test]
+fn rolled_back_node_serves_stored_added_fields_and_refuses_to_copy_them() {
+    let mut upgraded = Node::new::<Board<Card>>();
+    upgraded.connect(board());
+    let mut node = Node::new::<Board<Card1>>();
+    node.unread = upgraded.written;
+    let new = node.connect(blank());
+    assert_eq!(card(&new.borrow().document), card(&board()));
+    edit(&mut new.borrow_mut().document, |it| it.title().set("bye"));
+    node.settle();
+    assert!(new.borrow().status().is_stored);
+    let state = node.cache.read::<Board<Card1>>(0).unwrap();
+    let refused = copy_file(state, "copy", 7).unwrap_err();
+    assert!(refused.to_string().contains("lacks the field"), "{refused}");
 }
