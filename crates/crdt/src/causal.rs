@@ -61,7 +61,8 @@
 //!   agrees with the join.
 //! - Every live dot is in the causal context (invariant I1).
 //! - A dot that is in the causal context but not live stays obsolete forever (invariant I2).
-//! - Equal states encode to equal bytes. Decoding rejects states that no replica can have produced.
+//! - Equal states encode to equal bytes, unless they have [`Unknown`] fields. Decoding rejects
+//!   states that no replica can have produced.
 //!
 //! [`AddWinsSet`]: crate::AddWinsSet
 //! [`GCounter`]: crate::GCounter

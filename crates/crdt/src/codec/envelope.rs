@@ -148,7 +148,9 @@ const fn advice(cause: &postcard::Error) -> &'static str {
 
 /// Serialises `value` into an envelope: a versioned binary format that identifies the value's type.
 ///
-/// Equal values produce equal bytes. An envelope consists of the magic bytes `CRDT`, a one-byte
+/// Equal values without unknown fields produce equal bytes.
+///
+/// An envelope consists of the magic bytes `CRDT`, a one-byte
 /// format version, the two-byte kind, the four-byte shape, the value in
 /// [postcard](https://docs.rs/postcard) format, and a four-byte checksum. The checksum is the CRC-32
 /// (as in zlib) of everything after the version. It detects accidental damage, not forgery. The

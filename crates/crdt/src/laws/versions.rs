@@ -29,7 +29,7 @@ const DELTA: &str = "the deltas of restores add up to the state";
 /// Checks that [`Document::restore_version`] and [`Document::patches_to`] work for `T`.
 ///
 /// The function runs 32 fixed [`Script`]s, and saves a version after each change. A delivery in a
-/// script restores the version of that change. Whoever has made the changes in between:
+/// script restores the version of that change. These laws hold after changes by any replica:
 ///
 /// - The view after a restore equals the version's view, except in [`Merged`](crate::Merged) fields.
 /// - Undo and redo of the restore revisit the two views. This is not checked while edits that
