@@ -159,7 +159,9 @@ impl Editor for Ours {
                     self.received.join_delta(&delta)?;
                     self.is_open = true;
                 }
-                ToDevice::Change(delta) => self.received.join_delta(&delta)?,
+                ToDevice::Change(delta) => {
+                    self.received.join_delta(&delta)?;
+                }
                 ToDevice::Stored(number) => self.stored = number,
                 ToDevice::Ping { .. } => is_pinged = true,
                 ToDevice::Refused(_, error) | ToDevice::Closed(error) => return Err(error.into()),
