@@ -16,7 +16,7 @@ use self::blocks::{Blocks, Id};
 use self::span::{HAS_OUTER, HAS_RIGHT, Span, has_child};
 use self::spans::{At, Spans};
 use super::position::{ITEM_SIZE, Size, measure};
-use super::run::{Anchor, BLOCK, Head, Run, Side, first, max_len, plus, range};
+use super::run::{Anchor, BLOCK, Content, Head, Run, Side, first, max_len, plus, range};
 use super::runs::Runs;
 use crate::causal::{CausalContext, Dot, DotRange};
 use crate::collections::sort::sort_unstable_by_key;
@@ -238,24 +238,32 @@ impl Order {
         text: &str,
     ) -> (Anchor, bool) {
         let previous = position.checked_sub(1).map(|it| self.spans.move_to(it));
-        let len = size[Unit::Char as usize];
-        if let Some((at, offset)) = previous {
-            // Most often, typing continues a span.
-            let span = self.spans.get(at);
-            let id = span.node.plus(span.len);
-            if offset + 1 == span.len
-                && !span.has(HAS_RIGHT)
-                && u64::from(id.offset) < BLOCK
-                && self.blocks.dot(id) == node
-                && !self.may_have(id)
-                && !self.is_missed(node, len)
-            {
-                self.ends[id.block()] += len;
-                self.spans.extend(size, text);
-                return (Anchor::chained(node), true);
-            }
+        if let Some(previous) = previous
+            && self.extend(previous, node, size, text)
+        {
+            return (Anchor::chained(node), true);
         }
         self.insert_after(previous, node, size, text)
+    }
+
+    /// Appends nodes to the visible span at the finger, if they continue it after `offset`, as most
+    /// typing does. Returns whether they do.
+    #[inline(always)]
+    fn extend(&mut self, (at, offset): (At, u16), node: Dot, size: Size<u16>, text: &str) -> bool {
+        let len = size[Unit::Char as usize];
+        let span = self.spans.get(at);
+        let id = span.node.plus(span.len);
+        let continues = offset + 1 == span.len
+            && !span.has(HAS_RIGHT)
+            && u64::from(id.offset) < BLOCK
+            && self.blocks.dot(id) == node
+            && !self.may_have(id)
+            && !self.is_missed(node, len);
+        if continues {
+            self.ends[id.block()] += len;
+            self.spans.extend(size, text);
+        }
+        continues
     }
 
     fn insert_after(
@@ -302,6 +310,15 @@ impl Order {
     /// Applies a join that adds the runs `new` and removes the events `obsolete`. New positions of
     /// list items are hidden. The caller hides the nodes that lose their content.
     pub(super) fn follow(&mut self, new: &Runs, obsolete: &[Head]) -> bool {
+        let mut runs = new.iter();
+        if let (Some(run), None, []) = (runs.next(), runs.next(), obsolete)
+            && let Content::Text(text) = &run.content
+            && run.anchor == Anchor::chained(run.dot)
+            && let Some(end) = self.spans.visible_end_at_finger()
+            && self.extend(end, run.dot, measure(text), text)
+        {
+            return true;
+        }
         let mut waiting: SmallVec<[&Run; 4]> = new.iter().collect();
         // A writer's parents precede their children in this order.
         sort_unstable_by_key(&mut waiting, |run| run.node());

@@ -216,6 +216,13 @@ impl Spans {
         next.map_or(len, |next| len.min(next - id.offset))
     }
 
+    /// Returns the last node of the span at the finger, if that span is visible.
+    pub(super) fn visible_end_at_finger(&self) -> Option<(At, u16)> {
+        let at = self.finger.at;
+        let span = self.pages[at.leaf].spans.get(at.index)?;
+        span.is_visible().then_some((at, span.len - 1))
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         let pages = self.pages.iter().map(|page| {
             page.spans.capacity() * size_of::<Span>()
@@ -227,7 +234,7 @@ impl Spans {
     }
 
     /// Finds a character like [`seek`](Self::seek), in constant time near the previous one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn move_to(&mut self, position: usize) -> (At, u16) {
         let len = self.pages[self.finger.at.leaf].size[Unit::Char as usize];
         let rest = self.finger.start.and_then(|it| position.checked_sub(it));
@@ -256,8 +263,8 @@ impl Spans {
         was_set
     }
 
-    /// Appends visible nodes to the span that [`move_to`](Self::move_to) has just returned.
-    #[inline]
+    /// Appends visible nodes to the span at the finger, which [`move_to`](Self::move_to) sets.
+    #[inline(always)]
     pub(super) fn extend(&mut self, size: Size<u16>, text: &str) {
         let at = self.finger.at;
         let page = &mut self.pages[at.leaf];
