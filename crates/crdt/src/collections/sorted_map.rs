@@ -232,7 +232,9 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         let mut entries = entries.into_iter();
         let mut map = Self::default();
         loop {
-            let chunk: Vec<(K, V)> = entries.by_ref().take(Self::LIMIT).collect();
+            // `collect` would reserve at least four entries.
+            let mut chunk = Vec::with_capacity(entries.size_hint().0.min(Self::LIMIT));
+            chunk.extend(entries.by_ref().take(Self::LIMIT));
             if chunk.is_empty() {
                 break;
             }
