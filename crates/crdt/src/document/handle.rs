@@ -429,6 +429,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Starts a new version, unless `delta` is empty.
+    #[inline]
     fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>, estimate: Option<usize>) {
         if delta.context().is_empty() {
             return;

@@ -132,20 +132,14 @@ impl<'t> Encoder<'t> {
         let number = value.to_le_bytes();
         // Most documents have few writers, and comparing is faster than hashing.
         let numbers = &mut self.tables.numbers;
-        let mut found = numbers
-            .entries
-            .iter()
-            .take(FEW)
-            .position(|it| *it == number);
-        if found.is_none() && numbers.entries.len() > FEW {
-            found = numbers.find(&number);
-        }
+        let mut first = numbers.entries.iter().take(FEW);
+        let found = first.position(|it| *it == number);
+        let found = found.or_else(|| numbers.find_or_add(&number, || number));
         if let Some(index) = found {
             self.recent = (value, index);
             return self.known(index);
         }
         self.leader = Some(self.tables.followers.len());
-        self.tables.numbers.entries.push(number);
         self.tables.followers.push(0);
         self.code(NEW_NUMBER)?;
         self.bytes.extend_from_slice(&number);
@@ -153,15 +147,11 @@ impl<'t> Encoder<'t> {
     }
 
     fn string(&mut self, string: &[u8]) -> Result {
-        if SHORT.contains(&string.len()) {
-            match self.tables.strings.find(string) {
-                Some(index) => return self.code(2 * index as u64 + 1),
-                None => self
-                    .tables
-                    .strings
-                    .entries
-                    .push(SmallVec::from_slice(string)),
-            }
+        let strings = &mut self.tables.strings;
+        if SHORT.contains(&string.len())
+            && let Some(index) = strings.find_or_add(string, || SmallVec::from_slice(string))
+        {
+            return self.code(2 * index as u64 + 1);
         }
         self.code(2 * string.len() as u64)?;
         self.bytes.extend(string);

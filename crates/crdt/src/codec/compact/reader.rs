@@ -75,6 +75,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
         (code <= 1).then_some(code == 1).ok_or(invalid)
     }
 
+    #[inline]
     pub(super) fn unsigned<T: Deserialize<'de> + TryFrom<u64>>(&mut self) -> Result<T> {
         if !COMPACT {
             return self.postcard();

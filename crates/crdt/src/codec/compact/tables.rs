@@ -49,23 +49,37 @@ impl Tables {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Table<K> {
     pub(super) entries: Entries<K>,
-    /// A hash index of a prefix of `entries`. Only `find` extends it, so a decoder never hashes.
-    index: HashTable<usize>,
+    /// The hashes and positions of a prefix of `entries`. A decoder never extends it.
+    index: HashTable<(u64, usize)>,
 }
 
 impl<K: AsRef<[u8]>> Table<K> {
-    pub(super) fn find(&mut self, bytes: &[u8]) -> Option<usize> {
+    /// Returns the position of `bytes`. If they are absent, appends the entry that `new` returns.
+    #[inline]
+    pub(super) fn find_or_add(&mut self, bytes: &[u8], new: impl FnOnce() -> K) -> Option<usize> {
         let entries = self.entries.as_slice();
         if entries.len() <= FEW {
-            return entries.iter().position(|it| it.as_ref() == bytes);
+            if let Some(at) = entries.iter().position(|it| it.as_ref() == bytes) {
+                return Some(at);
+            }
+        } else {
+            while let Some(entry) = entries.get(self.index.len()) {
+                extend_index(&mut self.index, hash(entry.as_ref()));
+            }
+            let hash = hash(bytes);
+            if let Some(found) = self.index.find(hash, |it| entries[it.1].as_ref() == bytes) {
+                return Some(found.1);
+            }
+            extend_index(&mut self.index, hash);
         }
-        let hash_at = |at: &usize| hash(entries[*at].as_ref());
-        for at in self.index.len()..entries.len() {
-            self.index.insert_unique(hash_at(&at), at, hash_at);
-        }
-        let is_equal = |at: &usize| entries[*at].as_ref() == bytes;
-        self.index.find(hash(bytes), is_equal).copied()
+        self.entries.push(new());
+        None
     }
+}
+
+#[inline(never)]
+fn extend_index(index: &mut HashTable<(u64, usize)>, hash: u64) {
+    index.insert_unique(hash, (hash, index.len()), |it| it.0);
 }
 
 #[inline]

@@ -224,6 +224,7 @@ impl<'a> Body<'a> {
     }
 
     /// Reads the last part.
+    #[inline]
     pub(super) fn finish<V: DeserializeOwned>(&mut self) -> Result<V> {
         match (self.take()?, self.rest.len()) {
             (value, 0) => Ok(value),
@@ -231,6 +232,7 @@ impl<'a> Body<'a> {
         }
     }
 
+    #[inline]
     fn take<V: DeserializeOwned>(&mut self) -> Result<V> {
         let (value, rest) =
             compact::decode(self.rest, &mut self.tables, &mut self.budget).map_err(refused)?;

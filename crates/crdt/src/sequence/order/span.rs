@@ -94,7 +94,7 @@ impl Span {
     }
 
     /// Appends `next`, which follows in the order, if it continues this span. Returns `true` if so.
-    #[inline]
+    #[inline(always)]
     pub(in crate::sequence) fn append(&mut self, next: &Self) -> bool {
         let continues = next.node == self.node.plus(self.len)
             && self.is_visible() == next.is_visible()

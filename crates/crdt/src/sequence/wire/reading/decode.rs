@@ -317,7 +317,7 @@ impl Reader<'_> {
         Ok(missing)
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_chained(&self, span: &Span) -> bool {
         span.side == Side::Right
             && match span.node.offset {
@@ -371,8 +371,16 @@ impl Bits {
     }
 
     /// Adds offsets. Returns `false` if one of them was present.
-    #[inline]
+    #[inline(always)]
     fn insert(&mut self, offset: u16, len: u16) -> bool {
+        // Most runs lie within one word.
+        if len > 0 && offset % 64 + len < 64 {
+            let word = &mut self.0[usize::from(offset / 64)];
+            let mask = ((1 << len) - 1) << (offset % 64);
+            let is_new = *word & mask == 0;
+            *word |= mask;
+            return is_new;
+        }
         let mut present = 0;
         for (word, mask) in masks(offset, len) {
             present |= self.0[word] & mask;
