@@ -40,9 +40,10 @@ struct Book {
 
 libfuzzer_sys::fuzz_target!(|input: (u16, Vec<(u16, u8)>, Script)| {
     let (seed, damage, script) = input;
-    match damage.is_empty() {
-        true => check_document_script::<Book>(&script).expect("the laws hold"),
-        false => merge_damaged(&mut Choices::new(seed.into()), &damage),
+    if damage.is_empty() {
+        check_document_script::<Book>(&script).expect("the laws hold")
+    } else {
+        merge_damaged(&mut Choices::new(seed.into()), &damage)
     }
 });
 
@@ -54,9 +55,12 @@ fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
     let mut edit = |document: &mut Document<Book>| {
         let mut history = History::new(document).expect("it is compact");
         for _ in 0..3 {
-            history.change(document, |book| match is_long_text {
-                true => (0..12).for_each(|_| Text::generate(&mut book.text(), choices)),
-                false => (0..5).for_each(|_| Book::generate(book, choices)),
+            history.change(document, |book| {
+                if is_long_text {
+                    (0..12).for_each(|_| Text::generate(&mut book.text(), choices))
+                } else {
+                    (0..5).for_each(|_| Book::generate(book, choices))
+                }
             });
         }
         history.undo(document);

@@ -127,9 +127,10 @@ pub fn play(driver: &mut dyn Driver, scenario: &Scenario) -> Result<(), String> 
         })?;
     }
     let violations = driver.violations();
-    match violations.is_empty() {
-        true => Ok(()),
-        false => Err(format!("on {}: {violations:#?}", driver.name())),
+    if violations.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("on {}: {violations:#?}", driver.name()))
     }
 }
 
@@ -164,9 +165,10 @@ fn carry_out(driver: &mut dyn Driver, nodes: u32, step: &Step) -> Result<(), Str
 
 fn holds(driver: &mut dyn Driver, node: u32, key: &str, values: &[&str]) -> Result<(), String> {
     let held = driver.get(node, key);
-    match held == set(values) {
-        true => Ok(()),
-        false => Err(format!("{node} holds {held:?}")),
+    if held == set(values) {
+        Ok(())
+    } else {
+        Err(format!("{node} holds {held:?}"))
     }
 }
 

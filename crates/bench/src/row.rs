@@ -47,9 +47,10 @@ impl Unit {
 
     /// The better ones first.
     fn order(self, one: &f64, other: &f64) -> Ordering {
-        match self.more_is_better() {
-            true => other.total_cmp(one),
-            false => one.total_cmp(other),
+        if self.more_is_better() {
+            other.total_cmp(one)
+        } else {
+            one.total_cmp(other)
         }
     }
 

@@ -285,9 +285,10 @@ impl Options {
                 } else {
                     std::mem::replace(&mut options.is_recursive, true)
                 };
-                match is_repeated {
-                    true => Err(meta.error("this option is given twice")),
-                    false => Ok(()),
+                if is_repeated {
+                    Err(meta.error("this option is given twice"))
+                } else {
+                    Ok(())
                 }
             })?;
         }

@@ -308,9 +308,10 @@ impl<S: DotStore> Difference for Causal<S> {
             return Self::default();
         }
         let live = joined_ranges(&self.store).into_iter().collect();
-        let store = match other.context.intersects(&live) {
-            true => self.store.unknown_to(&other.context),
-            false => self.store.clone(),
+        let store = if other.context.intersects(&live) {
+            self.store.unknown_to(&other.context)
+        } else {
+            self.store.clone()
         };
         let mut context = self.context.difference(&other.context);
         // Look up in `other` only the events that are obsolete here. Computing its digest would

@@ -137,9 +137,10 @@ mod wire {
 
     impl<'de> Deserialize<'de> for Float {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            match deserializer.is_human_readable() {
-                true => deserializer.deserialize_any(EitherForm).map(Self),
-                false => f64::deserialize(deserializer).map(Self),
+            if deserializer.is_human_readable() {
+                deserializer.deserialize_any(EitherForm).map(Self)
+            } else {
+                f64::deserialize(deserializer).map(Self)
             }
         }
     }

@@ -47,9 +47,10 @@ pub(crate) const fn tree_bytes<T>(count: usize) -> usize {
 
 /// Returns the heap bytes of `vector`, which are 0 while it is inline.
 pub(crate) fn spilled_bytes<A: Array>(vector: &SmallVec<A>) -> usize {
-    match vector.spilled() {
-        true => vector.capacity() * size_of::<A::Item>(),
-        false => 0,
+    if vector.spilled() {
+        vector.capacity() * size_of::<A::Item>()
+    } else {
+        0
     }
 }
 

@@ -169,9 +169,10 @@ impl Node<Timestamped> {
     fn level(&self) -> Level {
         let config = &self.engine.config;
         // A read of one replica would miss a write that a stand-in holds.
-        match config.read_quorum == 1 && config.write_quorum > 1 {
-            true => Level::Quorum,
-            false => Level::Sloppy,
+        if config.read_quorum == 1 && config.write_quorum > 1 {
+            Level::Quorum
+        } else {
+            Level::Sloppy
         }
     }
 }

@@ -56,13 +56,14 @@ impl Lane {
                     let put = session.put(&key, payload).priority(priority);
                     put.congestion_control(congestion)
                 };
-                let published = match is_split {
-                    true => parts::split(&frame)
+                let published = if is_split {
+                    parts::split(&frame)
                         .into_iter()
                         .try_for_each(|(header, part)| {
                             put(part.into()).attachment(header.to_vec()).wait()
-                        }),
-                    false => put(payload(&frame)).wait(),
+                        })
+                } else {
+                    put(payload(&frame)).wait()
                 };
                 if let Err(error) = published {
                     tracing::debug!(%error, "zenoh has refused a frame");

@@ -17,9 +17,10 @@ impl Presence {
     pub(crate) fn update(&mut self, node: NodeId, token: &str, is_live: bool) -> bool {
         let before = self.contains(node);
         let tokens = self.0.entry(node).or_default();
-        match is_live {
-            true => tokens.insert(token.to_owned()),
-            false => tokens.remove(token),
+        if is_live {
+            tokens.insert(token.to_owned())
+        } else {
+            tokens.remove(token)
         };
         self.contains(node) != before
     }

@@ -85,9 +85,10 @@ impl Transport for ZenohTransport {
         let is_large = frame.len() >= LARGE_FRAME_BYTES;
         let is_split = is_large && lock(&self.presence).joins_parts(to);
         if let Some(running) = &*lock(&self.running) {
-            let lane = match is_large {
-                true => &running.large,
-                false => &running.small,
+            let lane = if is_large {
+                &running.large
+            } else {
+                &running.small
             };
             let key = self.keys.frame(to, self.node.0);
             lane.send(Outgoing {

@@ -247,16 +247,18 @@ fn parse_range(text: &str) -> Result<std::ops::Range<u64>, String> {
     let (start, end) = text.split_once("..").ok_or("expected FROM..TO")?;
     let number = |text: &str| text.parse::<u64>().map_err(|e| format!("{text:?}: {e}"));
     let range = number(start)?..number(end)?;
-    match range.is_empty() {
-        true => Err("there is no seed in it".into()),
-        false => Ok(range),
+    if range.is_empty() {
+        Err("there is no seed in it".into())
+    } else {
+        Ok(range)
     }
 }
 
 fn parse_probability(text: &str) -> Result<f64, String> {
     let value: f64 = text.parse().map_err(|e| format!("{text:?}: {e}"))?;
-    match (0.0..=1.0).contains(&value) {
-        true => Ok(value),
-        false => Err(format!("{value} is not between 0 and 1")),
+    if (0.0..=1.0).contains(&value) {
+        Ok(value)
+    } else {
+        Err(format!("{value} is not between 0 and 1"))
     }
 }

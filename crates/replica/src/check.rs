@@ -53,9 +53,10 @@ pub struct Violations<V>(pub Vec<V>);
 
 impl<V> Violations<V> {
     fn none_in(found: Vec<V>) -> Result<(), Self> {
-        match found.is_empty() {
-            true => Ok(()),
-            false => Err(Self(found)),
+        if found.is_empty() {
+            Ok(())
+        } else {
+            Err(Self(found))
         }
     }
 }

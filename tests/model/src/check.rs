@@ -182,10 +182,11 @@ pub(crate) fn check_delta<C: crdt::Cell>(
         .base()
         .difference(after.knowledge().base());
     let live: BTreeSet<Dot> = delta.entries().flat_map(|(_, cell)| cell.dots()).collect();
-    match joined.entries().eq(after.entries()) && more.dots().all(|dot| live.contains(&dot)) {
-        true => Ok(()),
-        false => Err(format!(
+    if joined.entries().eq(after.entries()) && more.dots().all(|dot| live.contains(&dot)) {
+        Ok(())
+    } else {
+        Err(format!(
             "a delta brings something else: {before:?} {delta:?} {after:?}"
-        )),
+        ))
     }
 }

@@ -56,9 +56,12 @@ impl<const PLANTED: bool> HighScores<PLANTED> {
     }
 
     fn lacks(&self, player: u8, result: &GameResult) -> bool {
-        self.best.get(&player).is_none_or(|held| match PLANTED {
-            true => result.score > held.score,
-            false => result.beats(held),
+        self.best.get(&player).is_none_or(|held| {
+            if PLANTED {
+                result.score > held.score
+            } else {
+                result.beats(held)
+            }
         })
     }
 }

@@ -112,9 +112,10 @@ impl<K: Kind> World<K> {
             }
             bytes.push(postcard::to_stdvec(map).map_err(|e| e.to_string())?);
         }
-        match bytes.windows(2).all(|w| w[0] == w[1]) {
-            true => Ok(()),
-            false => Err("equal maps have different bytes".into()),
+        if bytes.windows(2).all(|w| w[0] == w[1]) {
+            Ok(())
+        } else {
+            Err("equal maps have different bytes".into())
         }
     }
 }

@@ -310,9 +310,10 @@ impl<K: Kind> World<K> {
             return Ok(());
         }
         let index = usize::from(index) % self.network.len();
-        let message = match again {
-            true => self.network[index].clone(),
-            false => self.network.swap_remove(index),
+        let message = if again {
+            self.network[index].clone()
+        } else {
+            self.network.swap_remove(index)
         };
         match message {
             Message::Ask { to, by, knowledge } => self.answer(to, by, &knowledge),
@@ -377,9 +378,10 @@ impl<K: Kind> World<K> {
         let weigh = |_: &Key, cell: &K::Cell| 1 + cell.dots().count();
         let Ok(delta) = replica.delta_since(asked, budget, weigh) else {
             self.probes.truncated += 1;
-            return match all_named {
-                true => Err("I4: truncated, though the log names all that is missing".into()),
-                false => Ok(None),
+            return if all_named {
+                Err("I4: truncated, though the log names all that is missing".into())
+            } else {
+                Ok(None)
             };
         };
         if delta.complete && !all_named {
@@ -490,9 +492,10 @@ impl<K: Kind> World<K> {
         let bytes = postcard::to_stdvec(&sent).map_err(|e| e.to_string())?;
         let arrived: T =
             postcard::from_bytes(&bytes).map_err(|e| format!("{e}: cannot decode {sent:?}"))?;
-        match arrived == sent {
-            true => Ok(arrived),
-            false => Err(format!("{sent:?} decodes as {arrived:?}")),
+        if arrived == sent {
+            Ok(arrived)
+        } else {
+            Err(format!("{sent:?} decodes as {arrived:?}"))
         }
     }
 

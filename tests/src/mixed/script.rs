@@ -156,16 +156,17 @@ impl Scripts {
     }
 
     fn kind(&mut self) -> Kind {
-        match self.has_types {
-            true => self.pick(&[
+        if self.has_types {
+            self.pick(&[
                 Kind::String,
                 Kind::String,
                 Kind::Counter,
                 Kind::Set,
                 Kind::Hash,
                 Kind::Hash,
-            ]),
-            false => Kind::String,
+            ])
+        } else {
+            Kind::String
         }
     }
 
@@ -180,9 +181,10 @@ impl Scripts {
     }
 
     fn pause_ms(&mut self) -> u64 {
-        match self.is_hasty {
-            true => self.pick(&[1, 1, 10, SETTLE_MS]),
-            false => SETTLE_MS,
+        if self.is_hasty {
+            self.pick(&[1, 1, 10, SETTLE_MS])
+        } else {
+            SETTLE_MS
         }
     }
 

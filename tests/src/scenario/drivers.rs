@@ -137,9 +137,10 @@ impl Driver for Threaded {
     }
 
     fn recover(&mut self, node: NodeId, accepts_loss: bool) -> bool {
-        let recovered = match accepts_loss {
-            true => self.cluster.recover_accepting_loss(node),
-            false => self.cluster.recover(node),
+        let recovered = if accepts_loss {
+            self.cluster.recover_accepting_loss(node)
+        } else {
+            self.cluster.recover(node)
         };
         recovered.is_ok() && self.cluster.wait_until_up(node, PATIENCE).is_ok()
     }
@@ -275,11 +276,13 @@ impl Driver for Simulated {
     fn ask(&mut self, requests: Vec<(NodeId, Command)>) -> Vec<Result<Outcome, RequestError>> {
         let asked = requests.into_iter();
         let tickets: Vec<_> = asked
-            .map(|(node, command)| match self.is_by_time {
-                true => self.simulation.request(node, command),
-                false => self
-                    .simulation
-                    .ask(node, Request::new(command, Level::Quorum)),
+            .map(|(node, command)| {
+                if self.is_by_time {
+                    self.simulation.request(node, command)
+                } else {
+                    self.simulation
+                        .ask(node, Request::new(command, Level::Quorum))
+                }
             })
             .collect();
         let results = tickets.into_iter();

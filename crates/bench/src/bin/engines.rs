@@ -278,10 +278,11 @@ fn main() -> Result<(), Failure> {
             commit,
             sync,
         };
-        let policy = match commit == sync {
-            true => SyncPolicy::Always,
+        let policy = if commit == sync {
+            SyncPolicy::Always
+        } else {
             // Longer than any run: it is synced where the others are.
-            false => SyncPolicy::Interval(Duration::from_secs(86_400)),
+            SyncPolicy::Interval(Duration::from_secs(86_400))
         };
         for name in ["redb", "fjall", "replicad", "replicad without a log"] {
             if only.as_deref().is_some_and(|only| only != name) {

@@ -37,9 +37,10 @@ fn merges<K: Element>(report: &mut Report, keys: &str, target: f64, add_peer: Ad
             1,
             || (ours::lww_map::<K>(&left), ours::lww_map::<K>(&right)),
             |(mut a, mut b)| {
-                match consumes {
-                    true => a.join_owned(std::mem::take(&mut b)),
-                    false => a.join(&b),
+                if consumes {
+                    a.join_owned(std::mem::take(&mut b))
+                } else {
+                    a.join(&b)
                 };
                 (a, b)
             },

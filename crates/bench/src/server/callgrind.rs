@@ -22,9 +22,10 @@ pub fn build_slow_clock(library: &Path) -> Fallible<()> {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/slow_clock.rs");
     let mut rustc = Command::new("rustc");
     rustc.args(["-O", "--edition=2024", "--crate-type=cdylib", source, "-o"]);
-    match rustc.arg(library).status()?.success() {
-        true => Ok(()),
-        false => Err(format!("cannot build {source}").into()),
+    if rustc.arg(library).status()?.success() {
+        Ok(())
+    } else {
+        Err(format!("cannot build {source}").into())
     }
 }
 

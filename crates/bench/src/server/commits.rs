@@ -22,9 +22,10 @@ pub fn rows(report: &mut Report) {
         return;
     }
     // The longer run fills the log several times, so that it includes checkpoints.
-    let (rounds, puts) = match report.options.quick {
-        true => (1, 200_000),
-        false => (3, 1_500_000),
+    let (rounds, puts) = if report.options.quick {
+        (1, 200_000)
+    } else {
+        (3, 1_500_000)
     };
     let round = |_| Ok::<_, Box<dyn Error>>((per_second(puts)?, appended_per_second(puts)?));
     match (0..rounds)

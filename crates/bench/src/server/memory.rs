@@ -24,9 +24,10 @@ pub fn rows(report: &mut Report, program: &Path) {
 }
 
 fn measure(report: &mut Report, program: &Path) -> Result<(), String> {
-    let (keys, wait) = match report.options.quick {
-        true => (100_000, Duration::from_secs(5)),
-        false => (1_000_000, Duration::from_secs(60)),
+    let (keys, wait) = if report.options.quick {
+        (100_000, Duration::from_secs(5))
+    } else {
+        (1_000_000, Duration::from_secs(60))
     };
     let ours = System::ours(program, Setup::IN_MEMORY)?;
     let empty = ours.resident_bytes();

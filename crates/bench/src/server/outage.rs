@@ -17,9 +17,10 @@ const LOST: usize = 2;
 const RECOVERED_BYTES: usize = 100;
 
 pub fn rows(report: &mut Report, program: &Path) {
-    let (recovered, started) = match report.options.quick {
-        true => (50_000, 100_000),
-        false => (500_000, 1_000_000),
+    let (recovered, started) = if report.options.quick {
+        (50_000, 100_000)
+    } else {
+        (500_000, 1_000_000)
     };
     let stall = "one of three killed under load: longest stall of the others' clients";
     let recovery = format!("recovery of a node without data, {recovered} keys of 100 B");

@@ -86,9 +86,10 @@ pub fn write(options: &Options, directory: &Path) -> Fallible<()> {
             failed.push(plot.file());
         }
     }
-    match failed.is_empty() {
-        true => Ok(()),
-        false => Err(format!("failed plots: {}", failed.join(", ")).into()),
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("failed plots: {}", failed.join(", ")).into())
     }
 }
 

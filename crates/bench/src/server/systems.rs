@@ -71,12 +71,13 @@ impl Setup {
             format!("{{ id = {id}, address = \"{peer}\", client = \"{client}\" }}")
         };
         let members = (0..nodes).map(member).collect::<Vec<_>>().join(", ");
-        let sharding = match nodes > MAX_REPLICAS {
-            true => format!(
+        let sharding = if nodes > MAX_REPLICAS {
+            format!(
                 "[store]\nreplication_factor = {MAX_REPLICAS}\npartitions = {}\n",
                 PARTITIONS_PER_NODE * nodes
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
         let (id, peer, client) = (i + 1, peers[i], clients[i]);
         format!(
@@ -209,9 +210,10 @@ impl System {
 
     /// Starts a redis-server with two replicas. Its clients wait for one replica after each batch.
     pub fn redis_replicated(syncs: bool) -> Option<Self> {
-        let part = match syncs {
-            true => "3 processes, WAIT 1, appendfsync always",
-            false => "3 processes, WAIT 1, in memory",
+        let part = if syncs {
+            "3 processes, WAIT 1, appendfsync always"
+        } else {
+            "3 processes, WAIT 1, in memory"
         };
         or_message(part, Self::redis_servers(part, 3, syncs))
     }
@@ -228,9 +230,10 @@ impl System {
                 .args(["--save", "", "--maxclients", "2000", "--dir"])
                 .arg(&data);
             start.args(["--repl-diskless-sync-delay", "0"]);
-            match syncs {
-                true => start.args(["--appendonly", "yes", "--appendfsync", "always"]),
-                false => start.args(["--appendonly", "no"]),
+            if syncs {
+                start.args(["--appendonly", "yes", "--appendfsync", "always"])
+            } else {
+                start.args(["--appendonly", "no"])
             };
             if i > 0 {
                 start.args(["--replicaof", "127.0.0.1", &addresses[0].port().to_string()]);

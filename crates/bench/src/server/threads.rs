@@ -35,9 +35,10 @@ pub fn rows(report: &mut Report, program: &Path) {
 }
 
 fn measure(report: &mut Report, name: &str, program: &Path, setup: Setup) -> Result<(), String> {
-    let (rounds, counted) = match report.options.quick {
-        true => (1, Duration::from_secs(1)),
-        false => (3, Duration::from_secs(3)),
+    let (rounds, counted) = if report.options.quick {
+        (1, Duration::from_secs(1))
+    } else {
+        (3, Duration::from_secs(3))
     };
     let load = Load {
         warm_up: counted / 4,

@@ -147,9 +147,10 @@ fn compare(report: &mut Report, scene: &Scene, systems: &[System]) {
     if !report.wants(scene.name) {
         return;
     }
-    let (rounds, counted) = match report.options.quick {
-        true => (1, Duration::from_millis(1_000)),
-        false => (3, Duration::from_secs(3)),
+    let (rounds, counted) = if report.options.quick {
+        (1, Duration::from_millis(1_000))
+    } else {
+        (3, Duration::from_secs(3))
     };
     let mut measured: Vec<Vec<Figures>> = vec![Vec::new(); systems.len()];
     for _ in 0..rounds {

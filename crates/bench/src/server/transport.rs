@@ -25,9 +25,10 @@ pub fn rows(report: &mut Report) {
     if !report.wants(round_trip) && !report.wants(stream) {
         return;
     }
-    let (trips, messages) = match report.options.quick {
-        true => (5_000, 1_000_000),
-        false => (30_000, 5_000_000),
+    let (trips, messages) = if report.options.quick {
+        (5_000, 1_000_000)
+    } else {
+        (30_000, 5_000_000)
     };
     let measured = pair().and_then(|pair| {
         let mut rounds: [Vec<f64>; 3] = Default::default();

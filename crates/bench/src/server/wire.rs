@@ -89,9 +89,10 @@ impl Wire {
 
 fn etcd(is_put: bool, key: &str, value: &[u8]) -> Vec<u8> {
     let (key, value) = (STANDARD.encode(key), STANDARD.encode(value));
-    let (path, body) = match is_put {
-        true => ("put", format!(r#"{{"key":"{key}","value":"{value}"}}"#)),
-        false => ("range", format!(r#"{{"key":"{key}"}}"#)),
+    let (path, body) = if is_put {
+        ("put", format!(r#"{{"key":"{key}","value":"{value}"}}"#))
+    } else {
+        ("range", format!(r#"{{"key":"{key}"}}"#))
     };
     let length = body.len();
     format!(

@@ -244,9 +244,10 @@ impl Load<'_> {
         for operation in 0..OPERATIONS {
             let random = mix((thread * OPERATIONS + operation) as u64);
             let key = &self.keys[(random >> 32) as usize % self.keys.len()];
-            match random % 100 < self.reads {
-                true => found += u64::from(map.read(key).is_some()),
-                false => map.write(key, self.value),
+            if random % 100 < self.reads {
+                found += u64::from(map.read(key).is_some());
+            } else {
+                map.write(key, self.value)
             }
         }
         let elapsed = match self.time {

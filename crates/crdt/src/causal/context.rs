@@ -50,9 +50,10 @@ impl fmt::Display for DotRange {
     /// event.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", Dot::new(self.replica, self.first))?;
-        match self.last == self.first {
-            true => Ok(()),
-            false => write!(f, "..{}", self.last),
+        if self.last == self.first {
+            Ok(())
+        } else {
+            write!(f, "..{}", self.last)
         }
     }
 }
@@ -272,9 +273,10 @@ impl CausalContext {
 
     /// Returns both contexts, the one with fewer replicas first.
     fn by_replica_count<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {
-        match self.replica_count() <= other.replica_count() {
-            true => (self, other),
-            false => (other, self),
+        if self.replica_count() <= other.replica_count() {
+            (self, other)
+        } else {
+            (other, self)
         }
     }
 }
@@ -479,14 +481,13 @@ mod wire {
 
     impl<'de> Deserialize<'de> for CausalContext {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let context = match deserializer.is_human_readable() {
-                true => checked::<Readable, D::Error>(
+            let context = if deserializer.is_human_readable() {
+                checked::<Readable, D::Error>(
                     &Few::deserialize(deserializer)?,
                     Ranges::from_readable,
-                ),
-                false => {
-                    checked::<_, D::Error>(&Few::deserialize(deserializer)?, Ranges::from_wire)
-                }
+                )
+            } else {
+                checked::<_, D::Error>(&Few::deserialize(deserializer)?, Ranges::from_wire)
             };
             context.map_err(D::Error::custom)
         }

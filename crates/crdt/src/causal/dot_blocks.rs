@@ -138,9 +138,10 @@ impl<V> Block<V> {
 
     fn insert(&mut self, bit: u64, value: V) {
         let is_last = self.live < bit;
-        match is_last {
-            true => self.values.push(value),
-            false => self.values.insert(self.rank(bit), value),
+        if is_last {
+            self.values.push(value)
+        } else {
+            self.values.insert(self.rank(bit), value)
         }
         self.live |= bit;
     }

@@ -310,9 +310,10 @@ mod wire {
             let mut list = serializer.serialize_seq(Some(self.len()))?;
             let mut code = DeltaDots::default();
             for (dot, value) in self.iter() {
-                match readable {
-                    true => list.serialize_element(&(dot, value))?,
-                    false => list.serialize_element(&(code.encode(dot), value))?,
+                if readable {
+                    list.serialize_element(&(dot, value))?
+                } else {
+                    list.serialize_element(&(code.encode(dot), value))?
                 }
             }
             list.end()

@@ -57,9 +57,10 @@ impl<'de> Deserialize<'de> for ListedDot {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let is_readable = deserializer.is_human_readable();
         let visitor = EitherForm { is_readable };
-        match is_readable {
-            true => deserializer.deserialize_struct("Dot", &["replica", "counter"], visitor),
-            false => deserializer.deserialize_tuple(3, visitor),
+        if is_readable {
+            deserializer.deserialize_struct("Dot", &["replica", "counter"], visitor)
+        } else {
+            deserializer.deserialize_tuple(3, visitor)
         }
     }
 }
@@ -82,9 +83,10 @@ impl<'de> Visitor<'de> for EitherForm {
     fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<ListedDot, A::Error> {
         let read = MaybeCompact::from_seq(items, self.is_readable)?;
         let (Number(replica), Number(counter)) = read.pair;
-        Ok(match read.is_compact {
-            true => ListedDot::Gaps(replica, counter),
-            false => ListedDot::Whole(Dot::new(ReplicaId(replica), counter)),
+        Ok(if read.is_compact {
+            ListedDot::Gaps(replica, counter)
+        } else {
+            ListedDot::Whole(Dot::new(ReplicaId(replica), counter))
         })
     }
 }

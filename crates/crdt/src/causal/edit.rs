@@ -25,9 +25,10 @@ pub(crate) const fn minted_before(
 
 /// Describes the dots that a change generated. Without any, `minted` ends before it starts.
 pub(crate) fn describe_minted(minted: DotRange) -> String {
-    match minted.last < minted.first {
-        true => "none".into(),
-        false => format!("only {minted}"),
+    if minted.last < minted.first {
+        "none".into()
+    } else {
+        format!("only {minted}")
     }
 }
 

@@ -233,9 +233,10 @@ impl Ranges {
                 if first > last {
                     continue;
                 }
-                match a.last < b.last {
-                    true => mine = &mine[1..],
-                    false => theirs = &theirs[1..],
+                if a.last < b.last {
+                    mine = &mine[1..];
+                } else {
+                    theirs = &theirs[1..];
                 }
                 return Some(Range { first, last });
             }

@@ -114,9 +114,10 @@ impl DotStore for RemoveWins {
     }
 
     fn mark_count(&self) -> usize {
-        match self.is_removed() {
-            true => self.adds.len() + self.removes.len(),
-            false => 0,
+        if self.is_removed() {
+            self.adds.len() + self.removes.len()
+        } else {
+            0
         }
     }
 
@@ -139,9 +140,10 @@ impl Cell for RemoveWins {
     fn validate(&self) -> Result<(), InvalidBytes> {
         self.adds.validate()?;
         self.removes.validate()?;
-        match self.adds.dots().any(|dot| self.removes.is_live(dot)) {
-            true => Err(InvalidBytes::DotTwice),
-            false => Ok(()),
+        if self.adds.dots().any(|dot| self.removes.is_live(dot)) {
+            Err(InvalidBytes::DotTwice)
+        } else {
+            Ok(())
         }
     }
 }

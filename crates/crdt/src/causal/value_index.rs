@@ -205,12 +205,11 @@ fn successor(
     gone: Place,
 ) -> Option<Place> {
     let mut rest = others.remove(&held).unwrap_or_default();
-    let next = match held == gone {
-        true => rest.pop_first()?,
-        false => {
-            rest.remove(&gone);
-            held
-        }
+    let next = if held == gone {
+        rest.pop_first()?
+    } else {
+        rest.remove(&gone);
+        held
     };
     if !rest.is_empty() {
         others.insert(next, rest);

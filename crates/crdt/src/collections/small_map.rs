@@ -30,9 +30,10 @@ pub(crate) enum SmallMap<K, V, const N: usize> {
 impl<K: Ord + Copy, V, const N: usize> SmallMap<K, V, N> {
     /// Builds a map from entries whose keys ascend strictly.
     pub(crate) fn from_ascending(entries: SmallVec<[(K, V); N]>) -> Self {
-        match entries.len() <= MAX_LIST {
-            true => Self::List(entries),
-            false => Self::tree_of(entries),
+        if entries.len() <= MAX_LIST {
+            Self::List(entries)
+        } else {
+            Self::tree_of(entries)
         }
     }
 

@@ -21,11 +21,13 @@ impl<T: Serialize + DeserializeOwned + super::ValueField> Stored for T {}
 
 /// Writes `value` as a byte string, unless the bytes would decode to another value.
 pub fn serialize<S: Serializer, T: Stored>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
-    let checked =
-        tree::encode(value, Keys::Names).and_then(|bytes| match decode::<T>(&bytes)?.0 == *value {
-            true => Ok(bytes),
-            false => Err(CHANGED.into()),
-        });
+    let checked = tree::encode(value, Keys::Names).and_then(|bytes| {
+        if decode::<T>(&bytes)?.0 == *value {
+            Ok(bytes)
+        } else {
+            Err(CHANGED.into())
+        }
+    });
     serializer.serialize_bytes(&checked.map_err(invalid::<T>).map_err(S::Error::custom)?)
 }
 

@@ -110,9 +110,10 @@ macro_rules! __impl_stored_value {
                     &self,
                     to: __S,
                 ) -> __Result<__S::Ok, __S::Error> {
-                    match to.is_human_readable() {
-                        true => <$Mirror>::serialize(self, to),
-                        false => __value::serialize(self, to),
+                    if to.is_human_readable() {
+                        <$Mirror>::serialize(self, to)
+                    } else {
+                        __value::serialize(self, to)
                     }
                 }
             }
@@ -121,9 +122,10 @@ macro_rules! __impl_stored_value {
                 fn deserialize<__D: __value::Deserializer<'__de>>(
                     from: __D,
                 ) -> __Result<Self, __D::Error> {
-                    match from.is_human_readable() {
-                        true => <$Mirror>::deserialize(from),
-                        false => __value::deserialize(from),
+                    if from.is_human_readable() {
+                        <$Mirror>::deserialize(from)
+                    } else {
+                        __value::deserialize(from)
                     }
                 }
             }

@@ -166,9 +166,10 @@ where
         return Err(A::Error::custom(InvalidBytes::Twice("a field of a struct")));
     }
     *field = map.next_value()?;
-    match field.is_bottom() {
-        true => Err(A::Error::custom(InvalidBytes::Empty("a field of a struct"))),
-        false => Ok(()),
+    if field.is_bottom() {
+        Err(A::Error::custom(InvalidBytes::Empty("a field of a struct")))
+    } else {
+        Ok(())
     }
 }
 
@@ -298,9 +299,10 @@ impl<'de> DeserializeSeed<'de> for FieldIndex<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<usize, D::Error> {
         // Under `#[serde(tag)]` every format claims to be readable. The visitor takes both forms.
-        match from.is_human_readable() {
-            true => from.deserialize_str(self),
-            false => from.deserialize_bytes(self),
+        if from.is_human_readable() {
+            from.deserialize_str(self)
+        } else {
+            from.deserialize_bytes(self)
         }
     }
 }

@@ -68,9 +68,10 @@ impl<T: Shape> Enveloped for Message<T> {
 impl Format {
     /// Returns the format that `bytes` have if they are intact.
     pub(super) fn of(bytes: &[u8]) -> Self {
-        match bytes.starts_with(frame::START) {
-            true => Self::Compact,
-            false => Self::Compatible,
+        if bytes.starts_with(frame::START) {
+            Self::Compact
+        } else {
+            Self::Compatible
         }
     }
 
@@ -109,9 +110,10 @@ impl Format {
         let size =
             || postcard::serialize_with_flavor(&Limit::default().apply(state), Size::default());
         let compact = || compact::encode(state, &mut Tables::new(0), &mut Vec::new());
-        match self == Self::Compatible && size().is_err() && compact().is_ok() {
-            true => Err(DocumentError::NeedsCompactFormat),
-            false => Ok(()),
+        if self == Self::Compatible && size().is_err() && compact().is_ok() {
+            Err(DocumentError::NeedsCompactFormat)
+        } else {
+            Ok(())
         }
     }
 }
@@ -161,8 +163,9 @@ fn readable<V: Enveloped + DeserializeOwned>(bytes: Vec<u8>) -> Result<Vec<u8>, 
 
 pub(super) const fn check_size(bytes: &[u8]) -> Result<(), EnvelopeError> {
     let (size, limit) = (bytes.len(), MAX_DOCUMENT_BYTES);
-    match size <= limit {
-        true => Ok(()),
-        false => Err(EnvelopeError::TooLarge { size, limit }),
+    if size <= limit {
+        Ok(())
+    } else {
+        Err(EnvelopeError::TooLarge { size, limit })
     }
 }

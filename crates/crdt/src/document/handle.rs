@@ -359,9 +359,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
 
     pub(super) fn check_document(&self, found: ObjectId) -> Result<(), DocumentError> {
         let expected = self.id();
-        match found == expected {
-            true => Ok(()),
-            false => Err(DocumentError::WrongDocument { expected, found }),
+        if found == expected {
+            Ok(())
+        } else {
+            Err(DocumentError::WrongDocument { expected, found })
         }
     }
 

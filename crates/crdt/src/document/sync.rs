@@ -339,11 +339,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             self.join(Some(message.from), delta, paths)?;
         }
         let (link, _) = self.links.open(peer);
-        match format == Format::Compact && is_marked {
-            true => link.prompt(format),
-            false => link
-                .use_compatible()
-                .note_received(replica, message, is_refused),
+        if format == Format::Compact && is_marked {
+            link.prompt(format)
+        } else {
+            link.use_compatible()
+                .note_received(replica, message, is_refused)
         }
         link.follows_refusal = is_refused;
         self.drop_acknowledged();

@@ -99,9 +99,10 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn purge(&mut self, stable: &Stable) -> CausalContext {
-        match self.is_bottom() {
-            true => CausalContext::default(),
-            false => self.modify(|store| store.purge(stable)),
+        if self.is_bottom() {
+            CausalContext::default()
+        } else {
+            self.modify(|store| store.purge(stable))
         }
     }
 

@@ -44,9 +44,10 @@ impl<'de> Deserialize<'de> for Json {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The guard stops the recursion in formats without a limit. `fits` checks the exact depth.
         let (guard, is_compact) = (Limit::default(), has_tables::<D::Error>());
-        let root = match is_compact {
-            true => Deep::<Node>::deserialize(deserializer).map(|deep| deep.0),
-            false => Node::deserialize(guard.apply(deserializer)),
+        let root = if is_compact {
+            Deep::<Node>::deserialize(deserializer).map(|deep| deep.0)
+        } else {
+            Node::deserialize(guard.apply(deserializer))
         };
         let limit = max_depth(is_compact);
         match root {
@@ -133,9 +134,10 @@ impl<'de> Visitor<'de> for Parts {
         let parts = (register, containers);
         let node = Node { parts };
         let empty = InvalidBytes::Empty("the last container of a JSON value");
-        match container_count(&node) == count {
-            true => Ok(node),
-            false => Err(A::Error::custom(empty)),
+        if container_count(&node) == count {
+            Ok(node)
+        } else {
+            Err(A::Error::custom(empty))
         }
     }
 }
@@ -149,9 +151,10 @@ fn next_part<'de, A: SeqAccess<'de>, T: Deserialize<'de>, K: Default>(
     count: &mut usize,
     keep: fn(T) -> K,
 ) -> Result<K, A::Error> {
-    let part = match *count == index {
-        true => parts.next_element().map(|part: Option<T>| part.map(keep))?,
-        false => None,
+    let part = if *count == index {
+        parts.next_element().map(|part: Option<T>| part.map(keep))?
+    } else {
+        None
     };
     *count += usize::from(part.is_some());
     Ok(part.unwrap_or_default())

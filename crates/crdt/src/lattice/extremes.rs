@@ -68,9 +68,10 @@ impl<T: Ord + Clone + fmt::Debug> Max<T> {
     #[must_use = "the delta is what other replicas join"]
     pub fn raise(&mut self, value: T) -> Self {
         let delta = Self::of(value);
-        match self.join(&delta) {
-            true => delta,
-            false => Self::default(),
+        if self.join(&delta) {
+            delta
+        } else {
+            Self::default()
         }
     }
 }
@@ -93,9 +94,10 @@ impl<T: Ord + Clone + fmt::Debug> Lattice for Max<T> {
 
 impl<T: Ord + Clone + fmt::Debug> Difference for Max<T> {
     fn difference(&self, other: &Self) -> Self {
-        match self.value > other.value {
-            true => self.clone(),
-            false => Self::default(),
+        if self.value > other.value {
+            self.clone()
+        } else {
+            Self::default()
         }
     }
 }
@@ -172,9 +174,10 @@ impl<T: Ord + Clone + fmt::Debug> Min<T> {
     #[must_use = "the delta is what other replicas join"]
     pub fn lower(&mut self, value: T) -> Self {
         let delta = Self::of(value);
-        match self.join(&delta) {
-            true => delta,
-            false => Self::default(),
+        if self.join(&delta) {
+            delta
+        } else {
+            Self::default()
         }
     }
 }
@@ -197,9 +200,10 @@ impl<T: Ord + Clone + fmt::Debug> Lattice for Min<T> {
 
 impl<T: Ord + Clone + fmt::Debug> Difference for Min<T> {
     fn difference(&self, other: &Self) -> Self {
-        match self.value > other.value {
-            true => self.clone(),
-            false => Self::default(),
+        if self.value > other.value {
+            self.clone()
+        } else {
+            Self::default()
         }
     }
 }

@@ -84,9 +84,10 @@ impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
     #[must_use = "the delta is what other replicas join"]
     pub fn restart(&mut self, first: A, second: B) -> Self {
         let delta = Self::of(first, second);
-        match self.join(&delta) {
-            true => delta,
-            false => Self::default(),
+        if self.join(&delta) {
+            delta
+        } else {
+            Self::default()
         }
     }
 
@@ -100,9 +101,10 @@ impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
             return Self::default();
         };
         let delta = mutate(second);
-        match delta == B::default() {
-            true => Self::default(),
-            false => Self::of(first.clone(), delta),
+        if delta == B::default() {
+            Self::default()
+        } else {
+            Self::of(first.clone(), delta)
         }
     }
 }

@@ -205,9 +205,10 @@ impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
             };
             order = product_order(order, of_key)?;
         }
-        match shared < other.entries.len() {
-            true => product_order(order, Ordering::Less),
-            false => Some(order),
+        if shared < other.entries.len() {
+            product_order(order, Ordering::Less)
+        } else {
+            Some(order)
         }
     }
 }

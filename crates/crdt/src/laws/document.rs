@@ -212,9 +212,10 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
         self.check_revisited(history)?;
         let undos = [0, 1, 2, 6][choices.pick(4)];
         for step in 0..2 * undos - [0, 0, 1][choices.pick(3)] {
-            match step < undos {
-                true => history.undo(&mut self.document),
-                false => history.redo(&mut self.document),
+            if step < undos {
+                history.undo(&mut self.document)
+            } else {
+                history.redo(&mut self.document)
             };
             // The law does not cover a step that precedes a remote change.
             if !self.views.contains_key(&history.undo_len()) {

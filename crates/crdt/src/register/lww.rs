@@ -87,9 +87,10 @@ impl<V: Ord + Clone + fmt::Debug> LwwRegister<V> {
         let delta = Self {
             last: Some(LwwWrite { timestamp, value }),
         };
-        match self.join(&delta) {
-            true => delta,
-            false => Self::default(),
+        if self.join(&delta) {
+            delta
+        } else {
+            Self::default()
         }
     }
 }
@@ -112,9 +113,10 @@ impl<V: Ord + Clone + fmt::Debug> Lattice for LwwRegister<V> {
 
 impl<V: Ord + Clone + fmt::Debug> Difference for LwwRegister<V> {
     fn difference(&self, other: &Self) -> Self {
-        match self > other {
-            true => self.clone(),
-            false => Self::default(),
+        if self > other {
+            self.clone()
+        } else {
+            Self::default()
         }
     }
 }

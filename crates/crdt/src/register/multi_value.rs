@@ -169,11 +169,12 @@ impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
     #[must_use = "send this delta to the other replicas"]
     pub fn write_at(&mut self, clock: VersionVector, value: V) -> Self {
         let version = Version { clock, value };
-        match self.admit(&version) {
-            true => Self {
+        if self.admit(&version) {
+            Self {
                 versions: [version].into_iter().collect(),
-            },
-            false => Self::default(),
+            }
+        } else {
+            Self::default()
         }
     }
 

@@ -44,9 +44,10 @@ pub(crate) fn hunks<T: Ord>(old: &[T], new: &[T], ends_word: fn(&T) -> bool) -> 
     });
     let divided = compare(old, new, &longest_ascending(&unique_pairs(words)));
     // A long script can be shorter by turning each line into a similar one, which misplaces edits.
-    match is_minimal && cost(&direct) < cost(&divided) {
-        true => direct,
-        false => divided,
+    if is_minimal && cost(&direct) < cost(&divided) {
+        direct
+    } else {
+        divided
     }
 }
 

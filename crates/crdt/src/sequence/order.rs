@@ -279,9 +279,10 @@ impl Order {
             None => (Spans::start(), Side::Left),
             Some((at, offset)) => {
                 self.spans.split(at, offset + 1);
-                match self.spans.get(at).has(HAS_RIGHT) {
-                    true => (self.spans.step(at, Side::Right), Side::Left),
-                    false => (at, Side::Right),
+                if self.spans.get(at).has(HAS_RIGHT) {
+                    (self.spans.step(at, Side::Right), Side::Left)
+                } else {
+                    (at, Side::Right)
                 }
             }
         };
@@ -441,9 +442,10 @@ impl Order {
             self.ends.resize(self.blocks.len(), 0);
         }
         note_end(&mut self.ends, &new);
-        let inner = match self.spans.set_flag(parent, has_child(new.side)) {
-            true => self.skip_siblings(parent, &mut new, steps),
-            false => parent,
+        let inner = if self.spans.set_flag(parent, has_child(new.side)) {
+            self.skip_siblings(parent, &mut new, steps)
+        } else {
+            parent
         };
         let at = if new.side == Side::Left {
             inner

@@ -55,9 +55,10 @@ pub(super) fn measure(text: &str) -> Size<u16> {
 
 /// Checks that `position` is between two elements or at an end of a sequence of length `len`.
 pub(super) const fn check(position: usize, len: usize) -> Result<(), PositionError> {
-    match position <= len {
-        true => Ok(()),
-        false => Err(PositionError::OutOfRange { position, len }),
+    if position <= len {
+        Ok(())
+    } else {
+        Err(PositionError::OutOfRange { position, len })
     }
 }
 
@@ -78,8 +79,9 @@ pub(super) fn check_range(
     };
     check(start, len)?;
     check(end, len)?;
-    match start <= end {
-        true => Ok(start..end),
-        false => Err(PositionError::Reversed { start, end }),
+    if start <= end {
+        Ok(start..end)
+    } else {
+        Err(PositionError::Reversed { start, end })
     }
 }

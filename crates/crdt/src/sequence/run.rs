@@ -75,9 +75,10 @@ impl Anchor {
 
     /// Returns the anchor of `node` in a chain that starts at `start` with this anchor.
     pub(super) fn along(self, start: Dot, node: Dot) -> Self {
-        match node == start {
-            true => self,
-            false => Self::chained(node),
+        if node == start {
+            self
+        } else {
+            Self::chained(node)
         }
     }
 
@@ -272,9 +273,10 @@ impl Run {
             return &text[from.into()..to.into()];
         }
         let rest = split_chars(text, from).1;
-        match to == self.len {
-            true => rest,
-            false => split_chars(rest, to - from).0,
+        if to == self.len {
+            rest
+        } else {
+            split_chars(rest, to - from).0
         }
     }
 

@@ -92,9 +92,10 @@ impl Runs {
             let (anchor, len) = (self.cut(node, most as u16)).expect("deleted events are live");
             // A single deletion is most often a backspace, unless it follows its left neighbour.
             let is_forwards = dots.first < dots.last || self.follows_deletion(dot, node);
-            let content = match is_forwards {
-                true => Content::Deleted(node),
-                false => Content::Backspaced(node),
+            let content = if is_forwards {
+                Content::Deleted(node)
+            } else {
+                Content::Backspaced(node)
             };
             let tombstones = Run {
                 dot: events.mint_run(len.into()),
@@ -165,11 +166,10 @@ impl Runs {
         if newest[newest.len() - 1].dot <= dot {
             return Some((chunks.len() - 1, newest.len() - 1));
         }
-        let chunk = match newest[0].dot <= dot {
-            true => chunks.len() - 1,
-            false => {
-                (chunks.partition_point(|runs| key(runs[0].dot) <= key(dot))).checked_sub(1)?
-            }
+        let chunk = if newest[0].dot <= dot {
+            chunks.len() - 1
+        } else {
+            (chunks.partition_point(|runs| key(runs[0].dot) <= key(dot))).checked_sub(1)?
         };
         let index = chunks[chunk].partition_point(|run| key(run.dot) <= key(dot));
         Some((chunk, index - 1))
@@ -204,9 +204,10 @@ impl Runs {
     fn merge_next(&mut self, (chunk, index): Place) {
         let runs = self.chunks[chunk].as_slice();
         let end = plus(runs[index].dot, runs[index].len);
-        let place = match index + 1 < runs.len() {
-            true => (chunk, index + 1),
-            false => (chunk + 1, 0),
+        let place = if index + 1 < runs.len() {
+            (chunk, index + 1)
+        } else {
+            (chunk + 1, 0)
         };
         let next = self.chunks.get(place.0).map(|runs| &runs[place.1]);
         if let Some(next) = next.filter(|next| next.dot == end).cloned()

@@ -383,9 +383,10 @@ impl Generate for Text {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         let start = choices.pick(edit.len() + 1);
         let end = edit.len().min(start + [0, 0, 1, 3][choices.pick(4)]);
-        let text = match start < end && choices.pick(2) == 0 {
-            true => "",
-            false => <&str>::sample(choices),
+        let text = if start < end && choices.pick(2) == 0 {
+            ""
+        } else {
+            <&str>::sample(choices)
         };
         edit.replace(start..end, text);
     }

@@ -201,9 +201,10 @@ impl<T> Tree<T> {
         let positions = placements.flat_map(|it| [&it.target, &it.fallback]);
         let named = positions.flat_map(|it| it.parent.iter().chain([&it.slot]));
         let mut ids = named.chain(registers.keys()).chain(nodes.keys());
-        match ids.any(|id| id.counter == 0) {
-            true => Err(InvalidBytes::ZeroCounter),
-            false => Ok(()),
+        if ids.any(|id| id.counter == 0) {
+            Err(InvalidBytes::ZeroCounter)
+        } else {
+            Ok(())
         }
     }
 }

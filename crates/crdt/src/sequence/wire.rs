@@ -170,11 +170,10 @@ impl Serialize for Packed {
 
 impl<'de> Deserialize<'de> for Packed {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let (firsts, bytes) = match has_tables::<D::Error>() {
-            true => {
-                Deserialize::deserialize(from).map(|(Few(firsts), bytes)| (Some(firsts), bytes))?
-            }
-            false => (None, Bytes::deserialize(from)?),
+        let (firsts, bytes) = if has_tables::<D::Error>() {
+            Deserialize::deserialize(from).map(|(Few(firsts), bytes)| (Some(firsts), bytes))?
+        } else {
+            (None, Bytes::deserialize(from)?)
         };
         Ok(Self { firsts, bytes })
     }
@@ -281,9 +280,10 @@ fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
     if reader.text.is_some_and(|rest| !rest.is_empty()) {
         return Err(FEW_EVENTS);
     }
-    match encode(&runs, packed.firsts.is_some()) == *packed {
-        true => Ok(runs),
-        false => Err(InvalidBytes::Sequence("the runs are not in canonical form")),
+    if encode(&runs, packed.firsts.is_some()) == *packed {
+        Ok(runs)
+    } else {
+        Err(InvalidBytes::Sequence("the runs are not in canonical form"))
     }
 }
 

@@ -176,9 +176,10 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
         let digest = digest_of_range(dot.into());
         let at = set.adds.insert(dot, element.clone());
         set.live_digest = set.live_digest.wrapping_add(digest);
-        match is_new {
-            true => lookup.note_new(&set.adds, at, hash),
-            false => lookup.note_added(&set.adds, at),
+        if is_new {
+            lookup.note_new(&set.adds, at, hash)
+        } else {
+            lookup.note_added(&set.adds, at)
         }
         delta.insert_with(dot, element, digest);
     }
@@ -290,9 +291,10 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         let scanned = self.adds.len().max(self.adds.writer_count());
-        match events.event_count() <= scanned as u64 {
-            true => events.dots().filter(|dot| self.is_live(*dot)).collect(),
-            false => look_for(events, self),
+        if events.event_count() <= scanned as u64 {
+            events.dots().filter(|dot| self.is_live(*dot)).collect()
+        } else {
+            look_for(events, self)
         }
     }
 

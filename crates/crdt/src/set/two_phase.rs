@@ -115,12 +115,13 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
     /// empty.
     #[must_use = "send this delta to the other replicas"]
     pub fn insert(&mut self, element: T) -> Self {
-        match self.take_inserted(&element) {
-            true => Self {
+        if self.take_inserted(&element) {
+            Self {
                 inserted: [element].into(),
                 removed: BTreeSet::new(),
-            },
-            false => Self::default(),
+            }
+        } else {
+            Self::default()
         }
     }
 
@@ -130,12 +131,13 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
     /// If the element has already been removed, the delta is empty.
     #[must_use = "send this delta to the other replicas"]
     pub fn remove(&mut self, element: T) -> Self {
-        match self.take_removed(&element) {
-            true => Self {
+        if self.take_removed(&element) {
+            Self {
                 inserted: BTreeSet::new(),
                 removed: [element].into(),
-            },
-            false => Self::default(),
+            }
+        } else {
+            Self::default()
         }
     }
 

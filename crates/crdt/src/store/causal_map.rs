@@ -328,9 +328,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
                 cell,
             });
         };
-        match may_be_held {
-            true => self.entries.alter(key, join, is_kept),
-            false => self.entries.fill(key, join, is_kept),
+        if may_be_held {
+            self.entries.alter(key, join, is_kept)
+        } else {
+            self.entries.fill(key, join, is_kept)
         }
     }
 

@@ -102,9 +102,10 @@ impl Closed {
 
     /// Returns `context` without the lost events of closed writers.
     pub(crate) fn existing(&self, context: CausalContext) -> CausalContext {
-        match self.is_empty() {
-            true => context,
-            false => context.difference(&self.lost_of(&context)),
+        if self.is_empty() {
+            context
+        } else {
+            context.difference(&self.lost_of(&context))
         }
     }
 

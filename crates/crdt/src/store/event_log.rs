@@ -95,9 +95,10 @@ impl<K> Keys<K> {
             }
         };
         let is_behind = block.last().is_none_or(|(last, _)| *last < counter);
-        let at = match is_behind {
-            true => Err(block.len()),
-            false => block.binary_search_by_key(&counter, |(c, _)| *c),
+        let at = if is_behind {
+            Err(block.len())
+        } else {
+            block.binary_search_by_key(&counter, |(c, _)| *c)
         };
         match at {
             Ok(at) => block[at].1 = key,

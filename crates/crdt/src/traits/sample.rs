@@ -95,9 +95,10 @@ impl Choices {
             _ => self.one_of(small),
         };
         let mut other = Self::new(self.state.swap_bytes());
-        match self.allows_wide && other.pick(2) == 0 {
-            true => wide(&mut other),
-            false => small,
+        if self.allows_wide && other.pick(2) == 0 {
+            wide(&mut other)
+        } else {
+            small
         }
     }
 

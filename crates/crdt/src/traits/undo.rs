@@ -98,9 +98,10 @@ impl<T: DotStore + 'static> Inverse<T> {
         self,
         revert: impl FnOnce(Self, &mut Edit<'_, S>) + Send + Sync + 'static,
     ) -> Inverse<S> {
-        match self.is_empty() {
-            true => Inverse::default(),
-            false => Inverse::new(|edit| revert(self, edit)),
+        if self.is_empty() {
+            Inverse::default()
+        } else {
+            Inverse::new(|edit| revert(self, edit))
         }
     }
 
@@ -282,9 +283,10 @@ impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
             others.retain(|dot, _| Some(dot) != live);
             added.extend((!old.is_live(dot)).then_some(live));
         }
-        let stands = match added.is_empty() {
-            true => others.is_empty(),
-            false => added.iter().any(Option::is_some),
+        let stands = if added.is_empty() {
+            others.is_empty()
+        } else {
+            added.iter().any(Option::is_some)
         };
         if stands {
             now.retain(|dot, _| !(added.contains(&Some(dot)) && events.make_obsolete(dot)));

@@ -85,9 +85,10 @@ pub trait View: Crdt {
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        match self.live_of(dots).is_empty() && old.live_of(dots).is_empty() {
-            true => Ok(()),
-            false => patches.set_if_changed(old, self),
+        if self.live_of(dots).is_empty() && old.live_of(dots).is_empty() {
+            Ok(())
+        } else {
+            patches.set_if_changed(old, self)
         }
     }
 }

@@ -72,9 +72,10 @@ where
             Some("json") => serde_json::from_slice(&bytes).map_err(|e| e.to_string())?,
             _ => return Err("neither binary nor JSON".into()),
         });
-        match decoded == value {
-            true => Ok(()),
-            false => Err(format!("decodes as {decoded:?}, not as {value:?}")),
+        if decoded == value {
+            Ok(())
+        } else {
+            Err(format!("decodes as {decoded:?}, not as {value:?}"))
         }
     })
 }
@@ -532,9 +533,10 @@ fn every_flipped_bit_of_an_envelope_is_detected() {
             bytes[bit / 8] ^= 1 << (bit % 8);
             let error = (row.error)(&bytes);
             let is_after_version = bit / 8 > 4;
-            match is_after_version {
-                true => assert_eq!(error, Some(EnvelopeError::Corrupt), "{}", row.name),
-                false => assert!(error.is_some(), "{}, bit {bit}", row.name),
+            if is_after_version {
+                assert_eq!(error, Some(EnvelopeError::Corrupt), "{}", row.name)
+            } else {
+                assert!(error.is_some(), "{}, bit {bit}", row.name)
             }
         }
     }

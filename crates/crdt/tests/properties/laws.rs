@@ -156,9 +156,10 @@ fn knowledge_differences<K: Kind>(
 /// the join makes obsolete.
 fn map_differences<K: Kind>(r: &Reached<K>, picks: &[[usize; 3]]) -> Result<(), LawViolation> {
     // A map with a loser that the peer has not seen must send it; the same map behind the join has forgotten it.
-    let check = match K::Cell::PROVES_ITSELF {
-        true => check_difference,
-        false => check_least_difference,
+    let check = if K::Cell::PROVES_ITSELF {
+        check_difference
+    } else {
+        check_least_difference
     };
     differences_by(check, &r.maps, picks)?;
     for pick in picks {

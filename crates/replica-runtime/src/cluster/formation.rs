@@ -123,9 +123,10 @@ impl Formation {
                 Step::Wait
             }
             ClusterStanding::Member(cluster) => {
-                match self.offer.is_some_and(|offer| offer.cluster == cluster) {
-                    true => Step::Begin(cluster),
-                    false => Step::Recover(cluster),
+                if self.offer.is_some_and(|offer| offer.cluster == cluster) {
+                    Step::Begin(cluster)
+                } else {
+                    Step::Recover(cluster)
                 }
             }
             ClusterStanding::Offered(theirs) => self.note_offer(from, theirs),
@@ -141,9 +142,10 @@ impl Formation {
         }
         self.agreed.remove(&from);
         let is_better = self.offer.is_none_or(|held| theirs.by <= held.by);
-        match theirs.by == from && is_better {
-            true => Step::Keep(theirs),
-            false => Step::Wait,
+        if theirs.by == from && is_better {
+            Step::Keep(theirs)
+        } else {
+            Step::Wait
         }
     }
 }

@@ -23,31 +23,37 @@ pub(super) struct SwitchedBackend {
 
 impl StorageBackend for SwitchedBackend {
     fn len(&self) -> io::Result<u64> {
-        match self.hold.is_holding() {
-            true => Ok(self.hold.length()),
-            false => self.medium.len(),
+        if self.hold.is_holding() {
+            Ok(self.hold.length())
+        } else {
+            self.medium.len()
         }
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let read = match self.hold.is_holding() {
-            true => self.hold.read(&*self.medium, offset, out),
-            false => self.medium.read(offset, out),
+        let read = if self.hold.is_holding() {
+            self.hold.read(&*self.medium, offset, out)
+        } else {
+            self.medium.read(offset, out)
         };
         // redb reports failed reads and failed writes alike, so the error's kind must differ.
-        read.map_err(|error| match is_unreadable(&error) {
-            true => io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("cannot read the page at byte {offset}: {error}"),
-            ),
-            false => error,
+        read.map_err(|error| {
+            if is_unreadable(&error) {
+                io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("cannot read the page at byte {offset}: {error}"),
+                )
+            } else {
+                error
+            }
         })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        match self.hold.is_holding() {
-            true => self.hold.set_length(len),
-            false => self.reserve.make_room(0, || self.medium.set_len(len))?,
+        if self.hold.is_holding() {
+            self.hold.set_length(len)
+        } else {
+            self.reserve.make_room(0, || self.medium.set_len(len))?
         }
         Ok(())
     }
@@ -62,11 +68,11 @@ impl StorageBackend for SwitchedBackend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        match self.hold.is_holding() {
-            true => self.hold.write(offset, data),
-            false => self
-                .reserve
-                .make_room(data.len(), || self.medium.write(offset, data)),
+        if self.hold.is_holding() {
+            self.hold.write(offset, data)
+        } else {
+            self.reserve
+                .make_room(data.len(), || self.medium.write(offset, data))
         }
     }
 

@@ -187,9 +187,10 @@ impl Engine {
     }
 
     fn settle_if_full(&self, progress: &mut Progress) -> Result<(), StorageError> {
-        match progress.waiting.bytes.len() > self.options.waiting_bytes {
-            true => self.settle(progress),
-            false => Ok(()),
+        if progress.waiting.bytes.len() > self.options.waiting_bytes {
+            self.settle(progress)
+        } else {
+            Ok(())
         }
     }
 

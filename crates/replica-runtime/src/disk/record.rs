@@ -162,12 +162,13 @@ pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result
         });
     }
     let state: StoreState = postcard::from_bytes(bytes).map_err(undecodable)?;
-    match state.owner == owner {
-        true => Ok(state.life),
-        false => Err(StoreError::Owner {
+    if state.owner == owner {
+        Ok(state.life)
+    } else {
+        Err(StoreError::Owner {
             path: path.to_owned(),
             found: state.owner,
             expected: owner,
-        }),
+        })
     }
 }

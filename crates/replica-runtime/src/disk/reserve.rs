@@ -150,9 +150,10 @@ mod tests {
             tries.set(0);
             reserve.make_room(bytes, || {
                 tries.set(tries.get() + 1);
-                match tries.get() > times {
-                    true => Ok(()),
-                    false => Err(ErrorKind::StorageFull.into()),
+                if tries.get() > times {
+                    Ok(())
+                } else {
+                    Err(ErrorKind::StorageFull.into())
                 }
             })
         };

@@ -194,9 +194,10 @@ fn check_fits(
         let owners = layout.owners(id);
         owners.contains(&made_of) && owners.contains(&meant_for)
     };
-    match layout.partitions().all(is_shared) {
-        true => Ok(()),
-        false => Err(RestoreError::OtherKeys { made_of, meant_for }),
+    if layout.partitions().all(is_shared) {
+        Ok(())
+    } else {
+        Err(RestoreError::OtherKeys { made_of, meant_for })
     }
 }
 

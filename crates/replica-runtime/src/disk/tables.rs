@@ -97,9 +97,10 @@ fn scan(
         last.extend_from_slice(key);
         visited += 1;
     }
-    match table.len()? == visited {
-        true => Ok(()),
-        false => Err(damaged("entries are missing")),
+    if table.len()? == visited {
+        Ok(())
+    } else {
+        Err(damaged("entries are missing"))
     }
 }
 

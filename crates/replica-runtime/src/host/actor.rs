@@ -420,16 +420,20 @@ impl<M: Machine> Actor<M> {
         let (waits, disk) = (self.disk.waits(), &mut self.disk);
         let changes = mem::take(&mut self.batch.changes);
         self.space.note_commit(&changes);
-        let commit = || match saves {
-            true => disk.sync_soon(changes),
-            false => disk.commit(changes),
+        let commit = || {
+            if saves {
+                disk.sync_soon(changes)
+            } else {
+                disk.commit(changes)
+            }
         };
-        match waits {
-            true => blocking(|| {
+        if waits {
+            blocking(|| {
                 self.watchdog
                     .during(&mut self.inbox, &mut self.clients, commit)
-            }),
-            false => commit(),
+            })
+        } else {
+            commit()
         }
     }
 

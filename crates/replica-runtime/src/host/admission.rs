@@ -233,9 +233,10 @@ impl FreeSpace {
     pub(super) fn note_commit(&mut self, batches: &Batches) {
         let rows = batches.iter().flat_map(|(_, _, batch)| &batch.changes);
         let bytes = rows.map(|(_, key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
-        self.stored_bytes = match self.is_low() {
-            true => self.stored_bytes + bytes.sum::<usize>() as u64,
-            false => 0,
+        self.stored_bytes = if self.is_low() {
+            self.stored_bytes + bytes.sum::<usize>() as u64
+        } else {
+            0
         };
     }
 

@@ -102,9 +102,10 @@ impl Health {
     /// Publishes the state of `machine`. After a failed commit its layout may not be durable, and a
     /// node without partitions would look healthy.
     pub(super) fn publish(&self, machine: &impl Machine, has_failed: bool) {
-        let state = match has_failed {
-            true => State::StorageFailed,
-            false => worst(machine.keyspaces().map(Keyspace::state)),
+        let state = if has_failed {
+            State::StorageFailed
+        } else {
+            worst(machine.keyspaces().map(Keyspace::state))
         };
         let leader = leader(machine);
         if !self.is_upgraded.load(Relaxed) {

@@ -103,9 +103,10 @@ impl Host {
         let plan = layout.plan(change)?;
         let filled = layout.plan(&self.with_addresses(change, &layout, plan.layout())?)?;
         // Addresses alone would turn a change that evens out the partitions into an amendment.
-        Ok(match filled.moves() == plan.moves() {
-            true => filled,
-            false => plan,
+        Ok(if filled.moves() == plan.moves() {
+            filled
+        } else {
+            plan
         })
     }
 

@@ -64,9 +64,10 @@ impl Links {
     }
 
     pub(super) fn set_reachable(&mut self, node: NodeId, is_reachable: bool) {
-        match is_reachable {
-            true => self.reachable.insert(node),
-            false => self.reachable.remove(&node),
+        if is_reachable {
+            self.reachable.insert(node)
+        } else {
+            self.reachable.remove(&node)
         };
         self.signal(Signal::Reachable(node, is_reachable));
         if self.suspects.note_connected(node, is_reachable) {

@@ -72,9 +72,10 @@ impl Saving {
     }
 
     fn rest_of_interval(&self) -> Option<Duration> {
-        let interval = match self.is_withholding() {
-            true => self.interval?.min(SHORT_INTERVAL),
-            false => self.interval?,
+        let interval = if self.is_withholding() {
+            self.interval?.min(SHORT_INTERVAL)
+        } else {
+            self.interval?
         };
         Some(interval.saturating_sub(self.saved.elapsed()))
     }

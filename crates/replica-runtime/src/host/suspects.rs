@@ -55,9 +55,10 @@ impl Suspects {
                 detector.heard_from(node, self.awake_ms);
             }
         }
-        match is_connected {
-            true => self.connected.insert(node),
-            false => self.connected.remove(&node),
+        if is_connected {
+            self.connected.insert(node)
+        } else {
+            self.connected.remove(&node)
         };
         self.suspected.remove(&node)
     }

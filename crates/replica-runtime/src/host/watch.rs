@@ -71,14 +71,11 @@ impl Watch {
             if self.clocks.contains_key(of) {
                 continue;
             }
-            match *of == node {
-                true => {
-                    tracing::error!(%node, ahead_ms, "this node's clock is ahead of most other nodes: rejecting writes that need a timestamp");
-                }
-                false => {
-                    tracing::warn!(%node, peer = %of, ahead_ms, "a peer's clock is ahead of this node's clock: one of the two clocks is \
+            if *of == node {
+                tracing::error!(%node, ahead_ms, "this node's clock is ahead of most other nodes: rejecting writes that need a timestamp");
+            } else {
+                tracing::warn!(%node, peer = %of, ahead_ms, "a peer's clock is ahead of this node's clock: one of the two clocks is \
                          wrong");
-                }
             }
         }
         if self.clocks.contains_key(&node) && !ahead.contains_key(&node) {

@@ -244,9 +244,10 @@ impl TcpTransport {
             }
             return;
         }
-        let lane = match bytes < limits.large_frame_bytes {
-            true => Lane::Small,
-            false => Lane::Large,
+        let lane = if bytes < limits.large_frame_bytes {
+            Lane::Small
+        } else {
+            Lane::Large
         };
         peer.queue(lane).push(frame, peer.counters.lane(lane));
     }

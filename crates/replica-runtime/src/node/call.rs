@@ -203,9 +203,10 @@ pub(crate) struct Context<'a, P: Policy> {
 impl<P: Policy> Context<'_, P> {
     /// Fails if the deadline has passed. The call must not have changed anything yet.
     pub(crate) fn check_deadline(&self) -> Result<(), Error> {
-        match Instant::now() < self.deadline {
-            true => Ok(()),
-            false => Err(timed_out(false)),
+        if Instant::now() < self.deadline {
+            Ok(())
+        } else {
+            Err(timed_out(false))
         }
     }
 

@@ -59,9 +59,10 @@ impl Identity {
     /// then miss acknowledged writes.
     pub(super) fn check_stored(&self, stored: &Self) -> Result<(), Mismatch> {
         self.check_value_type(stored)?;
-        Ok(match self.terms.misses_writes_under(&stored.terms) {
-            true => self.terms.check_peer(&stored.terms),
-            false => self.terms.check_stored(&stored.terms),
+        Ok(if self.terms.misses_writes_under(&stored.terms) {
+            self.terms.check_peer(&stored.terms)
+        } else {
+            self.terms.check_stored(&stored.terms)
         }?)
     }
 

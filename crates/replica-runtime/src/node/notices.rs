@@ -151,9 +151,10 @@ struct Outbox {
 impl Outbox {
     /// Sends a notice, or a probe in its place.
     fn send(&self, to: NodeId, notice: Notice) {
-        let notice = match self.understanding.contains(&to) {
-            true => notice,
-            false => Notice::Probe,
+        let notice = if self.understanding.contains(&to) {
+            notice
+        } else {
+            Notice::Probe
         };
         if let Some(host) = self.host.upgrade() {
             host.send(to, encode(self.stamp, &notice));

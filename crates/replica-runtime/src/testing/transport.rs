@@ -197,9 +197,10 @@ impl Handler for Events {
     }
 
     fn reachable(&self, node: NodeId, reachable: bool) {
-        match reachable {
-            true => lock(&self.reachable).insert(node),
-            false => lock(&self.reachable).remove(&node),
+        if reachable {
+            lock(&self.reachable).insert(node)
+        } else {
+            lock(&self.reachable).remove(&node)
         };
     }
 }

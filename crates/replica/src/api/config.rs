@@ -311,9 +311,10 @@ impl Config {
     }
 
     pub(crate) const fn check_durable(&self) -> Result<(), ConfigError> {
-        match self.durable {
-            true => Ok(()),
-            false => Err(ConfigError::NotDurable),
+        if self.durable {
+            Ok(())
+        } else {
+            Err(ConfigError::NotDurable)
         }
     }
 
@@ -471,10 +472,7 @@ impl Config {
     pub const fn sources_needed(&self) -> usize {
         let (k, w) = (self.replication_factor, self.write_quorum);
         let others = k - 1;
-        let meet_all = match 2 * w < k + 3 {
-            true => k - w + 1,
-            false => k / 2 + 1,
-        };
+        let meet_all = if 2 * w < k + 3 { k - w + 1 } else { k / 2 + 1 };
         (if meet_all < others { meet_all } else { others }) as usize
     }
 

@@ -295,9 +295,10 @@ impl Session {
     /// Builds a request for `command` that carries the causal dependencies required by this
     /// session's guarantees.
     pub fn request<W>(&self, command: Command<W>, level: Level) -> Request<W> {
-        let floor = match command.is_write() {
-            true => self.floor_of_writes(command.key()),
-            false => self.floor_of_reads(command.key()),
+        let floor = if command.is_write() {
+            self.floor_of_writes(command.key())
+        } else {
+            self.floor_of_reads(command.key())
         };
         Request::new(command, level).after(floor)
     }
@@ -371,17 +372,19 @@ impl Session {
         is_write: bool,
     ) -> Result<(), TokenTooLarge> {
         let partition = self.placement.partition_of(key);
-        let time = match is_write {
-            true => &mut self.token.written,
-            false => &mut self.token.read,
+        let time = if is_write {
+            &mut self.token.written
+        } else {
+            &mut self.token.read
         };
         *time = seen.time.max(*time);
         // Stable writes would be pruned again at once.
         if !stable.includes(&seen.context) {
             let position = self.token.partitions.entry(partition).or_default();
-            match is_write {
-                true => position.written.join(&seen.context),
-                false => position.read.join(&seen.context),
+            if is_write {
+                position.written.join(&seen.context)
+            } else {
+                position.read.join(&seen.context)
             };
         }
         self.token.prune(partition, stable);
@@ -397,9 +400,10 @@ impl Session {
     /// Fails if the token has more ranges of dots than the limit allows.
     pub fn check_size(&self) -> Result<(), TokenTooLarge> {
         let (ranges, limit) = (self.token.range_count(), self.max_ranges);
-        match ranges > limit {
-            true => Err(TokenTooLarge { ranges, limit }),
-            false => Ok(()),
+        if ranges > limit {
+            Err(TokenTooLarge { ranges, limit })
+        } else {
+            Ok(())
         }
     }
 }

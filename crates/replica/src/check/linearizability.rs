@@ -244,9 +244,10 @@ impl<'a> Search<'a> {
         events.sort_unstable();
         let (mut invocation, mut completion) = (vec![0; steps.len()], vec![None; steps.len()]);
         for (place, (_, is_completion, step)) in (1..).zip(&events) {
-            match is_completion {
-                true => completion[*step] = Some(place),
-                false => invocation[*step] = place,
+            if is_completion {
+                completion[*step] = Some(place);
+            } else {
+                invocation[*step] = place;
             }
         }
         let places = events.len() + 1;

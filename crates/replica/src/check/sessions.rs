@@ -139,9 +139,10 @@ fn moments(history: &History) -> impl Iterator<Item = Moment<'_>> {
             Moment::Invoked(id, operation),
         ));
         if let Some(completed) = operation.completed {
-            let place = match completed > operation.invoked {
-                true => (completed, 0, id.0, 1),
-                false => (completed, 3, id.0, 1),
+            let place = if completed > operation.invoked {
+                (completed, 0, id.0, 1)
+            } else {
+                (completed, 3, id.0, 1)
             };
             moments.push((place, Moment::Completed(id, operation)));
         }
@@ -209,9 +210,10 @@ impl Known {
 
     /// Whether a read that comes after it may return this.
     fn allows(&self, read: &Entry) -> bool {
-        match self.is_deleted {
-            true => read.wins_over(&self.entry),
-            false => !self.entry.wins_over(read),
+        if self.is_deleted {
+            read.wins_over(&self.entry)
+        } else {
+            !self.entry.wins_over(read)
         }
     }
 }
@@ -339,10 +341,11 @@ impl<'a> Checker<'a> {
             return;
         };
         let Some(entry) = entry_of(read) else {
-            match value.is_none() && version.is_none() {
-                true => self.absent_read(id, read),
+            if value.is_none() && version.is_none() {
+                self.absent_read(id, read)
+            } else {
                 // A value without its version says no more than that somebody wrote it.
-                false => drop(self.sources_or_violation(id, read, None)),
+                self.sources_or_violation(id, read, None);
             }
             return;
         };

@@ -178,9 +178,12 @@ impl Layout {
         rebalanced: &BTreeSet<NodeId>,
     ) -> Result<usize, PlanError> {
         // A cancelled change can leave partitions with other quorums. An amendment keeps those.
-        let quorums_of = |assignment: &Assignment| match change.is_amendment() {
-            true => assignment.set.quorums(),
-            false => self.quorums,
+        let quorums_of = |assignment: &Assignment| {
+            if change.is_amendment() {
+                assignment.set.quorums()
+            } else {
+                self.quorums
+            }
         };
         let quorums: Vec<Quorums> = self.partitions.iter().map(quorums_of).collect();
         let nodes = self.staying().count() as u32;
@@ -203,9 +206,10 @@ impl Layout {
 
     /// Chooses the replicas of the partition that stores the layout.
     fn place_own(&mut self, change: &Change) {
-        let limit = match change.is_amendment() {
-            true => self.own.set.seats.len(),
-            false => MAX_LAYOUT_REPLICAS,
+        let limit = if change.is_amendment() {
+            self.own.set.seats.len()
+        } else {
+            MAX_LAYOUT_REPLICAS
         };
         let quorums = Quorums::majority(self.staying().count().min(limit) as u32);
         let rows = [self.own.row(change, quorums)].into_iter();
@@ -340,9 +344,12 @@ impl Assignment {
     fn aim_for(&mut self, change: &Change, nodes: &[NodeId], quorums: Quorums, version: u32) {
         let heirs = self.heirs(change);
         let mut newcomers = nodes.iter().filter(|node| !heirs.contains(node));
-        let places = heirs.iter().filter_map(|node| match nodes.contains(node) {
-            true => Some(node),
-            false => newcomers.next(),
+        let places = heirs.iter().filter_map(|node| {
+            if nodes.contains(node) {
+                Some(node)
+            } else {
+                newcomers.next()
+            }
         });
         let mut order: Vec<NodeId> = places.copied().collect();
         order.extend(newcomers);

@@ -61,9 +61,10 @@ impl SeatReport {
         Self {
             epoch: assignment.epoch,
             position: seat.position(),
-            state: match is_leaver {
-                true => SeatState::Empty,
-                false => SeatState::NotServing,
+            state: if is_leaver {
+                SeatState::Empty
+            } else {
+                SeatState::NotServing
             },
             entries: 0,
         }
@@ -245,9 +246,10 @@ impl<R: Reports> Progress<'_, R> {
                 _ => waits.extend(self.wait_for(leaver, WaitReason::HandingOver)),
             }
         }
-        match waits.is_empty() && serving.len() >= needed {
-            true => Ok(settled),
-            false => Err(waits),
+        if waits.is_empty() && serving.len() >= needed {
+            Ok(settled)
+        } else {
+            Err(waits)
         }
     }
 

@@ -247,9 +247,10 @@ impl LayoutAgent {
     }
 
     pub(crate) fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
-        match reachable {
-            true => self.unreachable.remove(&node),
-            false => self.unreachable.insert(node),
+        if reachable {
+            self.unreachable.remove(&node)
+        } else {
+            self.unreachable.insert(node)
         };
         if reachable {
             self.told.remove(&node);

@@ -116,9 +116,10 @@ fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Re
     let nodes = config.nodes;
     let mut sim_config = SimConfig::new(config, seed);
     sim_config.checks_every_step = false;
-    let mut simulation = match is_shipped {
-        true => Simulation::<Lww>::shipped(sim_config),
-        false => Simulation::new(sim_config),
+    let mut simulation = if is_shipped {
+        Simulation::<Lww>::shipped(sim_config)
+    } else {
+        Simulation::new(sim_config)
     };
     simulation.network.loss = campaign.loss.unwrap_or(0.1);
     let mut workload = Gossips::default();

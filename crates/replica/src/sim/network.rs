@@ -90,9 +90,10 @@ impl Network {
 
     fn latency(&self, rng: &mut ChaCha8Rng) -> u64 {
         let latency = rng.random_range(self.min_latency_ms..=self.max_latency_ms);
-        match rng.random_bool(self.straggler) {
-            true => latency * rng.random_range(2..=STRAGGLES),
-            false => latency,
+        if rng.random_bool(self.straggler) {
+            latency * rng.random_range(2..=STRAGGLES)
+        } else {
+            latency
         }
     }
 }

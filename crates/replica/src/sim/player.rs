@@ -38,9 +38,10 @@ const MANY_KEYS: usize = 64;
 
 /// Returns the keys that clients use in a cluster of this size.
 pub(super) fn keys(nodes: u32) -> Vec<Bytes> {
-    match nodes <= SMALL {
-        true => KEYS.map(|key| Bytes::from_static(key.as_bytes())).to_vec(),
-        false => (0..MANY_KEYS).map(|n| format!("k{n}").into()).collect(),
+    if nodes <= SMALL {
+        KEYS.map(|key| Bytes::from_static(key.as_bytes())).to_vec()
+    } else {
+        (0..MANY_KEYS).map(|n| format!("k{n}").into()).collect()
     }
 }
 
@@ -90,9 +91,10 @@ impl<P: Simulated> Player<P> {
         workload.set_up(&schedule);
         let mut config = SimConfig::new(schedule.node.clone(), schedule.seed);
         config.checks_every_step = schedule.node.replication_factor <= CHECKED_OWNERS;
-        let mut simulation = match schedule.shipped {
-            true => Simulation::shipped(config),
-            false => Simulation::create(config, schedule.layouts),
+        let mut simulation = if schedule.shipped {
+            Simulation::shipped(config)
+        } else {
+            Simulation::create(config, schedule.layouts)
         };
         simulation.network = schedule.network.clone();
         Self {

@@ -84,9 +84,10 @@ pub(super) fn play<P: Simulated>(
         }),
         Steps::Random(faults, actions) => {
             player.play(&format!("{setting}, {faults:?}"), |player| {
-                match player.schedule().needs_upgrade() {
-                    true => act_and_upgrade(player, &faults, actions),
-                    false => (0..actions).for_each(|action| act(player, &faults, action)),
+                if player.schedule().needs_upgrade() {
+                    act_and_upgrade(player, &faults, actions)
+                } else {
+                    (0..actions).for_each(|action| act(player, &faults, action))
                 }
                 player.take(Step::Calm);
                 while let Some(node) = player.down().first() {
@@ -160,9 +161,10 @@ fn isolate_lease<P: Simulated>(player: &mut Player<P>, action: usize) {
     let wait = Step::Run { ms: LEASE_MS / 3 };
     let part = Step::Part { one, other };
     let mut steps = vec![Step::Heal, write(isolated, Some(LEASE)), wait.clone(), part];
-    match deletes {
-        true => steps.extend([write(node, None), write(isolated, Some(b"any"))]),
-        false => steps.push(write(node, Some(EXTENSION))),
+    if deletes {
+        steps.extend([write(node, None), write(isolated, Some(b"any"))])
+    } else {
+        steps.push(write(node, Some(EXTENSION)))
     }
     steps.extend([wait, Step::Run { ms }, Step::Heal]);
     steps.into_iter().for_each(|step| player.take(step));

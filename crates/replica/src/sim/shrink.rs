@@ -218,9 +218,10 @@ impl<F: FnMut(&Schedule) -> bool> Shrinker<F> {
 /// Makes the configuration one for fewer nodes, with the quorums that go with it.
 fn resize(config: &mut Config, nodes: u32) {
     let owned_by_all = config.replication_factor == config.nodes;
-    let owners = match owned_by_all {
-        true => nodes,
-        false => config.replication_factor.min(nodes),
+    let owners = if owned_by_all {
+        nodes
+    } else {
+        config.replication_factor.min(nodes)
     };
     config.nodes = nodes;
     if owners != config.replication_factor {

@@ -217,9 +217,10 @@ impl<P: Simulated> Simulation<P> {
         for node in (1..=nodes).map(NodeId) {
             let (config, random) = (simulation.node_config(node), simulation.rng.random());
             let now = simulation.now_at(0);
-            let started = match has_layouts {
-                true => open((config, Start::Bootstrap), &Disk::new(), random, now),
-                false => Node::bootstrap(config, random, now).map_err(Into::into),
+            let started = if has_layouts {
+                open((config, Start::Bootstrap), &Disk::new(), random, now)
+            } else {
+                Node::bootstrap(config, random, now).map_err(Into::into)
             };
             let mut machine = SimNode::new();
             machine.node = Some(started.expect("a valid configuration"));

@@ -57,11 +57,12 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         _ => drawn,
     });
     let mut config = Config::new(NodeId(1), nodes);
-    config.clock = match rng.random_bool(0.5) {
-        true => ClockKind::Lamport,
-        false => ClockKind::Hybrid {
+    config.clock = if rng.random_bool(0.5) {
+        ClockKind::Lamport
+    } else {
+        ClockKind::Hybrid {
             drift_bound_ms: *[50, 60_000].choose(rng).unwrap_or(&50),
-        },
+        }
     };
     config.request_timeout_ms = *[300, 2_000].choose(rng).unwrap_or(&300);
     config.resend_ms = *[20, 200].choose(rng).unwrap_or(&20);
@@ -105,10 +106,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     faults.stalls = campaign.stalls.unwrap_or(stalls);
     // If disks can be rolled back, a restarted node must wait for its peers' confirmation.
     let patience_ms = *[100, 1_000, u64::MAX].choose(rng).unwrap_or(&u64::MAX);
-    config.restart_patience_ms = match faults.disks {
-        true => u64::MAX,
-        false => patience_ms,
-    };
+    config.restart_patience_ms = if faults.disks { u64::MAX } else { patience_ms };
     // Nodes that gossip neither audit nor fence each other.
     faults.mishaps = campaign.mishaps.unwrap_or(rng.random_bool(0.2)) && config.gossip.is_none();
     let mut schedule = Schedule::new(campaign.system, seed, config);
@@ -130,10 +128,11 @@ pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
             config.partitions = 1 + (seed % 3) as u32;
         }
         System::Causal => {
-            config.partitions = match nodes <= player::SMALL {
-                true => 1 + (seed % 5) as u32,
+            config.partitions = if nodes <= player::SMALL {
+                1 + (seed % 5) as u32
+            } else {
                 // Most nodes own a part of the keys, and none of most keys.
-                false => 32 + (seed % 33) as u32,
+                32 + (seed % 33) as u32
             };
             *config = config.clone().with_owners(3);
         }
@@ -245,10 +244,13 @@ fn draw_step<P: Simulated>(
             };
             Step::FailCommit { node, fault }
         }
-        95..98 if faults.disks => match rng.random_bool(0.4) {
-            true => Step::Image(node),
-            false => Step::RollBack(*imaged.choose(rng).unwrap_or(&node)),
-        },
+        95..98 if faults.disks => {
+            if rng.random_bool(0.4) {
+                Step::Image(node)
+            } else {
+                Step::RollBack(*imaged.choose(rng).unwrap_or(&node))
+            }
+        }
         _ => {
             let ms = *[1, 5, 40, 400].choose(rng).unwrap_or(&1);
             Step::Run { ms }
@@ -286,9 +288,10 @@ fn race<P: Simulated>(
     nodes: Vec<NodeId>,
     key: &Bytes,
 ) {
-    let writers = match nodes.len() > player::SMALL as usize {
-        true => sample(player.simulation.rng(), &nodes, player::SMALL as usize),
-        false => nodes,
+    let writers = if nodes.len() > player::SMALL as usize {
+        sample(player.simulation.rng(), &nodes, player::SMALL as usize)
+    } else {
+        nodes
     };
     for node in writers {
         let rng = player.simulation.rng();
@@ -346,9 +349,10 @@ fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<S
     let (open, last) = (player.open_names(), player.names());
     let rng = player.simulation.rng();
     let any = rng.random_range(1..=last);
-    let name = match rng.random_bool(0.8) {
-        true => open.choose(rng).copied().unwrap_or(any),
-        false => any,
+    let name = if rng.random_bool(0.8) {
+        open.choose(rng).copied().unwrap_or(any)
+    } else {
+        any
     };
     let node = *nodes.choose(rng)?;
     Some(Step::Retry { node, name })
@@ -410,9 +414,10 @@ fn raise_horizon<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) {
     let held = player.horizon();
     let rng = player.simulation.rng();
     let time = held + rng.random_range(0..60);
-    let nodes = match rng.random_bool(0.7) {
-        true => nodes.to_vec(),
-        false => sample(rng, nodes, 1),
+    let nodes = if rng.random_bool(0.7) {
+        nodes.to_vec()
+    } else {
+        sample(rng, nodes, 1)
     };
     for node in nodes {
         player.take(Step::RaiseHorizon { node, time });
@@ -432,9 +437,10 @@ const fn write(node: NodeId, key: Bytes, value: Option<Bytes>) -> Step {
 
 /// One of few values, so that equal values under equal timestamps happen.
 fn value(rng: &mut ChaCha8Rng, action: usize) -> Bytes {
-    match rng.random_bool(0.3) {
-        true => Bytes::from_static(b"same"),
-        false => Bytes::from(format!("v{}", action % 7)),
+    if rng.random_bool(0.3) {
+        Bytes::from_static(b"same")
+    } else {
+        Bytes::from(format!("v{}", action % 7))
     }
 }
 
@@ -443,9 +449,10 @@ fn cut(rng: &mut ChaCha8Rng, nodes: &[NodeId]) -> Step {
     let one_way = rng.random_bool(0.3);
     let (mut one, mut other) = (Vec::new(), Vec::new());
     for node in nodes {
-        match rng.random_bool(0.5) {
-            true => one.push(*node),
-            false => other.push(*node),
+        if rng.random_bool(0.5) {
+            one.push(*node)
+        } else {
+            other.push(*node)
         }
     }
     match (one_way, one.first().copied(), other.first().copied()) {

@@ -429,9 +429,10 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
         if left == case.expected {
             return Ok(());
         }
-        let rule = match left.0.is_empty() {
-            true => Rule::Durable,
-            false => Rule::Atomic,
+        let rule = if left.0.is_empty() {
+            Rule::Durable
+        } else {
+            Rule::Atomic
         };
         Err(case.breach(rule, left.differs_from(&case.expected)))
     }
@@ -463,9 +464,10 @@ fn own_changes(batch: &WriteBatch) -> impl Iterator<Item = &Change> {
 
 fn collect(results: impl IntoIterator<Item = Result<(), Breach>>) -> Result<(), Breaches> {
     let breaches: Vec<Breach> = results.into_iter().filter_map(Result::err).collect();
-    match breaches.is_empty() {
-        true => Ok(()),
-        false => Err(Breaches(breaches)),
+    if breaches.is_empty() {
+        Ok(())
+    } else {
+        Err(Breaches(breaches))
     }
 }
 

@@ -77,9 +77,10 @@ fn history(seed: u64) -> Both {
         let at = rng.random_range(0..threads.len());
         let any = |rng: &mut ChaCha8Rng| rng.random_range(0..4_u8).checked_sub(1);
         if !both.running.contains_key(&threads[at]) {
-            let operation = match rng.random() {
-                true => RegisterOp::Write(any(&mut rng)),
-                false => RegisterOp::Read,
+            let operation = if rng.random() {
+                RegisterOp::Write(any(&mut rng))
+            } else {
+                RegisterOp::Read
             };
             both.invoke(threads[at], operation);
         } else if rng.random_range(0..8) == 0 {
@@ -114,9 +115,10 @@ fn our_search_and_that_of_stateright_agree() {
             "seed {seed}: {ours:?}\n{:#?}",
             both.ours
         );
-        match oracle {
-            true => linearizable += 1,
-            false => others += 1,
+        if oracle {
+            linearizable += 1;
+        } else {
+            others += 1;
         }
     }
     let enough = HISTORIES / 5;

@@ -94,9 +94,10 @@ fn take(world: &mut World, number: usize, step: &Step) {
         Step::Lose(which) => world.lose(*which),
         Step::Pass { ms } => world.pass(*ms),
         Step::FailCommit { node, is_kept } => {
-            let fault = match is_kept {
-                true => CommitFault::Whole,
-                false => CommitFault::Gone,
+            let fault = if is_kept {
+                CommitFault::Whole
+            } else {
+                CommitFault::Gone
             };
             world.fail_commit(*node, fault);
         }

@@ -97,9 +97,10 @@ impl KeyExplanation {
 
 /// Returns the lines for a hash and for a deadline, or nothing if the cell has neither.
 fn details<P: StorePolicy>(cell: &P::Cell, unix_ms: u64) -> String {
-    let hash = match P::kinds(cell).hash {
-        true => "the key holds a hash\n",
-        false => "",
+    let hash = if P::kinds(cell).hash {
+        "the key holds a hash\n"
+    } else {
+        ""
     };
     let deadline = P::deadline(cell).map(|at| match at.checked_sub(unix_ms) {
         Some(left @ 1..) => format!("expires at {at} (Unix time in ms), in {left} ms\n"),

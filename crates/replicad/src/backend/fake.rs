@@ -219,9 +219,10 @@ impl Backend for Fake {
 
     fn kinds(&self, key: &Bytes) -> Kinds {
         let state = self.state();
-        match state.forwards {
-            true => Kinds::default(),
-            false => state.stale_kinds.unwrap_or_else(|| state.kinds(key)),
+        if state.forwards {
+            Kinds::default()
+        } else {
+            state.stale_kinds.unwrap_or_else(|| state.kinds(key))
         }
     }
 
@@ -265,9 +266,12 @@ impl Backend for Fake {
             .chain(hashes)
             .chain(&state.disputed)
             .collect();
-        let scanned = |key: &Bytes| match state.disputed.contains(key) {
-            true => (key.clone(), Kinds::default()),
-            false => (key.clone(), state.kinds(key)),
+        let scanned = |key: &Bytes| {
+            if state.disputed.contains(key) {
+                (key.clone(), Kinds::default())
+            } else {
+                (key.clone(), state.kinds(key))
+            }
         };
         let keys: Vec<_> = keys.into_iter().take(limit).map(scanned).collect();
         let last = keys.last().filter(|_| keys.len() == limit);

@@ -93,9 +93,10 @@ impl MemoryLimit {
         }
         let used = latest.used;
         let has_room = || latest.keys < latest.keys_at_limit && used - limit <= limit / MARGIN_PART;
-        match used <= limit || has_room() {
-            true => Ok(()),
-            false => Err(OutOfMemory { used, limit }),
+        if used <= limit || has_room() {
+            Ok(())
+        } else {
+            Err(OutOfMemory { used, limit })
         }
     }
 }

@@ -77,9 +77,10 @@ impl Throttle {
         let ready = Instant::now();
         tokio::task::yield_now().await;
         let now = Instant::now();
-        let lag = match self.has_short.swap(false, Ordering::Relaxed) {
-            true => now - ready,
-            false => Duration::ZERO,
+        let lag = if self.has_short.swap(false, Ordering::Relaxed) {
+            now - ready
+        } else {
+            Duration::ZERO
         };
         pauses.note(bytes, lag, now);
     }

@@ -126,12 +126,13 @@ fn make(what: &What) -> Result<Vec<(&'static str, PathBuf)>, CertificateError> {
 }
 
 pub(super) fn label(text: &str) -> Result<String, String> {
-    match is_label(text) {
-        true => Ok(text.to_owned()),
-        false => Err(
+    if is_label(text) {
+        Ok(text.to_owned())
+    } else {
+        Err(
             "must be 1 to 32 characters from a-z, 0-9 and -, and must not start or end with -"
                 .into(),
-        ),
+        )
     }
 }
 

@@ -34,10 +34,11 @@ pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
     let (before, after) = dir
         .and_then(|dir| dir.compact_store())
         .map_err(CliError::other)?;
-    match options.json {
-        true => print_json(&serde_json::json!({ "bytes_before": before, "bytes": after })),
-        false => say(format_args!(
+    if options.json {
+        print_json(&serde_json::json!({ "bytes_before": before, "bytes": after }))
+    } else {
+        say(format_args!(
             "the store has {after} bytes, and had {before}"
-        )),
+        ))
     }
 }

@@ -30,9 +30,10 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
         ..ConfigArgs::default()
     };
     let (settings, clients) = arguments.load_all().map_err(CliError::other)?;
-    match options.joining {
-        true => settings.check_joining().map_err(CliError::other)?,
-        false => settings.check().map_err(CliError::other)?,
+    if options.joining {
+        settings.check_joining().map_err(CliError::other)?
+    } else {
+        settings.check().map_err(CliError::other)?
     }
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;

@@ -25,13 +25,15 @@ pub(super) async fn horizon(options: &HorizonOptions) -> Result<ExitCode, CliErr
     let timestamp = options.timestamp.to_string();
     let words: [&[u8]; 3] = [b"REPLICAD", b"HORIZON", timestamp.as_bytes()];
     let report: HorizonReport = ask_json(&mut client, "REPLICAD HORIZON", &words).await?;
-    match options.json {
-        true => print_json(&report)?,
-        false => say(sentence(&report))?,
+    if options.json {
+        print_json(&report)?
+    } else {
+        say(sentence(&report))?
     }
-    Ok(match report.silent.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::from(4),
+    Ok(if report.silent.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(4)
     })
 }
 

@@ -82,9 +82,10 @@ fn write_all(options: &InitOptions, places: &[Place]) -> Result<(), CliError> {
         Ok::<_, CliError>(directory)
     };
     directory("client")?;
-    let groups = match options.shared {
-        true => vec![(None, places)],
-        false => (1..).map(Some).zip(places.chunks(1)).collect(),
+    let groups = if options.shared {
+        vec![(None, places)]
+    } else {
+        (1..).map(Some).zip(places.chunks(1)).collect()
     };
     for (id, group) in groups {
         let directory = directory(&id.map_or("nodes".into(), |id| format!("node-{id}")))?;
@@ -195,12 +196,13 @@ fn instructions(options: &InitOptions, places: &[Place]) -> String {
 /// Formats a path as one word of a shell command.
 fn quoted(path: &Path) -> String {
     let text = escaped(&path.to_string_lossy());
-    match text
+    if text
         .chars()
         .all(|c| c.is_alphanumeric() || "-_./".contains(c))
     {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 

@@ -96,9 +96,10 @@ impl Keys {
         for node in &status.nodes {
             let begin = async {
                 // It may be known to this machine by another address than to others.
-                let there = match node.node.0.to_string() == asked {
-                    true => target.clone(),
-                    false => target.at(node.node, client_address(&status, node.node)?),
+                let there = if node.node.0.to_string() == asked {
+                    target.clone()
+                } else {
+                    target.at(node.node, client_address(&status, node.node)?)
                 };
                 let mut client = there.connect().await?;
                 let begun = time::timeout(PATIENCE, async {

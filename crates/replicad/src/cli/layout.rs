@@ -133,9 +133,10 @@ pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
         Action::Status { wait, common } => status(wait, common).await,
         Action::Show { common } => {
             let layout = current(&mut common.target.connect().await?).await?;
-            match common.json {
-                true => print_json(&show::json(&layout)),
-                false => say(show::text(&layout).trim_end()),
+            if common.json {
+                print_json(&show::json(&layout))
+            } else {
+                say(show::text(&layout).trim_end())
             }
         }
         Action::Dead {
@@ -146,9 +147,10 @@ pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
         } => {
             let mut client = common.target.connect().await?;
             check_gone(&mut client, &[*node]).await?;
-            let change = match accept_loss {
-                true => Change::new().dead(*node).accept_loss(),
-                false => Change::new().dead(*node),
+            let change = if accept_loss {
+                Change::new().dead(*node).accept_loss()
+            } else {
+                Change::new().dead(*node)
             };
             amend(client, &change, wait, common).await
         }
@@ -222,9 +224,10 @@ async fn apply(
         }
         result["status"] = json!(status);
     }
-    match common.json {
-        true => print_json(&result),
-        false => Ok(()),
+    if common.json {
+        print_json(&result)
+    } else {
+        Ok(())
     }
 }
 
@@ -233,9 +236,10 @@ async fn status(wait: &WaitArgs, common: &Common) -> Result<(), CliError> {
     if wait.wait {
         (status, _) = progress::wait(&common.target, status.version, wait).await?;
     }
-    match common.json {
-        true => print_json(&status),
-        false => say(progress::text(&status)),
+    if common.json {
+        print_json(&status)
+    } else {
+        say(progress::text(&status))
     }
 }
 
@@ -279,13 +283,14 @@ fn check_carried_out(plan: &Plan, layout: &Layout) -> Result<(), CliError> {
         it.to.is_none_or(|node| holds(it.partition, node))
             && it.from.is_none_or(|node| !holds(it.partition, node))
     });
-    match is_done {
-        true => Ok(()),
-        false => Err(CliError::Other(format!(
+    if is_done {
+        Ok(())
+    } else {
+        Err(CliError::Other(format!(
             "the change was cancelled or amended, and ended at layout {} with other replicas than \
              planned; see `replicad layout show`",
             layout.version()
-        ))),
+        )))
     }
 }
 

@@ -71,9 +71,10 @@ pub(super) struct Summary {
 
 pub(super) async fn load(options: &LoadOptions) -> Result<ExitCode, CliError> {
     let started = Instant::now();
-    let (summary, outcome) = match options.file.as_os_str() == "-" {
-        true => load_stream(io::stdin(), options).await?,
-        false => load_file(options).await?,
+    let (summary, outcome) = if options.file.as_os_str() == "-" {
+        load_stream(io::stdin(), options).await?
+    } else {
+        load_file(options).await?
     };
     say(summary.line(started.elapsed().as_secs_f64()))?;
     outcome?;
@@ -127,9 +128,10 @@ impl LoadOptions {
 
     /// Opens the connection for [`refuse_existing_counters`], unless the check is turned off.
     async fn counter_check(&self) -> Result<Option<Client>, CliError> {
-        match self.add_to_counters {
-            true => Ok(None),
-            false => self.target.connect().await.map(Some),
+        if self.add_to_counters {
+            Ok(None)
+        } else {
+            self.target.connect().await.map(Some)
         }
     }
 

@@ -148,9 +148,10 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
 /// Describes the events that a node lacks. A peer that has closed an incarnation reports all of its
 /// 2^64 possible events, so such a count says nothing about the real number.
 fn lack(lack: &Lack) -> String {
-    match lack.events > u64::MAX / 2 {
-        true => format!("some of {}", lack.from),
-        false => format!("{} of {}", lack.events, lack.from),
+    if lack.events > u64::MAX / 2 {
+        format!("some of {}", lack.from)
+    } else {
+        format!("{} of {}", lack.events, lack.from)
     }
 }
 

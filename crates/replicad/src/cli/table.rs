@@ -33,9 +33,10 @@ pub(super) fn escaped(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         let is_format = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        match character.is_control() || is_format {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
+        if character.is_control() || is_format {
+            shown.extend(character.escape_default())
+        } else {
+            shown.push(character)
         }
     }
     shown

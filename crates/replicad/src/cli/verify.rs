@@ -45,9 +45,10 @@ pub(super) async fn verify(options: &VerifyOptions) -> Result<ExitCode, CliError
         }
         time::sleep(INTERVAL).await;
     };
-    match options.json {
-        true => print_json(&verification)?,
-        false => say(sentences(&verification).trim_end())?,
+    if options.json {
+        print_json(&verification)?
+    } else {
+        say(sentences(&verification).trim_end())?
     }
     Ok(match verification.outcome {
         Verdict::Equal => ExitCode::SUCCESS,

@@ -101,10 +101,13 @@ fn replicad(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
             answer(session, move |it| it.fail(node), ok)
         }
         ("recover", [node]) => recover(node_id(node)?, false),
-        ("recover", [node, option]) => match is(option, "accept-loss") {
-            true => recover(node_id(node)?, true),
-            false => Reply::error(format!("unknown option '{}' of RECOVER", quoted(option))).into(),
-        },
+        ("recover", [node, option]) => {
+            if is(option, "accept-loss") {
+                recover(node_id(node)?, true)
+            } else {
+                Reply::error(format!("unknown option '{}' of RECOVER", quoted(option))).into()
+            }
+        }
         ("help", _) => Reply::Array(HELP.iter().map(|line| Reply::Simple(line)).collect()).into(),
         (
             "status" | "explain" | "verify" | "snapshot" | "horizon" | "bootstrap" | "fail"

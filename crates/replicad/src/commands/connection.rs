@@ -83,9 +83,10 @@ fn echo(_: &mut Session, arguments: &[Bytes]) -> Started {
 
 fn select(session: &mut Session, arguments: &[Bytes]) -> Started {
     session.has_failed_select = number(&arguments[0]) != Some(0);
-    match session.has_failed_select {
-        false => Reply::OK.into(),
-        true => Reply::error("only database 0 exists").into(),
+    if session.has_failed_select {
+        Reply::error("only database 0 exists").into()
+    } else {
+        Reply::OK.into()
     }
 }
 

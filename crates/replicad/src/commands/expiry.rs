@@ -198,9 +198,10 @@ fn change(key: &Bytes, step: Step) -> Plan {
 
 fn report(key: &Bytes, unit: Unit) -> Plan {
     Plan::new(key, [Op::Key(Step::Exists)], move |found| {
-        let ms = match unit.is_relative() {
-            true => found.ttl_ms,
-            false => found.deadline_ms,
+        let ms = if unit.is_relative() {
+            found.ttl_ms
+        } else {
+            found.deadline_ms
         };
         let per_unit = u64::from(unit.milliseconds());
         let rounded = ms.map(|ms| ms.saturating_add(per_unit / 2) / per_unit);

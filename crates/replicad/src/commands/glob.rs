@@ -23,9 +23,10 @@ pub(super) struct TooLong {
 /// If they are.
 pub(super) fn check_length(patterns: &[Bytes]) -> Result<(), TooLong> {
     let bytes = patterns.iter().map(Bytes::len).sum();
-    match bytes > MAX_BYTES {
-        true => Err(TooLong { bytes }),
-        false => Ok(()),
+    if bytes > MAX_BYTES {
+        Err(TooLong { bytes })
+    } else {
+        Ok(())
     }
 }
 

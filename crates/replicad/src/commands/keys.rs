@@ -101,13 +101,14 @@ impl KeyRead {
 
     /// Prepares the read for a deletion, which on a replica needs only its causal context.
     fn for_deletion(self, asker: &Asker) -> Self {
-        match asker.shared.backend.owns(&self.key) {
-            true => Self {
+        if asker.shared.backend.owns(&self.key) {
+            Self {
                 key: self.key,
                 strings: self.strings.without_repeat(),
                 record: self.record.without_repeat(),
-            },
-            false => self,
+            }
+        } else {
+            self
         }
     }
 
@@ -145,9 +146,10 @@ async fn has_string(asker: &Asker, key: &Bytes) -> Result<bool, Reply> {
     let backend = &asker.shared.backend;
     let is_local = backend.peek(Space::Strings, key);
     // A layout change may have taken the key from this node since the read.
-    match backend.owns(key) {
-        true => Ok(is_local),
-        false => Ok(!asker.get(key, None).values().await?.is_empty()),
+    if backend.owns(key) {
+        Ok(is_local)
+    } else {
+        Ok(!asker.get(key, None).values().await?.is_empty())
     }
 }
 
@@ -233,9 +235,10 @@ async fn deleted(
         for asked in of_key {
             is_deleted &= results.record(asked.written().await);
         }
-        match is_deleted {
-            true => done += 1,
-            false => deletes.ask_no_more(),
+        if is_deleted {
+            done += 1;
+        } else {
+            deletes.ask_no_more()
         }
     }
     let error = results.error("deleted", done, total);

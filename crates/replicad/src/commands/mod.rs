@@ -99,9 +99,10 @@ fn check_state(session: &Session, spec: &Spec) -> Result<(), Reply> {
 
 /// Runs a command that has passed its checks.
 fn run(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
-    match spec.uses_steps(words.len(), session) {
-        true => run_plan(session, spec, &words[1..]).unwrap_or_else(Started::from),
-        false => order::start_plain(session, spec, words),
+    if spec.uses_steps(words.len(), session) {
+        run_plan(session, spec, &words[1..]).unwrap_or_else(Started::from)
+    } else {
+        order::start_plain(session, spec, words)
     }
 }
 
@@ -203,10 +204,11 @@ pub(crate) fn may_be_stored_key(name: &[u8], index: usize) -> bool {
 /// far as this node can tell.
 fn is_stored_key(backend: &dyn Backend, spec: &Spec, index: usize, word: &Bytes) -> bool {
     may_be_stored_key(spec.name.as_bytes(), index)
-        && match backend.owns(word) {
-            true => !backend.kinds(word).is_empty(),
+        && if backend.owns(word) {
+            !backend.kinds(word).is_empty()
+        } else {
             // A blind removal would store a tombstone for a key of any size.
-            false => spec.removal != Some(Removal::Blind),
+            spec.removal != Some(Removal::Blind)
         }
 }
 

@@ -340,9 +340,12 @@ pub(super) fn is_serial(session: &Session) -> bool {
 /// Returns a future that completes when steps of this kind may start, or `None` if they may now.
 pub(super) fn turn(session: &Session, kind: Kind, keys: KeyList) -> Option<BoxFuture<()>> {
     let is_serial = is_serial(session);
-    let is_free = move |under_way: &UnderWay| match is_serial {
-        true => under_way.is_idle(),
-        false => !under_way.holds_up(kind, &keys),
+    let is_free = move |under_way: &UnderWay| {
+        if is_serial {
+            under_way.is_idle()
+        } else {
+            !under_way.holds_up(kind, &keys)
+        }
     };
     if is_free(&session.under_way) {
         return None;
@@ -363,9 +366,12 @@ pub(super) fn start_plain(session: &mut Session, spec: &'static Spec, words: &[B
         (false, true) => !under_way.touches(keys),
         (false, false) => !under_way.holds_up(kind, keys),
     };
-    let begin = move |session: &mut Session, words: &[Bytes], keys| match is_alone {
-        true => spec.start_plain(session, &words[1..]).awaited(),
-        false => noted(session, spec, words, keys),
+    let begin = move |session: &mut Session, words: &[Bytes], keys| {
+        if is_alone {
+            spec.start_plain(session, &words[1..]).awaited()
+        } else {
+            noted(session, spec, words, keys)
+        }
     };
     if is_free(&session.under_way, &keys) {
         return begin(session, words, keys);

@@ -157,9 +157,10 @@ fn collection(shared: &Arc<Shared>, arguments: &[Bytes], is_hash: bool) -> Resul
         Some(_) => scan.count,
     };
     let range = ScanRange::new(scan.after.clone(), count);
-    let step = match is_hash {
-        true => RecordStep::HashScan(range),
-        false => RecordStep::SetScan(range),
+    let step = if is_hash {
+        RecordStep::HashScan(range)
+    } else {
+        RecordStep::SetScan(range)
     };
     let shared = Arc::clone(shared);
     let ops = [(&arguments[0], Op::Collection(step))];

@@ -177,9 +177,10 @@ fn keys_of(name: &[u8], words: &[Bytes]) -> Reply {
         return Reply::error("Invalid command specified, or a wrong number of its arguments");
     };
     let keys = order::keys_of(spec, words);
-    match keys.is_empty() {
-        true => Reply::error("The command has no key arguments"),
-        false => Reply::Array(keys.into_iter().map(Reply::Bulk).collect()),
+    if keys.is_empty() {
+        Reply::error("The command has no key arguments")
+    } else {
+        Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
     }
 }
 

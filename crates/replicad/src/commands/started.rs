@@ -49,9 +49,10 @@ impl Started {
     /// Holds the next command if this one has too many keys to submit at once. The next command
     /// could otherwise overtake the remaining keys.
     pub(super) fn of_keys(self, keys: usize) -> Self {
-        match keys > ask::KEYS_AT_A_TIME {
-            true => self.awaited(),
-            false => self,
+        if keys > ask::KEYS_AT_A_TIME {
+            self.awaited()
+        } else {
+            self
         }
     }
 

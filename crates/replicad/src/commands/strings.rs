@@ -146,13 +146,12 @@ pub(super) struct TextRead {
 
 impl TextRead {
     pub(super) fn start(asker: &Asker, key: &Bytes) -> Self {
-        let (strings, record) = match asker.shared.backend.peek(Space::Strings, key) {
-            true => (asker.get(key, None), None),
-            false => {
-                let get = |probe| asker.get(key, probe);
-                let (strings, record) = RecordRead::beside(asker, key, get);
-                (strings, Some(record))
-            }
+        let (strings, record) = if asker.shared.backend.peek(Space::Strings, key) {
+            (asker.get(key, None), None)
+        } else {
+            let get = |probe| asker.get(key, probe);
+            let (strings, record) = RecordRead::beside(asker, key, get);
+            (strings, Some(record))
         };
         Self {
             asker: asker.clone(),
@@ -301,9 +300,10 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
     let reply = Started::waiting(async move {
         let (mut done, mut results) = (0, Writes::default());
         while let Some(put) = writes.next() {
-            match results.record(put.written().await) {
-                true => done += 1,
-                false => writes.ask_no_more(),
+            if results.record(put.written().await) {
+                done += 1;
+            } else {
+                writes.ask_no_more()
             }
         }
         results.error("written", done, total).unwrap_or(Reply::OK)

@@ -192,9 +192,10 @@ mod tests {
         if argument.is_multiple {
             text += &format!(" [{itself} ...]");
         }
-        match argument.is_optional {
-            true => format!("[{text}]"),
-            false => text,
+        if argument.is_optional {
+            format!("[{text}]")
+        } else {
+            text
         }
     }
 

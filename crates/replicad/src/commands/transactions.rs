@@ -259,9 +259,10 @@ impl Execution {
         let limit = self.budget.limit;
         for reply in replies {
             let fits = self.budget.spend(reply.bytes()) || reply.is_shorter_than(OVERLAPPED_BYTES);
-            self.replies.push(match fits {
-                true => reply,
-                false => errors::although(errors::reply_too_large(limit), "the command ran"),
+            self.replies.push(if fits {
+                reply
+            } else {
+                errors::although(errors::reply_too_large(limit), "the command ran")
             });
         }
         self.resume(session)

@@ -14,9 +14,10 @@ pub(crate) fn port(address: &str) -> &str {
 
 /// Joins a host and a port, with brackets around an IPv6 address.
 pub(crate) fn join(host: &str, port: impl std::fmt::Display) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 

@@ -37,9 +37,10 @@ impl Settings {
         {
             errors.push(error.into());
         }
-        match errors.is_empty() {
-            true => Ok(()),
-            false => Err(SettingsErrors(errors)),
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(SettingsErrors(errors))
         }
     }
 
@@ -53,9 +54,10 @@ impl Settings {
         self.check_certificates(&mut errors);
         self.check_ports(&mut errors);
         self.check_sizes(&mut errors);
-        match errors.is_empty() {
-            true => Ok(()),
-            false => Err(SettingsErrors(errors)),
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(SettingsErrors(errors))
         }
     }
 

@@ -73,9 +73,10 @@ impl Settings {
         let nodes = self.cluster.nodes.len() as u32;
         let owners = store.replication_factor.unwrap_or(nodes);
         let defaults = Config::new(self.node_id(), nodes).with_owners(owners);
-        let write_quorum = match store.read_optimised {
-            true => owners,
-            false => store.write_quorum.unwrap_or(defaults.write_quorum),
+        let write_quorum = if store.read_optimised {
+            owners
+        } else {
+            store.write_quorum.unwrap_or(defaults.write_quorum)
         };
         let meets_every_write = owners.saturating_sub(write_quorum) + 1;
         // One message must hold the values that all replicas have accepted concurrently.

@@ -137,9 +137,10 @@ impl NodeBackend {
     }
 
     fn state_without_inbox(&self) -> NodeState {
-        match self.has_cluster() {
-            true => NodeState::Failed,
-            false => NodeState::Waiting,
+        if self.has_cluster() {
+            NodeState::Failed
+        } else {
+            NodeState::Waiting
         }
     }
 

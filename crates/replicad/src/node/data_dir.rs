@@ -214,11 +214,12 @@ impl DataDir {
     pub(super) fn set_failed(&self, node: NodeId, failed: bool) -> Result<(), DataDirError> {
         let dir = self.node(node);
         let mark = dir.join("failed");
-        match failed {
-            true => create_directory(&dir)
+        if failed {
+            create_directory(&dir)
                 .and_then(|()| create_file(&mark).map(drop))
-                .map_err(|e| io_error(&mark, e)),
-            false => remove(&mark),
+                .map_err(|e| io_error(&mark, e))
+        } else {
+            remove(&mark)
         }
     }
 

@@ -101,9 +101,10 @@ impl Cluster for Network {
     fn verifications(self: Arc<Self>, stores: bool) -> Admin<Vec<NodeVerification>> {
         Box::pin(async move {
             let asked = self.ask_peers(|peer| self.ask_verification(peer, stores));
-            let patience = match stores {
-                true => STORES_PATIENCE,
-                false => SUMS_PATIENCE,
+            let patience = if stores {
+                STORES_PATIENCE
+            } else {
+                SUMS_PATIENCE
             };
             let deadline = time::Instant::now() + patience;
             let mut nodes = vec![self.own_verification(stores).await];
@@ -164,9 +165,12 @@ impl Cluster for Network {
         Box::pin(async move {
             let asked = self.ask_peers(|peer| self.ask_for_horizon(peer, horizon));
             let (mut raised, mut silent) = (Vec::new(), Vec::new());
-            let mut note = |node, is_raised| match is_raised {
-                true => raised.push(node),
-                false => silent.push(node),
+            let mut note = |node, is_raised| {
+                if is_raised {
+                    raised.push(node)
+                } else {
+                    silent.push(node)
+                }
             };
             let own = self.raise_own_horizon(horizon).await;
             note(self.host.node(), own);

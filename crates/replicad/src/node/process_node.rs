@@ -59,9 +59,10 @@ impl AnyProcessNode {
         dir: NodeDir,
         bootstrap: bool,
     ) -> Result<(Self, BoxFuture<Result<(), BeginError>>), ProcessStartError> {
-        let new_network = match MultiValue::serves(options.conflict) {
-            true => Network::new::<MultiValue>,
-            false => Network::new::<Register>,
+        let new_network = if MultiValue::serves(options.conflict) {
+            Network::new::<MultiValue>
+        } else {
+            Network::new::<Register>
         };
         Self::start_with(new_network, options, transport, dir, bootstrap).await
     }
@@ -110,9 +111,10 @@ impl<S: StringPolicy> ProcessNode<S> {
         ProcessStartError,
     > {
         // `Register` extends `Lww` and shares its formats.
-        let new_network = match TypeId::of::<S>() == TypeId::of::<Lww>() {
-            true => Network::new::<Register>,
-            false => Network::new::<S>,
+        let new_network = if TypeId::of::<S>() == TypeId::of::<Lww>() {
+            Network::new::<Register>
+        } else {
+            Network::new::<S>
         };
         Self::start_with(new_network, options, transport, dir, bootstrap).await
     }

@@ -91,9 +91,10 @@ impl Client {
             allowance: request.allowance.clone(),
         };
         let shape = request.steps.shape();
-        let stopped = match request.steps.is_write() {
-            true => RequestError::NodeFailedUnderWrite(node),
-            false => RequestError::NodeFailed(node),
+        let stopped = if request.steps.is_write() {
+            RequestError::NodeFailedUnderWrite(node)
+        } else {
+            RequestError::NodeFailed(node)
         };
         let answer = async move { executed.await.unwrap_or(Err(stopped))?.decode(shape) };
         (client, Box::pin(answer))

@@ -180,9 +180,10 @@ impl Pages {
                 break;
             }
             let agreeing = listed.iter().filter(|kinds| **kinds == listed[0]).count();
-            let kinds = match agreeing == self.replies[&self.placement.partition_of(&key)] {
-                true => listed[0],
-                false => Kinds::default(),
+            let kinds = if agreeing == self.replies[&self.placement.partition_of(&key)] {
+                listed[0]
+            } else {
+                Kinds::default()
             };
             page.keys.push((key, kinds));
         }

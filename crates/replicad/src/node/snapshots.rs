@@ -45,12 +45,13 @@ fn place(allowed: Option<&Path>, to: &Path) -> Result<PathBuf, String> {
         )),
         Some(allowed) => {
             let path = allowed.join(to);
-            match path.starts_with(allowed) && path != allowed {
-                true => Ok(path),
-                false => Err(format!(
+            if path.starts_with(allowed) && path != allowed {
+                Ok(path)
+            } else {
+                Err(format!(
                     "snapshots of this node must be created inside {} (storage.snapshot_dir)",
                     allowed.display()
-                )),
+                ))
             }
         }
     }

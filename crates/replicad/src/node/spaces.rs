@@ -210,9 +210,10 @@ impl<S: StringPolicy> Spaces<S> {
     }
 
     fn send_for_strings(&mut self, to: NodeId, message: MessageOf<S>) -> Output<Self> {
-        match self.probes.marks(to, &message, &self.strings, &self.types) {
-            true => self.send(to, KeyspaceMessage::Probed(message)),
-            false => self.send(to, KeyspaceMessage::Strings(message)),
+        if self.probes.marks(to, &message, &self.strings, &self.types) {
+            self.send(to, KeyspaceMessage::Probed(message))
+        } else {
+            self.send(to, KeyspaceMessage::Strings(message))
         }
     }
 

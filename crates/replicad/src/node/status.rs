@@ -74,9 +74,10 @@ pub(super) async fn status(
     let membership = layout.map_or(Membership::Member, |it| Membership::of(node, &it));
     // Upgraded nodes remove remains in the background, which must not make an idle cluster's
     // checksums differ. Version 0.1.0 includes them.
-    let remains = match is_upgraded {
-        true => Remains::Excluded,
-        false => Remains::Included,
+    let remains = if is_upgraded {
+        Remains::Excluded
+    } else {
+        Remains::Included
     };
     let empty = failed.clone();
     let work = move || with_data(empty, &summary, checksum(partitions, remains));

@@ -24,9 +24,10 @@ struct FakeDisk {
 
 impl Disk for FakeDisk {
     fn commit(&mut self, _: Batches) -> Result<(), StorageError> {
-        match self.is_broken {
-            true => Err(StorageError::new("commit", "no space left")),
-            false => Ok(()),
+        if self.is_broken {
+            Err(StorageError::new("commit", "no space left"))
+        } else {
+            Ok(())
         }
     }
 

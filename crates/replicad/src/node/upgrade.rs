@@ -45,9 +45,10 @@ impl Upgraded {
 impl Network {
     /// Completes the upgrade if a peer's handshake allows that.
     pub(super) fn handle_greeting(&self, versions: Versions) {
-        match versions.min >= VERSION {
-            true => self.complete_upgrade(),
-            false => self.try_upgrade(),
+        if versions.min >= VERSION {
+            self.complete_upgrade()
+        } else {
+            self.try_upgrade()
         }
     }
 
@@ -74,9 +75,10 @@ impl Network {
 
     /// Checks that the upgrade is complete.
     pub(super) fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        match self.upgraded.is_set() {
-            true => Ok(()),
-            false => Err(self.holding_back()),
+        if self.upgraded.is_set() {
+            Ok(())
+        } else {
+            Err(self.holding_back())
         }
     }
 
@@ -85,9 +87,12 @@ impl Network {
         let (transport, own) = (self.transport.get(), self.host.node());
         let mut reason = NotUpgraded::default();
         for node in self.host.peers().iter().copied().chain([own]) {
-            let offered = transport.and_then(|transport| match node == own {
-                true => Some(transport.versions()),
-                false => transport.offered_versions(node),
+            let offered = transport.and_then(|transport| {
+                if node == own {
+                    Some(transport.versions())
+                } else {
+                    transport.offered_versions(node)
+                }
             });
             match offered {
                 Some(versions) if versions.max >= VERSION => {}

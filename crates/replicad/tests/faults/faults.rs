@@ -110,9 +110,10 @@ impl Fault {
             self,
             Self::Pause | Self::Cut | Self::CutOneWay | Self::Isolate | Self::Delay
         );
-        Duration::from_millis(match is_silent && rng.random_ratio(1, 3) {
-            true => rng.random_range(2_000..5_000),
-            false => rng.random_range(100..800),
+        Duration::from_millis(if is_silent && rng.random_ratio(1, 3) {
+            rng.random_range(2_000..5_000)
+        } else {
+            rng.random_range(100..800)
         })
     }
 

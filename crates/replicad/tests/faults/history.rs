@@ -152,9 +152,10 @@ impl Recorder {
         let mut resume = cmd("R.SESSION");
         resume.arg("TOKEN").arg(token);
         talk.greet_with(vec![resume]);
-        let call = match is_read {
-            true => read_of(answers.pop().expect("two")),
-            false => call,
+        let call = if is_read {
+            read_of(answers.pop().expect("two"))
+        } else {
+            call
         };
         self.complete(id, call);
     }

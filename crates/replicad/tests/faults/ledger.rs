@@ -167,9 +167,10 @@ impl Ledger {
                 self.found.push(found);
             }
         }
-        match self.found.is_empty() {
-            true => Ok(()),
-            false => Err(self.found.join("\n")),
+        if self.found.is_empty() {
+            Ok(())
+        } else {
+            Err(self.found.join("\n"))
         }
     }
 

@@ -44,9 +44,10 @@ impl Handler for Heard {
     }
 
     fn reachable(&self, node: NodeId, reachable: bool) {
-        match reachable {
-            true => lock(&self.reached).insert(node),
-            false => lock(&self.reached).remove(&node),
+        if reachable {
+            lock(&self.reached).insert(node)
+        } else {
+            lock(&self.reached).remove(&node)
         };
     }
 }

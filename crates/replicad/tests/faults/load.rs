@@ -160,9 +160,10 @@ impl Load {
                 .map(|e| text(&e)),
         );
         found.extend(siblings::check(&siblings).err().map(|e| text(&e)));
-        let result = match found.is_empty() {
-            true => Ok(()),
-            false => Err(found.join("\n")),
+        let result = if found.is_empty() {
+            Ok(())
+        } else {
+            Err(found.join("\n"))
         };
         (ledgers, seen, result)
     }

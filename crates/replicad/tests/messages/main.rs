@@ -53,9 +53,10 @@ fn run<P: StorePolicy>(
     for step in 0..60u64 {
         let key = Bytes::from(format!("key-{}", step % 5));
         let operation = operations[step as usize % operations.len()].clone();
-        let strictest = match P::BY_TIME {
-            true => Level::Linearizable,
-            false => Level::All,
+        let strictest = if P::BY_TIME {
+            Level::Linearizable
+        } else {
+            Level::All
         };
         let level = [Level::Quorum, strictest, Level::One][step as usize % 3];
         let request = P::request(StoreRequest::new(key, operation).at(level));
@@ -246,9 +247,10 @@ proptest! {
         cases in proptest::collection::vec((any::<usize>(), proptest::collection::vec(change(), 1..4)), 1..300),
         siblings in any::<bool>(),
     ) {
-        match siblings {
-            false => lied_to::<Lww>(&frames::<Lww>(), &cases),
-            true => lied_to::<MultiValue>(&frames::<MultiValue>(), &cases),
+        if siblings {
+            lied_to::<MultiValue>(&frames::<MultiValue>(), &cases)
+        } else {
+            lied_to::<Lww>(&frames::<Lww>(), &cases)
         }
     }
 

@@ -21,9 +21,10 @@ pub(super) fn count_wraps(is_faulty: bool) -> Harness<Counts, u64> {
         },
         move |counts, event| {
             let count = counts.entry(event.replica()).or_default();
-            *count = match is_faulty {
-                true => count.wrapping_add(event.op),
-                false => count.saturating_add(event.op),
+            *count = if is_faulty {
+                count.wrapping_add(event.op)
+            } else {
+                count.saturating_add(event.op)
             };
             Counts::from([(event.replica(), *count)])
         },
@@ -84,9 +85,10 @@ pub(super) fn equal_increments_collapse(is_faulty: bool) -> Harness<Increments, 
 pub(super) fn float_sum_depends_on_order(is_faulty: bool) -> Harness<Ledger<f64>, f64> {
     let add = move |ledger: &mut Ledger<f64>, dot, amount| {
         if ledger.increments.insert(dot, amount).is_none() {
-            ledger.total = match is_faulty {
-                true => ledger.total + amount,
-                false => ledger.increments.values().sum(),
+            ledger.total = if is_faulty {
+                ledger.total + amount
+            } else {
+                ledger.increments.values().sum()
             };
         }
     };

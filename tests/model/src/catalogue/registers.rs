@@ -63,9 +63,12 @@ pub(super) struct Expiring {
 ///
 /// Report: <https://github.com/scylladb/scylladb/issues/14182>
 pub(super) fn tie_ignores_expiry(is_faulty: bool) -> Harness<(u64, Expiring), Expiring> {
-    let rank = move |&(time, cell): &(u64, Expiring)| match is_faulty {
-        true => (time, cell.value.into(), cell.expiry),
-        false => (time, cell.expiry, cell.value.into()),
+    let rank = move |&(time, cell): &(u64, Expiring)| {
+        if is_faulty {
+            (time, cell.value.into(), cell.expiry)
+        } else {
+            (time, cell.expiry, cell.value.into())
+        }
     };
     Harness::new(
         |_| (0, Expiring::default()),
@@ -87,9 +90,10 @@ pub(super) fn tie_ignores_expiry(is_faulty: bool) -> Harness<(u64, Expiring), Ex
 pub(super) fn two_writes_share_a_timestamp(is_faulty: bool) -> Harness<Register, Value> {
     let write = move |register: &mut Register, event: &Event<Value>| {
         let mut written = Register::written(event.time().0, event);
-        let needs_later_time = match is_faulty {
-            true => written.loses_to(register),
-            false => !register.loses_to(&written),
+        let needs_later_time = if is_faulty {
+            written.loses_to(register)
+        } else {
+            !register.loses_to(&written)
         };
         if needs_later_time {
             written.time = register.time + 1;
@@ -109,9 +113,10 @@ pub(super) fn clock_steps_back(is_faulty: bool) -> Harness<(u64, u64, Value), Va
         |register, other| *register = *other.max(register),
         move |register, event| {
             let (previous, sequence, _) = *register;
-            let time = match is_faulty {
-                true => event.time().0,
-                false => event.time().0.max(previous),
+            let time = if is_faulty {
+                event.time().0
+            } else {
+                event.time().0.max(previous)
             };
             if event.replica().0 == 1 {
                 *register = (time, sequence + 1, event.op);
@@ -149,9 +154,12 @@ impl Clocked {
 ///
 /// Report: <https://github.com/vlcn-io/cr-sqlite/pull/76>
 pub(super) fn merge_leaves_clock_behind(is_faulty: bool) -> Harness<Clocked, Value> {
-    Clocked::harness(move |ours, theirs| match is_faulty {
-        true => ours.register.merge(&theirs.register),
-        false => ours.merge(theirs),
+    Clocked::harness(move |ours, theirs| {
+        if is_faulty {
+            ours.register.merge(&theirs.register)
+        } else {
+            ours.merge(theirs)
+        }
     })
 }
 

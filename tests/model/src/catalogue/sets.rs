@@ -202,9 +202,10 @@ pub(super) fn flag_has_no_dots(is_faulty: bool) -> Harness<OrSet<()>, bool> {
             forget_dots(flag);
         },
         move |flag, event| {
-            match event.op {
-                true => _ = flag.add(event.dot, ()),
-                false => flag.live.clear(),
+            if event.op {
+                _ = flag.add(event.dot, ());
+            } else {
+                flag.live.clear()
             }
             forget_dots(flag);
         },

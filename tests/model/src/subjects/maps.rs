@@ -174,9 +174,12 @@ impl<L: Witness> Subject for Watched<L> {
     }
 
     fn apply(&mut self, &(adds, element): &SetOp) -> L {
-        let change = self.object.change(|set| match adds {
-            true => set.add(element),
-            false => set.remove(&element),
+        let change = self.object.change(|set| {
+            if adds {
+                set.add(element)
+            } else {
+                set.remove(&element)
+            }
         });
         let said = L::said(&change.digest(), &mut self.object);
         self.known.join(&said);

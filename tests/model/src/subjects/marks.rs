@@ -27,10 +27,7 @@ impl Edited for DotSet {
     }
 
     fn edit(edit: &mut Edit<'_, Self>, on: &Switch) {
-        match on {
-            true => edit.replace(),
-            false => edit.clear(),
-        }
+        if on { edit.replace() } else { edit.clear() }
     }
 
     fn shown(&self) -> usize {
@@ -52,10 +49,7 @@ impl Edited for EnableWinsFlag {
     }
 
     fn edit(edit: &mut Edit<'_, Self>, on: &Switch) {
-        match on {
-            true => edit.enable(),
-            false => edit.disable(),
-        }
+        if on { edit.enable() } else { edit.disable() }
     }
 
     fn shown(&self) -> bool {
@@ -76,10 +70,7 @@ impl Edited for DisableWinsFlag {
     }
 
     fn edit(edit: &mut Edit<'_, Self>, on: &Switch) {
-        match on {
-            true => edit.enable(),
-            false => edit.disable(),
-        }
+        if on { edit.enable() } else { edit.disable() }
     }
 
     fn shown(&self) -> bool {
@@ -120,9 +111,10 @@ impl Edited for RemoveWinsSet<u8> {
 
     fn edit(edit: &mut Edit<'_, Self>, op: &Mark) {
         for element in (0..MANY).filter(|element| op.touches(*element)) {
-            match op.adds {
-                true => edit.add(element),
-                false => edit.remove(element),
+            if op.adds {
+                edit.add(element)
+            } else {
+                edit.remove(element)
             }
         }
     }

@@ -44,9 +44,10 @@ impl Mutated for PnCounter {
     }
 
     fn mutate(&mut self, by: ReplicaId, &(down, amount): &Self::Op) -> Self {
-        let delta = match down {
-            true => self.decrement(by, amount),
-            false => self.increment(by, amount),
+        let delta = if down {
+            self.decrement(by, amount)
+        } else {
+            self.increment(by, amount)
         };
         delta.expect("amounts are small")
     }
@@ -116,9 +117,10 @@ impl Mutated for Pair<Max<u8>, Min<u8>> {
     }
 
     fn mutate(&mut self, _: ReplicaId, &(first, value): &Self::Op) -> Self {
-        match first {
-            true => self.update_first(|max| max.raise(value)),
-            false => self.update_second(|min| min.lower(value)),
+        if first {
+            self.update_first(|max| max.raise(value))
+        } else {
+            self.update_second(|min| min.lower(value))
         }
     }
 
@@ -437,9 +439,10 @@ impl Mutated for TwoPhaseSet<u8> {
     }
 
     fn mutate(&mut self, _: ReplicaId, &(removes, element): &Self::Op) -> Self {
-        match removes {
-            true => self.remove(element),
-            false => self.insert(element),
+        if removes {
+            self.remove(element)
+        } else {
+            self.insert(element)
         }
     }
 

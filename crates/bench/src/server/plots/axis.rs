@@ -32,9 +32,10 @@ impl Axis {
             }
             (low, high) = (low.min(value), high.max(value));
         }
-        let range = match is_logarithmic {
-            true => low / LOGARITHMIC_MARGIN..high * LOGARITHMIC_MARGIN,
-            false => low.min(0.0)..high.max(1.0) * LINEAR_MARGIN,
+        let range = if is_logarithmic {
+            low / LOGARITHMIC_MARGIN..high * LOGARITHMIC_MARGIN
+        } else {
+            low.min(0.0)..high.max(1.0) * LINEAR_MARGIN
         };
         Ok(Self {
             range,
@@ -89,9 +90,10 @@ impl Ranged for Axis {
     }
 
     fn key_points<Hint: KeyPointHint>(&self, hint: Hint) -> Vec<f64> {
-        match hint.weight().allow_light_points() {
-            true => Vec::new(),
-            false => self.ticks(),
+        if hint.weight().allow_light_points() {
+            Vec::new()
+        } else {
+            self.ticks()
         }
     }
 

@@ -82,9 +82,10 @@ fn grow(
     costs: &[Cost],
     system: &System,
 ) -> Result<(), String> {
-    let sizes: &[u64] = match run.quick {
-        true => &[1_000, 10_000],
-        false => &[10_000, 100_000, 1_000_000, 10_000_000],
+    let sizes: &[u64] = if run.quick {
+        &[1_000, 10_000]
+    } else {
+        &[10_000, 100_000, 1_000_000, 10_000_000]
     };
     until_idle(system)?;
     let empty_bytes = system.resident_bytes();

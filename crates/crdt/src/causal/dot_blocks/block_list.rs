@@ -122,9 +122,10 @@ fn find<T>(items: &[T], key: u64, key_of: impl Fn(&T) -> u64) -> Result<usize, u
         return Err(0);
     };
     if key >= last {
-        return match key == last {
-            true => Ok(items.len() - 1),
-            false => Err(items.len()),
+        return if key == last {
+            Ok(items.len() - 1)
+        } else {
+            Err(items.len())
         };
     }
     let Some(offset) = key.checked_sub(key_of(&items[0])) else {

@@ -148,9 +148,12 @@ impl<V> DotBlocks<V> {
             return;
         }
         let blocks = &mut self.writers[position].blocks;
-        let values = blocks.remove_from(number, |block| match gone.is_power_of_two() {
-            true => SmallVec::from_buf([block.remove(gone)]),
-            false => block.remove_all(gone),
+        let values = blocks.remove_from(number, |block| {
+            if gone.is_power_of_two() {
+                SmallVec::from_buf([block.remove(gone)])
+            } else {
+                block.remove_all(gone)
+            }
         });
         let (values, first) = (values.unwrap_or_default(), number * BLOCK);
         self.len -= values.len();

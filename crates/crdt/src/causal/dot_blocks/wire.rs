@@ -111,11 +111,11 @@ impl<'a, V> Entries<'a, V> {
 
     fn end_run(&mut self) {
         let run = core::mem::take(&mut self.run);
-        match run.len() < MIN_RUN || size_of::<V>() == 0 {
-            true => self
-                .entries
-                .extend(run.into_iter().map(|value| Entry::One(1, value))),
-            false => self.entries.push(Entry::Run(run)),
+        if run.len() < MIN_RUN || size_of::<V>() == 0 {
+            self.entries
+                .extend(run.into_iter().map(|value| Entry::One(1, value)))
+        } else {
+            self.entries.push(Entry::Run(run))
         }
     }
 }
@@ -142,9 +142,10 @@ impl<V: Serialize> Serialize for DotBlocks<V> {
             before = if readable { 0 } else { replica.0 };
         }
         let writers = writers.iter();
-        match readable {
-            true => serializer.collect_seq(writers.map(|(id, entries)| (Number(*id), entries))),
-            false => serializer.collect_seq(writers.map(|(gap, entries)| compact(gap, entries))),
+        if readable {
+            serializer.collect_seq(writers.map(|(id, entries)| (Number(*id), entries)))
+        } else {
+            serializer.collect_seq(writers.map(|(gap, entries)| compact(gap, entries)))
         }
     }
 }

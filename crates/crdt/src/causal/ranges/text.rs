@@ -11,9 +11,10 @@ use crate::codec::wire::number::MAX_EXACT;
 
 impl Serialize for Range {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.first == self.last && self.first <= MAX_EXACT {
-            true => serializer.serialize_u64(self.first),
-            false => serializer.collect_str(&format_args!("{}-{}", self.first, self.last)),
+        if self.first == self.last && self.first <= MAX_EXACT {
+            serializer.serialize_u64(self.first)
+        } else {
+            serializer.collect_str(&format_args!("{}-{}", self.first, self.last))
         }
     }
 }

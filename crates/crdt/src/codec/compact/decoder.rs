@@ -170,9 +170,10 @@ impl<'de, const COMPACT: bool> Deserializer<'de> for &mut Reader<'de, COMPACT> {
             to.visit_borrowed_bytes(bytes)
         };
         deserialize_byte_buf() = self.deserialize_bytes(to);
-        deserialize_option() = match self.flag(DeserializeBadOption)? {
-            true => to.visit_some(&mut *self.nested(1)?.reader),
-            false => to.visit_none(),
+        deserialize_option() = if self.flag(DeserializeBadOption)? {
+            to.visit_some(&mut *self.nested(1)?.reader)
+        } else {
+            to.visit_none()
         };
         deserialize_unit() = to.visit_unit();
         deserialize_unit_struct(_: Name) = to.visit_unit();

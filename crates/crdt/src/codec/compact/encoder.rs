@@ -275,9 +275,10 @@ macro_rules! contents {
             fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result {
                 let before = (self.encoder.bytes.len(), self.encoder.half_full);
                 value.serialize(&mut *self.encoder)?;
-                match $is_counted && before == (self.encoder.bytes.len(), self.encoder.half_full) {
-                    true => self.encoder.code(0),
-                    false => Ok(()),
+                if $is_counted && before == (self.encoder.bytes.len(), self.encoder.half_full) {
+                    self.encoder.code(0)
+                } else {
+                    Ok(())
                 }
             }
 

@@ -71,9 +71,10 @@ pub(crate) struct Null;
 
 impl<'de> Deserialize<'de> for Null {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match deserializer.is_human_readable() {
-            true => deserializer.deserialize_any(Self),
-            false => deserializer.deserialize_unit(Self),
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(Self)
+        } else {
+            deserializer.deserialize_unit(Self)
         }
     }
 }

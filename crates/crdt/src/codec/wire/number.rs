@@ -35,9 +35,10 @@ where
     T: Deserialize<'de> + TryFrom<i128>,
     D: Deserializer<'de>,
 {
-    match deserializer.is_human_readable() {
-        true => deserializer.deserialize_any(EitherForm(PhantomData)),
-        false => T::deserialize(deserializer),
+    if deserializer.is_human_readable() {
+        deserializer.deserialize_any(EitherForm(PhantomData))
+    } else {
+        T::deserialize(deserializer)
     }
 }
 

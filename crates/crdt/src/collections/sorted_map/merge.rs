@@ -63,9 +63,10 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
     /// Takes O(n + m) time for n entries here and m in `other`, and skips chunks that both maps
     /// share. Takes O(m log n) time if m is much smaller and `policy.looks_at_own()` is `false`.
     pub(crate) fn merge_with(&mut self, other: &Self, policy: &mut impl Policy<K, V>) -> bool {
-        match !policy.looks_at_own() && self.is_much_larger_than(other) {
-            true => self.merge_by_search(other, policy),
-            false => self.merge_by_pass(other, policy),
+        if !policy.looks_at_own() && self.is_much_larger_than(other) {
+            self.merge_by_search(other, policy)
+        } else {
+            self.merge_by_pass(other, policy)
         }
     }
 

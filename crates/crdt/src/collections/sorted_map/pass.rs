@@ -257,9 +257,10 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         let (Some((key, mut mine)), Some((_, theirs))) = (next, run.left().first()) else {
             return;
         };
-        let met = match self.policy.differs(&mine, Some(theirs)) {
-            true => self.policy.meet(&key, &mut mine, Some(theirs)),
-            false => Met::Stays,
+        let met = if self.policy.differs(&mine, Some(theirs)) {
+            self.policy.meet(&key, &mut mine, Some(theirs))
+        } else {
+            Met::Stays
         };
         match met {
             Met::Replaced => mine = run.take().1,

@@ -126,13 +126,15 @@ fn mixed(map: &Tiny, twin: &Twin, other: &Tiny, other_twin: &Twin) {
     for moves in [false, true] {
         let mut notes = Mixed::default();
         // A map of its own changes in place, one that shares chunks does not.
-        let mut into = match moves {
-            true => Tiny::from_ascending(twin.clone()),
-            false => map.clone(),
+        let mut into = if moves {
+            Tiny::from_ascending(twin.clone())
+        } else {
+            map.clone()
         };
-        let has_changed = match moves {
-            true => into.merge_owned(Tiny::from_ascending(other_twin.clone()), &mut notes),
-            false => into.merge_with(other, &mut notes),
+        let has_changed = if moves {
+            into.merge_owned(Tiny::from_ascending(other_twin.clone()), &mut notes)
+        } else {
+            into.merge_with(other, &mut notes)
         };
         assert_sound(&into, &expected);
         assert_eq!(has_changed, expected != *twin);
@@ -356,9 +358,10 @@ impl Policy<u8, u8> for Asked {
     }
 
     fn fresh(&mut self, _: &u8, theirs: &u8) -> Fresh<u8> {
-        match self.takes_whole(theirs) {
-            true => Fresh::Whole,
-            false => Fresh::Nothing,
+        if self.takes_whole(theirs) {
+            Fresh::Whole
+        } else {
+            Fresh::Nothing
         }
     }
 }

@@ -154,9 +154,10 @@ impl<'a> Stored<'a> {
                 ready.extend(waiting.remove(&reached).unwrap_or_default());
             }
         }
-        match waiting.is_empty() {
-            true => Ok(known),
-            false => Err(DocumentError::MissingChunk),
+        if waiting.is_empty() {
+            Ok(known)
+        } else {
+            Err(DocumentError::MissingChunk)
         }
     }
 

@@ -401,9 +401,10 @@ fn valid<T: DocumentType>(delta: Causal<T>) -> Result<Causal<T>, DocumentError> 
 
 /// Joins `delta`, without copying it into an empty state.
 fn absorb<T: DocumentType>(state: &mut Causal<T>, delta: Causal<T>) {
-    match state.context().is_empty() {
-        true => *state = delta,
-        false => drop(state.join(&delta)),
+    if state.context().is_empty() {
+        *state = delta;
+    } else {
+        state.join(&delta);
     }
 }
 

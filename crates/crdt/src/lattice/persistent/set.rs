@@ -72,9 +72,10 @@ impl<T: Ord + Clone> PersistentSet<T> {
     /// The delta is empty if the set already contained the element.
     #[must_use = "send this delta to the other replicas"]
     pub fn insert(&mut self, element: T) -> Self {
-        match self.add(&element) {
-            true => OrdSet::unit(element).into(),
-            false => Self::default(),
+        if self.add(&element) {
+            OrdSet::unit(element).into()
+        } else {
+            Self::default()
         }
     }
 
@@ -110,9 +111,10 @@ impl<T: Ord + Clone + fmt::Debug> Lattice for PersistentSet<T> {
             }
         }
         let grew = !news.is_empty();
-        match is_ahead {
-            true => self.elements.extend(news.into_iter().cloned()),
-            false => self.clone_from(other),
+        if is_ahead {
+            self.elements.extend(news.into_iter().cloned())
+        } else {
+            self.clone_from(other)
         }
         grew
     }

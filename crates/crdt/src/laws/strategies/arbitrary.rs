@@ -40,18 +40,20 @@ impl<'a> Arbitrary<'a> for Step {
 
 impl<'a> Arbitrary<'a> for ReplicaId {
     fn arbitrary(u: &mut Unstructured<'a>) -> Result<Self> {
-        Ok(Self(match u.ratio(1_u8, 10)? {
-            true => u.arbitrary()?,
-            false => u.int_in_range(1..=REPLICAS)?,
+        Ok(Self(if u.ratio(1_u8, 10)? {
+            u.arbitrary()?
+        } else {
+            u.int_in_range(1..=REPLICAS)?
         }))
     }
 }
 
 impl<'a> Arbitrary<'a> for Timestamp {
     fn arbitrary(u: &mut Unstructured<'a>) -> Result<Self> {
-        Ok(Self(match u.ratio(1_u8, 10)? {
-            true => u.arbitrary()?,
-            false => u.int_in_range(0..=COUNTERS)?,
+        Ok(Self(if u.ratio(1_u8, 10)? {
+            u.arbitrary()?
+        } else {
+            u.int_in_range(0..=COUNTERS)?
         }))
     }
 }

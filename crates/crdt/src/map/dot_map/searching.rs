@@ -72,9 +72,10 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
             return;
         };
         for Touched { range, is_live } in touched.iter().copied() {
-            match is_live {
-                true => index.insert(range, key.clone()),
-                false => index.remove(range),
+            if is_live {
+                index.insert(range, key.clone())
+            } else {
+                index.remove(range)
             }
         }
         if index.is_worn() {

@@ -77,12 +77,11 @@ where
             advances && write.value.is_some() && Some(write.timestamp) <= other.purged_up_to
         };
         // The merge first drops these entries, and then restores those that `other` also holds.
-        let dropped: Vec<(K, LwwWrite<V>)> = match advances {
-            true => {
-                let entries = self.entries.iter().filter(|(_, write)| beneath(write));
-                entries.map(|(k, w)| (k.clone(), w.clone())).collect()
-            }
-            false => Vec::new(),
+        let dropped: Vec<(K, LwwWrite<V>)> = if advances {
+            let entries = self.entries.iter().filter(|(_, write)| beneath(write));
+            entries.map(|(k, w)| (k.clone(), w.clone())).collect()
+        } else {
+            Vec::new()
         };
         let tell = |key: &K, was: bool, is: bool| {
             let change = Change::between(usize::from(was), usize::from(is));

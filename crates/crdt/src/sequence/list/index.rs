@@ -39,9 +39,12 @@ impl Positions {
             pairs: BTreeSet::new(),
             reused: collect_tree(reused.map(|run| (run.node(), run.dot))),
         };
-        let pairs = runs.iter().filter_map(|run| match run.is_undo() {
-            true => Some((positions.owner(runs, run.node())?, run.node())),
-            false => Some((run.item()?, run.dot)),
+        let pairs = runs.iter().filter_map(|run| {
+            if run.is_undo() {
+                Some((positions.owner(runs, run.node())?, run.node()))
+            } else {
+                Some((run.item()?, run.dot))
+            }
         });
         positions.pairs = collect_tree(pairs);
         positions
@@ -87,9 +90,10 @@ fn paired_with(pairs: &BTreeSet<(Dot, Dot)>, key: Dot) -> impl Iterator<Item = D
 }
 
 fn set_member(pairs: &mut BTreeSet<(Dot, Dot)>, pair: (Dot, Dot), is_member: bool) {
-    match is_member {
-        true => pairs.insert(pair),
-        false => pairs.remove(&pair),
+    if is_member {
+        pairs.insert(pair)
+    } else {
+        pairs.remove(&pair)
     };
 }
 

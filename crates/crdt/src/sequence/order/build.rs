@@ -122,9 +122,10 @@ fn pieces<'a>(runs: &'a Runs, is_current: &dyn Fn(&Run) -> bool) -> (Vec<Piece<'
         let source = sources.iter().min_by_key(|run| run.dot);
         let text = source.map_or("", text_of);
         is_unanimous &= sources.len() < 2 || sources.iter().all(|run| text_of(run) == text);
-        let size = match sources.iter().any(|run| is_current(run)) {
-            true => ITEM_SIZE,
-            false => measure(text),
+        let size = if sources.iter().any(|run| is_current(run)) {
+            ITEM_SIZE
+        } else {
+            measure(text)
         };
         pieces.push(Piece {
             node,

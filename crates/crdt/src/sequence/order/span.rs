@@ -73,9 +73,10 @@ impl Span {
     /// Returns the size of the first `len` nodes. `text` starts with the span's characters.
     #[inline]
     pub(super) fn size_of(&self, len: u16, text: &str) -> Size<u16> {
-        match self.bytes() <= self.chars() {
-            true => self.size.map(|size| size.min(len)),
-            false => measure(split_chars(text, len).0),
+        if self.bytes() <= self.chars() {
+            self.size.map(|size| size.min(len))
+        } else {
+            measure(split_chars(text, len).0)
         }
     }
 

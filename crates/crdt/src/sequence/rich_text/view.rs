@@ -169,9 +169,10 @@ impl RichText {
     ) {
         let convert = |at| self.convert(at, Unit::Char, patches.unit).expect(CHECKED);
         let range = convert(range.start)..convert(range.end);
-        let (attributes, embed) = match was.embed() == now.embed() {
-            true => (now.changes_from(was), None),
-            false => (now.attributes(), now.embed().cloned()),
+        let (attributes, embed) = if was.embed() == now.embed() {
+            (now.changes_from(was), None)
+        } else {
+            (now.attributes(), now.embed().cloned())
         };
         if was.embed() != now.embed() && !was.0.is_empty() {
             // An editor cannot change an embed in place, so the character starts again as plain.

@@ -32,9 +32,10 @@ impl Runs {
                     dot: events.mint_run(len.into()),
                     len,
                     anchor: source.anchor.along(source.node(), node),
-                    content: match with_text {
-                        true => Content::Restored((node, text.into()).into()),
-                        false => Content::Deleted(node),
+                    content: if with_text {
+                        Content::Restored((node, text.into()).into())
+                    } else {
+                        Content::Deleted(node)
                     },
                 });
                 nodes.first += u64::from(len);

@@ -19,9 +19,10 @@ impl Edit<'_, Text> {
             let size = measure(piece);
             let len = size[Unit::Char as usize];
             let dot = events.mint_run(len.into());
-            let (anchor, is_ordered) = match store.is_bottom() {
-                true => (Anchor::ROOT, false),
-                false => store.form.order_mut().insert(position, dot, size, piece),
+            let (anchor, is_ordered) = if store.is_bottom() {
+                (Anchor::ROOT, false)
+            } else {
+                store.form.order_mut().insert(position, dot, size, piece)
             };
             if !is_ordered {
                 store.form.discard_order();
@@ -78,9 +79,10 @@ impl Edit<'_, Text> {
             let len = count.min(max_len(events.next_dot()));
             let dot = events.mint_run(len.into());
             // A single deletion is most often a backspace, unless it follows its left neighbour.
-            let kind = match is_passage || store.follows_deletion(dot, node) {
-                true => Kind::Deleted,
-                false => Kind::Backspaced,
+            let kind = if is_passage || store.follows_deletion(dot, node) {
+                Kind::Deleted
+            } else {
+                Kind::Backspaced
             };
             self.record(
                 Head {

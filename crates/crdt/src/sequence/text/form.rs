@@ -203,8 +203,11 @@ fn unpack(order: &Order, head: Head) -> Run {
     let chain = order
         .locate(head.node, head.len)
         .expect("the order has all nodes");
-    head.to_run(order.anchor(chain), || match chain.len == head.len {
-        true => order.text_of(chain).into(),
-        false => order.text(head.nodes()).collect(),
+    head.to_run(order.anchor(chain), || {
+        if chain.len == head.len {
+            order.text_of(chain).into()
+        } else {
+            order.text(head.nodes()).collect()
+        }
     })
 }

@@ -44,9 +44,10 @@ impl Restored {
         self.split(plus(head.node, head.len));
         while head.len > 0 {
             let len = self.of(head.node, head.len).0;
-            match is_live {
-                true => self.0.insert((head.node, head.dot), len),
-                false => self.0.remove(&(head.node, head.dot)),
+            if is_live {
+                self.0.insert((head.node, head.dot), len)
+            } else {
+                self.0.remove(&(head.node, head.dot))
             };
             head = head.slice((len, head.len));
         }

@@ -115,9 +115,10 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
         }
         let Tree { store, index: lazy } = self.parts().0;
         let Some(index) = lazy.get_mut() else { return };
-        let is_isolated = match is_new {
-            true => !index.awaited.contains(&id),
-            false => index.detach(&store.0.0, id).is_some(),
+        let is_isolated = if is_new {
+            !index.awaited.contains(&id)
+        } else {
+            index.detach(&store.0.0, id).is_some()
         };
         if is_isolated && has_parent {
             index.attach(&store.0.0, id, target, time);
@@ -204,10 +205,10 @@ impl<T> Tree<T> {
     pub(super) fn check_move(&self, id: Dot, parent: Option<Dot>) -> Result<(), TreeError> {
         ([id].into_iter().chain(parent)).try_for_each(|id| self.check_node(id))?;
         let has_children = self.children(Some(id)).next().is_some();
-        match parent == Some(id) || has_children && self.index().upwards(parent).any(|it| it == id)
-        {
-            true => Err(TreeError::Cycle(id)),
-            false => Ok(()),
+        if parent == Some(id) || has_children && self.index().upwards(parent).any(|it| it == id) {
+            Err(TreeError::Cycle(id))
+        } else {
+            Ok(())
         }
     }
 

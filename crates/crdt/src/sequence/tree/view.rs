@@ -222,9 +222,12 @@ fn write_node<T: View>(
 }
 
 fn check_fields(json: &Value, known: &[&str]) -> Result<(), ViewError> {
-    each_entry(json, |field, _| match known.contains(&field) {
-        true => Ok(()),
-        false => Err(ViewError::new(format!("expected a field of {known:?}"))),
+    each_entry(json, |field, _| {
+        if known.contains(&field) {
+            Ok(())
+        } else {
+            Err(ViewError::new(format!("expected a field of {known:?}")))
+        }
     })
 }
 

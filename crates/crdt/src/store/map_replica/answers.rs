@@ -65,9 +65,10 @@ pub struct Truncated;
 #[cfg(feature = "serde")]
 impl<'de> serde::Deserialize<'de> for Truncated {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match deserializer.is_human_readable() {
-            true => deserializer.deserialize_any(crate::codec::wire::Null)?,
-            false => deserializer.deserialize_unit_struct("Truncated", crate::codec::wire::Null)?,
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(crate::codec::wire::Null)?
+        } else {
+            deserializer.deserialize_unit_struct("Truncated", crate::codec::wire::Null)?
         };
         Ok(Self)
     }

@@ -63,9 +63,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         claim: impl FnOnce(Known<'_>) -> Arc<CausalContext>,
     ) -> Listing<K, C> {
         let covered: SmallVec<[Dot; 1]> = covered.into_iter().collect();
-        let claim = match C::PROVES_ITSELF && !cell.is_bottom() {
-            true => Claim::Itself,
-            false => self.claim(claim(self.knowledge().of_key(&key)), &cell, &covered),
+        let claim = if C::PROVES_ITSELF && !cell.is_bottom() {
+            Claim::Itself
+        } else {
+            self.claim(claim(self.knowledge().of_key(&key)), &cell, &covered)
         };
         let listing = KeyListing::new(key, cell, claim, covered);
         Listing::Key(listing.expect("a listing of a valid map is valid"))

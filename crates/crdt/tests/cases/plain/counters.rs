@@ -27,9 +27,10 @@ proptest! {
         let mut replicas = vec![PnCounter::default(); 3];
         for &(at, by) in &ops {
             let (counter, size) = (&mut replicas[at as usize], by.unsigned_abs().into());
-            let _delta = match by < 0 {
-                true => counter.decrement(ReplicaId(at), size),
-                false => counter.increment(ReplicaId(at), size),
+            let _delta = if by < 0 {
+                counter.decrement(ReplicaId(at), size)
+            } else {
+                counter.increment(ReplicaId(at), size)
             }
             .expect("small counts");
         }

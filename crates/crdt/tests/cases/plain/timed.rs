@@ -175,9 +175,10 @@ proptest! {
                 clock += u64::from(value % 2);
                 let time = Timestamp(clock.max(purged + 1));
                 for map in [&mut purging[at], &mut keeping[at]] {
-                    let _delta = match action == 3 {
-                        true => map.remove(key, time),
-                        false => map.insert(key, value, time),
+                    let _delta = if action == 3 {
+                        map.remove(key, time)
+                    } else {
+                        map.insert(key, value, time)
                     };
                 }
             }

@@ -23,9 +23,10 @@ proptest! {
         let mut replicas = vec![TwoPhaseSet::default(); 3];
         let (mut inserted, mut removed) = (BTreeSet::new(), BTreeSet::new());
         for (at, element, removes) in ops {
-            let _delta = match removes {
-                true => { removed.insert(element); replicas[at].remove(element) }
-                false => { inserted.insert(element); replicas[at].insert(element) }
+            let _delta = if removes {
+                removed.insert(element); replicas[at].remove(element)
+            } else {
+                inserted.insert(element); replicas[at].insert(element)
             };
         }
         let all = replicas.iter().fold(TwoPhaseSet::default(), |all, one| all.joined(one));

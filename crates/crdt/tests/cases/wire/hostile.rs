@@ -32,9 +32,10 @@ mod unchecked {
     }
 
     fn covered<S: serde::Serializer>(dots: &[Dot], serializer: S) -> Result<S::Ok, S::Error> {
-        match serializer.is_human_readable() {
-            true => dots.serialize(serializer),
-            false => serializer.collect_seq(coded(dots.iter().copied())),
+        if serializer.is_human_readable() {
+            dots.serialize(serializer)
+        } else {
+            serializer.collect_seq(coded(dots.iter().copied()))
         }
     }
 

@@ -143,9 +143,10 @@ where
     S::State: Serialize + DeserializeOwned,
 {
     let scope = SmallScope::of(choices.iter().copied());
-    let (scopes, least) = match crate::is_full() {
-        true => (vec![scope.clone(), scope.with(2, 3)], 200),
-        false => (vec![scope.with(2, 2)], 20),
+    let (scopes, least) = if crate::is_full() {
+        (vec![scope.clone(), scope.with(2, 3)], 200)
+    } else {
+        (vec![scope.with(2, 2)], 20)
     };
     for scope in scopes {
         match check_small_scope::<Encoded<S>>(&scope) {

@@ -64,9 +64,10 @@ pub(super) struct Appender {
 impl Ring {
     pub(super) const fn new(medium: Arc<dyn StorageBackend>, state: LogState) -> Self {
         let LogState { id, capacity, .. } = state;
-        let (slot_offsets, offset) = match state.has_separate_slots {
-            true => ([0, SECTOR_BYTES], 2 * SECTOR_BYTES),
-            false => ([0, 512], SECTOR_BYTES),
+        let (slot_offsets, offset) = if state.has_separate_slots {
+            ([0, SECTOR_BYTES], 2 * SECTOR_BYTES)
+        } else {
+            ([0, 512], SECTOR_BYTES)
         };
         Self {
             medium,
@@ -217,11 +218,10 @@ impl Ring {
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<(), ReadError> {
         self.medium.read(offset, out).map_err(|error| {
-            match is_unreadable(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
-                true => {
-                    ReadError::Damaged(format!("cannot read the log at byte {offset}: {error}"))
-                }
-                false => error.into(),
+            if is_unreadable(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
+                ReadError::Damaged(format!("cannot read the log at byte {offset}: {error}"))
+            } else {
+                error.into()
             }
         })
     }

@@ -236,9 +236,10 @@ impl Tally {
         let mut found = contents(&store).expect("it is sound");
         for place in places() {
             let rows = found.remove(&place);
-            match saved.contains(&place) {
-                true => assert!(rows.as_ref() == expected.get(&place), "{what}: {place:?}"),
-                false => assert!(rows.is_none(), "{what}: a part of {place:?}"),
+            if saved.contains(&place) {
+                assert!(rows.as_ref() == expected.get(&place), "{what}: {place:?}")
+            } else {
+                assert!(rows.is_none(), "{what}: a part of {place:?}")
             }
         }
         match places().count() - saved.len() {

@@ -39,9 +39,10 @@ impl Disk for FakeDisk {
             "readers see an uncommitted write"
         );
         lock(&self.log.events).push("commit");
-        match self.is_broken {
-            true => Err(StorageError::new("commit", "no space left")),
-            false => Ok(()),
+        if self.is_broken {
+            Err(StorageError::new("commit", "no space left"))
+        } else {
+            Ok(())
         }
     }
 

@@ -12,16 +12,15 @@ use crate::net::Frame;
 /// order. `room` estimates the size of the remaining bytes.
 pub(super) fn encode(message: &impl Serialize, large: Vec<Bytes>, room: usize) -> Frame {
     let small = Vec::with_capacity(room);
-    let frame = match large.is_empty() {
-        true => postcard::to_extend(message, small).map(Frame::from),
-        false => {
-            let pieces = Pieces {
-                large: large.into_iter().peekable(),
-                small,
-                cuts: Vec::new(),
-            };
-            postcard::serialize_with_flavor(message, pieces)
-        }
+    let frame = if large.is_empty() {
+        postcard::to_extend(message, small).map(Frame::from)
+    } else {
+        let pieces = Pieces {
+            large: large.into_iter().peekable(),
+            small,
+            cuts: Vec::new(),
+        };
+        postcard::serialize_with_flavor(message, pieces)
     };
     frame.expect("messages serialise into memory")
 }

@@ -35,9 +35,12 @@ pub(super) fn decode<T: WireFormat>(frame: &Bytes) -> Option<T> {
 /// Replaces the only empty value with `value`. Returns false if there is none.
 fn put(message: &mut impl WireFormat, value: Bytes) -> bool {
     let mut value = Some(value);
-    let mut fill = |held: Bytes| match held.is_empty() {
-        true => value.take().unwrap_or(held),
-        false => held,
+    let mut fill = |held: Bytes| {
+        if held.is_empty() {
+            value.take().unwrap_or(held)
+        } else {
+            held
+        }
     };
     message.map_values(&mut fill) && value.is_none()
 }

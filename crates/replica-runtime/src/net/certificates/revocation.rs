@@ -39,10 +39,10 @@ fn write_list(directory: &Path, added: Option<&Path>) -> Result<PathBuf, Certifi
     let authority = pem.parse_x509().map_err(|_| foreign(&own, "certificate"))?;
     let serial = added.map(|path| open(path, "certificate", |pem| serial(pem, &authority)));
     let serial = serial.transpose()?;
-    let mut revoked = match list.exists() {
-        true => all_listed(&read(&list)?, &authority)
-            .ok_or_else(|| foreign(&list, "revocation list"))?,
-        false => Revoked::new(),
+    let mut revoked = if list.exists() {
+        all_listed(&read(&list)?, &authority).ok_or_else(|| foreign(&list, "revocation list"))?
+    } else {
+        Revoked::new()
     };
     let now = OffsetDateTime::now_utc() - BACKDATED;
     if let Some(serial) = serial {

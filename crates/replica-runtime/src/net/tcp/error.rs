@@ -140,9 +140,10 @@ impl Refusal {
     pub(super) const fn of_versions(ours: Versions, theirs: Versions) -> Self {
         let needed = ours.min;
         let is_raised = VERSIONS.min < needed && needed <= VERSIONS.max;
-        match is_raised && theirs.max < needed {
-            true => Self::Outdated { needed, theirs },
-            false => Self::Version { ours, theirs },
+        if is_raised && theirs.max < needed {
+            Self::Outdated { needed, theirs }
+        } else {
+            Self::Version { ours, theirs }
         }
     }
 }

@@ -169,9 +169,10 @@ fn failure(seed: &str, error: &LinkError) -> JoinError {
         LinkError::RefusedByPeer(_) | LinkError::Malformed(_) => true,
         _ => false,
     };
-    match is_refusal {
-        true => JoinError::Refused { seed, reason: text },
-        false => JoinError::Unreachable { seed, cause: text },
+    if is_refusal {
+        JoinError::Refused { seed, reason: text }
+    } else {
+        JoinError::Unreachable { seed, cause: text }
     }
 }
 

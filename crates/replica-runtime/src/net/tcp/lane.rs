@@ -141,9 +141,10 @@ impl Dialler {
             .fetch_add(1, Relaxed);
         let changed = |reachable| shared.tell_reachable(to, reachable);
         let is_new = self.peer().lane_is_down(lane, error.to_string(), changed);
-        match is_new && self.peer().is_listed() {
-            true => tracing::warn!(node = to.0, %error, "not connected"),
-            false => tracing::debug!(node = to.0, ?lane, %error, "not connected"),
+        if is_new && self.peer().is_listed() {
+            tracing::warn!(node = to.0, %error, "not connected")
+        } else {
+            tracing::debug!(node = to.0, ?lane, %error, "not connected")
         }
     }
 

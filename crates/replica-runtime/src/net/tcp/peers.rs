@@ -25,9 +25,10 @@ impl Shared {
         }
         let is_guest = |(_, peer): &(_, &Peer)| !peer.is_listed() && peer.has_incoming();
         let is_full = || peers.iter().filter(is_guest).count() >= MAX_GUESTS;
-        match peers.is_complete.load(Relaxed) && is_full() {
-            true => Err(Refusal::TooManyGuests(node)),
-            false => Ok(()),
+        if peers.is_complete.load(Relaxed) && is_full() {
+            Err(Refusal::TooManyGuests(node))
+        } else {
+            Ok(())
         }
     }
 

@@ -204,9 +204,10 @@ impl Identity {
         later: watch::Receiver<Arc<Loaded>>,
     ) -> io::Result<Self> {
         let chain = presented.unwrap_or_default().to_vec();
-        match chain.is_empty() {
-            true => Err(io::Error::other("the peer has no certificate")),
-            false => Ok(Self { chain, later }),
+        if chain.is_empty() {
+            Err(io::Error::other("the peer has no certificate"))
+        } else {
+            Ok(Self { chain, later })
         }
     }
 

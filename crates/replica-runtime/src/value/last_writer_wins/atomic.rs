@@ -182,9 +182,10 @@ impl Draft for Swap {
         _turn: Arc<Turn>,
     ) -> Result<Option<Self>, Error> {
         let (key, expected) = (self.key, self.expected);
-        let found = match self.has_changed {
-            true => swap(call, &key, expected.clone(), self.value, Expiry::Keep).await?,
-            false => latest(call, &key).await?,
+        let found = if self.has_changed {
+            swap(call, &key, expected.clone(), self.value, Expiry::Keep).await?
+        } else {
+            latest(call, &key).await?
         };
         Ok((found != expected).then(|| Self::new(key, found)))
     }

@@ -117,9 +117,10 @@ impl Storage for SharedStorage {
         while has_value && self.hangs.load(Relaxed) {
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        match self.is_broken.load(Relaxed) {
-            true => Err(StorageError::new("commit", "the disk is on fire")),
-            false => self.data.lock().expect("not poisoned").commit(batch),
+        if self.is_broken.load(Relaxed) {
+            Err(StorageError::new("commit", "the disk is on fire"))
+        } else {
+            self.data.lock().expect("not poisoned").commit(batch)
         }
     }
 

@@ -43,11 +43,14 @@ async fn restored_node_that_writes_before_it_meets_its_peer_loses_no_write() -> 
     for is_gossip in [true, false] {
         let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
         let on_disk = on_disk(data.path());
-        let configure = move |id, builder| match is_gossip {
-            true => on_disk(id, builder).gossip(1),
-            false => on_disk(id, builder)
-                .partitions(1)
-                .configure(|it| it.restart_patience_ms = 200),
+        let configure = move |id, builder| {
+            if is_gossip {
+                on_disk(id, builder).gossip(1)
+            } else {
+                on_disk(id, builder)
+                    .partitions(1)
+                    .configure(|it| it.restart_patience_ms = 200)
+            }
         };
         let mut cluster = Cluster::<Text>::start_with(2, configure).await;
         let value = text("v");

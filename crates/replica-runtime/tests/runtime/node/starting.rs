@@ -107,9 +107,12 @@ async fn directory_of_another_value_type_is_refused_and_left_intact() -> Result<
 #[tokio::test]
 async fn node_of_another_value_type_is_refused_by_its_peers() {
     for is_gossip in [false, true] {
-        let configure = move |id, builder| match is_gossip {
-            true => patient(id, builder).gossip(2),
-            false => patient(id, builder),
+        let configure = move |id, builder| {
+            if is_gossip {
+                patient(id, builder).gossip(2)
+            } else {
+                patient(id, builder)
+            }
         };
         let mut cluster = Cluster::<Text>::start_with(3, configure).await;
         cluster.stop(3).await;

@@ -167,9 +167,10 @@ fn salvage_applies_an_intact_log_and_the_records_before_a_corrupt_one() {
         expected
             .retain(|(_, partition, _, key), _| *partition == 0 || is_log_damaged && *key == [1]);
         assert_eq!(contents(&opened.store).expect("it is read"), expected);
-        let standing = match is_log_damaged {
-            true => Standing::HeadStart(HeadStart::UncleanStop),
-            false => Standing::Intact,
+        let standing = if is_log_damaged {
+            Standing::HeadStart(HeadStart::UncleanStop)
+        } else {
+            Standing::Intact
         };
         assert_eq!(opened.store.standing(), standing);
     }

@@ -153,9 +153,10 @@ impl<'a> Orders<'a> {
 
     fn take_what_does_no_harm(&mut self) {
         loop {
-            let waiting = match self.is_absent {
-                true => &self.nothings_left,
-                false => &self.values_left,
+            let waiting = if self.is_absent {
+                &self.nothings_left
+            } else {
+                &self.values_left
             };
             match self.first_that_fits(waiting) {
                 Some(block) => self.take(block),

@@ -201,9 +201,10 @@ impl<'a> Search<'a> {
 
     fn after(&self, from: &Configuration, step: usize, value: Value) -> Configuration {
         let is_unobserved = self.operations[step].1.completed.is_none();
-        let (taken, used) = match is_unobserved {
-            true => (from.taken.clone(), from.used.with(step)),
-            false => (from.taken.with(step), from.used.clone()),
+        let (taken, used) = if is_unobserved {
+            (from.taken.clone(), from.used.with(step))
+        } else {
+            (from.taken.with(step), from.used.clone())
         };
         let open = self.completed[from.done..].iter();
         Configuration {
@@ -226,10 +227,13 @@ fn apply(operation: &Operation, held: &Value) -> Option<Value> {
             expected,
             value,
             applied,
-        } => match *applied || is_unknown {
-            true => (expected == held).then(|| value.clone()),
-            false => (expected != held).then(|| held.clone()),
-        },
+        } => {
+            if *applied || is_unknown {
+                (expected == held).then(|| value.clone())
+            } else {
+                (expected != held).then(|| held.clone())
+            }
+        }
         Call::Increment { by, sum } => {
             let after = number_of(held)?.checked_add(*by)?;
             (is_unknown || after == *sum).then(|| Some(after.to_string().into()))

@@ -162,9 +162,10 @@ impl<P: Policy> Engine<P> {
         see: impl FnOnce(&Partition<P>) -> T,
     ) -> Result<Option<T>, RequestError> {
         let state = cell.look();
-        match state.has_failed {
-            true => Err(RequestError::NodeFailed(cell.node)),
-            false => Ok(state.owner().map(see)),
+        if state.has_failed {
+            Err(RequestError::NodeFailed(cell.node))
+        } else {
+            Ok(state.owner().map(see))
         }
     }
 
@@ -293,9 +294,10 @@ impl<P: Policy> Engine<P> {
         drop(state);
         work.queue.extend(cell.take_left());
         for (request, answer) in work.replies.drain(..) {
-            match work.awaited == Some((cell.node, cell.config.partition, request)) {
-                true => work.answer = Some(answer),
-                false => cell.waiting.answer(request, answer),
+            if work.awaited == Some((cell.node, cell.config.partition, request)) {
+                work.answer = Some(answer);
+            } else {
+                cell.waiting.answer(request, answer)
             }
         }
     }

@@ -82,9 +82,10 @@ impl<P: Policy> Engine<P> {
                 Some(answer) => return answer,
             }
         }
-        Err(match is_moving {
-            true => RequestError::Moving { partition },
-            false => refused,
+        Err(if is_moving {
+            RequestError::Moving { partition }
+        } else {
+            refused
         })
     }
 

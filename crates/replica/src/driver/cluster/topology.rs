@@ -102,9 +102,10 @@ impl<P: Policy> Engine<P> {
     fn restart(&self, machine: &Machine<P>) {
         for cell in machine.cells() {
             let has_failed = cell.look().has_failed;
-            match has_failed {
-                true => self.bring_back(cell),
-                false => self.tell_of_all(cell),
+            if has_failed {
+                self.bring_back(cell)
+            } else {
+                self.tell_of_all(cell)
             }
         }
         self.reset_stand_in(machine, true);
@@ -207,9 +208,10 @@ impl<P: Policy> Engine<P> {
             }
         }
         // Any node may stand in for a replica, and any node may be one after a layout change.
-        let any: Vec<NodeId> = match self.has_changed() {
-            true => self.machines().map(|machine| machine.id).collect(),
-            false => self.stand_ins().map(|machine| machine.id).collect(),
+        let any: Vec<NodeId> = if self.has_changed() {
+            self.machines().map(|machine| machine.id).collect()
+        } else {
+            self.stand_ins().map(|machine| machine.id).collect()
         };
         for cell in self.cells() {
             let others = any.iter();

@@ -63,9 +63,10 @@ impl Layout {
             write,
             read,
         } = self.quorums;
-        let mut warnings = match write == replication_factor {
-            true => vec![Warning::NodeFailureStopsWrites],
-            false => self.zone_warnings(),
+        let mut warnings = if write == replication_factor {
+            vec![Warning::NodeFailureStopsWrites]
+        } else {
+            self.zone_warnings()
         };
         let config = Config {
             write_quorum: write,

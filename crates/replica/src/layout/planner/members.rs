@@ -127,8 +127,9 @@ fn repeated(mut nodes: impl Iterator<Item = NodeId>) -> Option<NodeId> {
 
 fn checked_text(node: NodeId, name: &'static str, text: &str) -> Result<String, PlanError> {
     let bytes = text.len();
-    match (1..=MAX_TEXT_BYTES).contains(&bytes) && !text.contains(char::is_control) {
-        true => Ok(text.to_owned()),
-        false => Err(PlanError::Text { node, name, bytes }),
+    if (1..=MAX_TEXT_BYTES).contains(&bytes) && !text.contains(char::is_control) {
+        Ok(text.to_owned())
+    } else {
+        Err(PlanError::Text { node, name, bytes })
     }
 }

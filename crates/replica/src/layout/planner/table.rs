@@ -229,9 +229,10 @@ impl Table {
             let payers: Vec<usize> = unseen.iter().copied().filter(|n| is_payer(*n)).collect();
             for &partition in &self.held[from] {
                 let before = &self.before[partition];
-                let others = match is_payer(from) || !before.contains(&from) {
-                    true => &anyone,
-                    false => &payers,
+                let others = if is_payer(from) || !before.contains(&from) {
+                    &anyone
+                } else {
+                    &payers
                 };
                 // Two handovers in one partition could both take the last seat of a zone.
                 let is_reused = path.iter().any(|step| step.partition == partition);

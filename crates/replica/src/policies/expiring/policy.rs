@@ -107,9 +107,10 @@ impl<W> Operation<W> {
     /// coordinator has missed an extension of the deadline. Once the old deadline has passed, the
     /// write then removes the value as expired.
     pub fn mode(&self) -> Mode {
-        match self.steps.iter().all(|step| matches!(step, Step::Ttl)) {
-            true => Mode::Read,
-            false => Mode::AfterRead,
+        if self.steps.iter().all(|step| matches!(step, Step::Ttl)) {
+            Mode::Read
+        } else {
+            Mode::AfterRead
         }
     }
 

@@ -98,9 +98,10 @@ impl Operation {
 
     /// Returns [`Mode::Read`] if no step writes, and [`Mode::AfterRead`] otherwise.
     pub fn mode(&self) -> Mode {
-        match self.steps.iter().all(Step::is_read) {
-            true => Mode::Read,
-            false => Mode::AfterRead,
+        if self.steps.iter().all(Step::is_read) {
+            Mode::Read
+        } else {
+            Mode::AfterRead
         }
     }
 }

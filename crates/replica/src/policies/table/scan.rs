@@ -114,9 +114,10 @@ impl Scan {
     /// Continues the scan at `next`, the [cursor](Page::next) of its previous page.
     pub fn resume(mut self, next: Bytes) -> Self {
         if RangeBounds::<[u8]>::contains(&self.range.bounds(), &next[..]) {
-            match self.is_reverse {
-                true => self.range.end = Bound::Included(next),
-                false => self.range.start = Bound::Included(next),
+            if self.is_reverse {
+                self.range.end = Bound::Included(next);
+            } else {
+                self.range.start = Bound::Included(next);
             }
         } else {
             self.range = KeyRange::new(next.clone()..next);
@@ -134,9 +135,10 @@ impl Scan {
         let mut entries = map.range(start, end);
         let max_bytes = (self.max_bytes as usize).min(*budget);
         let (mut page, mut bytes) = (Page::default(), 0);
-        while let Some((key, value)) = match self.is_reverse {
-            true => entries.next_back(),
-            false => entries.next(),
+        while let Some((key, value)) = if self.is_reverse {
+            entries.next_back()
+        } else {
+            entries.next()
         } {
             let size = key.len() + value.len() + ENTRY_BYTES;
             let is_too_large = !page.entries.is_empty() && bytes + size > max_bytes;

@@ -33,9 +33,10 @@ impl CopyPace {
 
     /// Records that the node has checked its learners, and whether one has requested a chunk.
     pub(super) const fn note_check(&mut self, is_requested: bool, config: &Config, now: Now) {
-        let pause_ms = match is_requested {
-            true => 2 * config.sync_interval_ms,
-            false => config.resend_ms.div_ceil(IDLE_DIVISOR),
+        let pause_ms = if is_requested {
+            2 * config.sync_interval_ms
+        } else {
+            config.resend_ms.div_ceil(IDLE_DIVISOR)
         };
         self.next_ms = Some(now.elapsed_ms + pause_ms);
     }

@@ -302,16 +302,17 @@ impl<P: Policy> Forwards<P> {
         for pending in expired.into_iter().filter_map(|n| self.pending.remove(&n)) {
             let may_take_effect = pending.forwarded.command.is_write();
             let is_cut_off = |owner: &NodeId| self.avoided.unreachable.contains(owner);
-            let result = Err(match pending.owners.iter().all(is_cut_off) {
-                true => RequestError::Unreachable {
+            let result = Err(if pending.owners.iter().all(is_cut_off) {
+                RequestError::Unreachable {
                     partition: pending.partition,
                     may_take_effect,
-                },
-                false => RequestError::Deadline {
+                }
+            } else {
+                RequestError::Deadline {
                     answered: 0,
                     needed: 1,
                     may_take_effect,
-                },
+                }
             });
             let request = pending.request;
             next.push(Next::Reply { request, result });
@@ -356,12 +357,13 @@ impl<P: Policy> Pending<P> {
     /// Returns the error for the client. One replica's refusal does not rule out that an earlier
     /// attempt was executed.
     fn as_far_as_known(&self, error: RequestError) -> RequestError {
-        match self.is_doubtful && !error.may_take_effect() {
-            true => RequestError::OutcomeUnknown {
+        if self.is_doubtful && !error.may_take_effect() {
+            RequestError::OutcomeUnknown {
                 denied: 0,
                 owners: self.owners.len(),
-            },
-            false => error,
+            }
+        } else {
+            error
         }
     }
 

@@ -220,9 +220,10 @@ impl Histories {
             Some(history) => history.expand(from, tag, envelope).is_ok(),
             None => tag.is_none_or(|tag| tag.omitted == 0),
         };
-        match is_restored {
-            true => Expanded::default(),
-            false => Expanded::unknown(partition),
+        if is_restored {
+            Expanded::default()
+        } else {
+            Expanded::unknown(partition)
         }
     }
 

@@ -89,9 +89,10 @@ impl<P: Policy> Waiting<P> {
         if matches!(waiter.origin, Origin::Peer(_)) {
             self.peer_keys.insert(key.clone());
         }
-        let due_ms = match waiter.paused_until_ms > now.elapsed_ms {
-            true => waiter.paused_until_ms.min(waiter.deadline_ms),
-            false => waiter.deadline_ms,
+        let due_ms = if waiter.paused_until_ms > now.elapsed_ms {
+            waiter.paused_until_ms.min(waiter.deadline_ms)
+        } else {
+            waiter.deadline_ms
         };
         self.wake_at(due_ms);
     }
@@ -227,18 +228,22 @@ impl<P: Policy> Node<P> {
             }
         };
         match (own, origin) {
-            (Some(own), _) if own.is_owner() => match is_behind || own.awaits_entry() {
-                true => Route::Wait,
-                false => Route::Local,
-            },
+            (Some(own), _) if own.is_owner() => {
+                if is_behind || own.awaits_entry() {
+                    Route::Wait
+                } else {
+                    Route::Local
+                }
+            }
             (_, Origin::Peer(_)) => Route::Refuse,
             _ if is_behind || own.is_some_and(|own| own.is_busy_with(key)) => Route::Wait,
             (_, Origin::Client(id)) => {
                 let mut owners = self.owners(partition);
                 owners.retain(|owner| *owner != self.config.node);
-                match owners.is_empty() {
-                    true => Route::Wait,
-                    false => Route::Forward(id, owners),
+                if owners.is_empty() {
+                    Route::Wait
+                } else {
+                    Route::Forward(id, owners)
                 }
             }
         }

@@ -252,9 +252,10 @@ fn a_partition_whose_storage_holds_nothing_has_lost_its_data_and_the_others_have
     let restored = Node::<Lww>::restore(config.clone(), stored, 7, at(0)).expect("it is sound");
     let copied = Node::<Lww>::recover_with(config, stored, 7, at(0)).expect("it is sound");
     for (id, partition) in restored.partitions() {
-        let (state, incarnation) = match id == lost {
-            true => (State::Recovering, None),
-            false => (State::Returning, before.partitions[&id].incarnation()),
+        let (state, incarnation) = if id == lost {
+            (State::Recovering, None)
+        } else {
+            (State::Returning, before.partitions[&id].incarnation())
         };
         assert_eq!(partition.state(), state, "{id}");
         assert_eq!(partition.incarnation(), incarnation, "{id}");

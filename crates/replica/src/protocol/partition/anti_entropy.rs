@@ -207,17 +207,19 @@ pub(super) fn missing_entries<P: Policy>(
         covered.extend(delta.covered().iter().copied());
         listings.push(Listing::Key(delta));
     }
-    let remote = match covered.is_empty() {
-        true => Cow::Borrowed(remote),
-        false => Cow::Owned(remote.with_events(&covered)),
+    let remote = if covered.is_empty() {
+        Cow::Borrowed(remote)
+    } else {
+        Cow::Owned(remote.with_events(&covered))
     };
     match cx.local.replica().delta_since(&remote, budget, weight::<P>) {
         Ok(mut delta) => {
             listings.append(&mut delta.listings);
             cx.counters.cut_answers += u64::from(!delta.complete);
-            match delta.complete {
-                true => (listings, Extent::Complete),
-                false => (listings, Extent::Part),
+            if delta.complete {
+                (listings, Extent::Complete)
+            } else {
+                (listings, Extent::Part)
             }
         }
         Err(crdt::Truncated) => {

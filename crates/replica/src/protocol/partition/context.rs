@@ -107,9 +107,10 @@ impl<P: Policy> Context<P> {
         let envelope = Envelope {
             from: self.local.incarnation(),
             // No gossip node knows all members, so gossip messages carry no view.
-            view: match self.is_gossip() {
-                true => Arc::default(),
-                false => Arc::clone(self.members.view()),
+            view: if self.is_gossip() {
+                Arc::default()
+            } else {
+                Arc::clone(self.members.view())
             },
             clock: self.local.clock().last(),
             message,
@@ -198,9 +199,10 @@ impl<P: Policy> Context<P> {
 
     /// Moves the outputs to the end of `outputs`, and keeps a buffer for reuse.
     pub(super) fn move_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
-        match outputs.is_empty() && !self.outputs.is_empty() {
-            true => std::mem::swap(outputs, &mut self.outputs),
-            false => outputs.append(&mut self.outputs),
+        if outputs.is_empty() && !self.outputs.is_empty() {
+            std::mem::swap(outputs, &mut self.outputs)
+        } else {
+            outputs.append(&mut self.outputs)
         }
         self.outputs.shrink_to(KEPT_OUTPUTS);
     }

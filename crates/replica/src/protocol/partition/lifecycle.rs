@@ -238,9 +238,10 @@ impl Lifecycle {
             recovery.sources.skip_transfer();
         }
         let is_recent = |ms: u64| cx.now.elapsed_ms.saturating_sub(ms) < ACCEPTANCE_MS;
-        match self.loss_accepted_ms.is_some_and(is_recent) {
-            true => recovery.accept_loss(cx),
-            false => recovery.broadcast_hello(cx),
+        if self.loss_accepted_ms.is_some_and(is_recent) {
+            recovery.accept_loss(cx)
+        } else {
+            recovery.broadcast_hello(cx)
         }
         self.enter(Phase::Recovering(recovery));
     }
@@ -271,10 +272,11 @@ impl Lifecycle {
             return;
         };
         let timeout_ms = cx.config.restart_patience_ms;
-        match waits_after_restart(&cx.config) {
-            true => recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms)),
+        if waits_after_restart(&cx.config) {
+            recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms))
+        } else {
             // Storage holds the same state for a rejoining node and a serving one.
-            false => self.phase = self.phase_of_whole(cx),
+            self.phase = self.phase_of_whole(cx);
         }
         self.replace_copied_id(cx);
     }

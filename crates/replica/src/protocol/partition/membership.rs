@@ -161,9 +161,10 @@ impl Membership {
     /// Records whether `node` is reachable. Returns `true` if it is a peer and its state changed.
     pub(super) fn set_reachable(&mut self, config: &Config, node: NodeId, reachable: bool) -> bool {
         if config.clock == ClockKind::Caller && !self.is_replica(node) {
-            match reachable {
-                true => self.unreachable_stand_ins.remove(&node),
-                false => self.unreachable_stand_ins.insert(node),
+            if reachable {
+                self.unreachable_stand_ins.remove(&node)
+            } else {
+                self.unreachable_stand_ins.insert(node)
             };
         }
         self.peers.set_reachable(node, reachable)
@@ -234,9 +235,10 @@ impl Membership {
 
     /// Returns the events of `own` that are causally stable. See [`Peers::settled`].
     pub(super) fn settled(&self, own: &CausalContext) -> CausalContext {
-        match self.may_hear_of_leavers() {
-            true => CausalContext::default(),
-            false => self.peers.settled(own),
+        if self.may_hear_of_leavers() {
+            CausalContext::default()
+        } else {
+            self.peers.settled(own)
         }
     }
 

@@ -194,12 +194,13 @@ impl<P: Policy> Partition<P> {
             closed: Arc::clone(cx.local.replica().closed()),
             remembers_since: self.coordinator.operations().since(),
         };
-        match self.is_upgraded() {
-            true => encode(
+        if self.is_upgraded() {
+            encode(
                 &(stored, config.partitions, cx.fences.highest()),
                 STATE_BYTES,
-            ),
-            false => encode(&(stored, config.partitions), STATE_BYTES),
+            )
+        } else {
+            encode(&(stored, config.partitions), STATE_BYTES)
         }
     }
 

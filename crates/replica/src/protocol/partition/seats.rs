@@ -181,12 +181,11 @@ impl<P: Policy> Partition<P> {
             self.lifecycle.note_unsaved();
         }
         self.note_surroundings(placing);
-        let transition = match self.epoch() == epoch {
-            true => None,
-            false => {
-                self.cx.fences.lose_outcomes();
-                self.lifecycle.seal(&mut self.cx)
-            }
+        let transition = if self.epoch() == epoch {
+            None
+        } else {
+            self.cx.fences.lose_outcomes();
+            self.lifecycle.seal(&mut self.cx)
         };
         if self.cx.members.end_unlisted_seats() {
             self.apply_admission(Admission::ViewChanged);

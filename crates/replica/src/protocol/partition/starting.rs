@@ -108,9 +108,10 @@ impl<P: Policy> Partition<P> {
     /// Checks that `config` is valid and suits the policy.
     pub(crate) fn check_config(config: &Config) -> Result<(), ConfigError> {
         config.validate()?;
-        match config.clock == ClockKind::Caller && !P::BY_TIME {
-            true => Err(ConfigError::TimestampsDecideNothing),
-            false => Ok(()),
+        if config.clock == ClockKind::Caller && !P::BY_TIME {
+            Err(ConfigError::TimestampsDecideNothing)
+        } else {
+            Ok(())
         }
     }
 

@@ -98,9 +98,10 @@ impl<P: Simulated> Player<P> {
         if !proposal.dead.is_empty() {
             self.simulation.note_loss();
         }
-        let last_version = match proposal.plan.change().is_amendment() {
-            true => u32::MAX,
-            false => proposal.plan.layout().version(),
+        let last_version = if proposal.plan.change().is_amendment() {
+            u32::MAX
+        } else {
+            proposal.plan.layout().version()
         };
         let applied = Applied {
             proposal,
@@ -281,9 +282,10 @@ enum Loss {
 fn tolerated(quorums: Quorums, is_changing: bool) -> usize {
     let mut config = Config::new(NodeId(1), quorums.replication_factor);
     config.write_quorum = quorums.write;
-    let needed = match is_changing {
-        true => quorums.sealing().max(quorums.settling()),
-        false => config.sources_needed(),
+    let needed = if is_changing {
+        quorums.sealing().max(quorums.settling())
+    } else {
+        config.sources_needed()
     };
     (quorums.replication_factor as usize - needed).min(quorums.write as usize - 1)
 }

@@ -97,9 +97,10 @@ impl<P: Simulated> Player<P> {
     /// Ends all faults, lets the cluster settle and go on, and judges the run.
     pub(super) fn finish(&mut self, setting: &str) -> Report {
         self.end_faults();
-        let settle_ms = match self.finish_changes() {
-            true => self.schedule.settle_ms,
-            false => 0,
+        let settle_ms = if self.finish_changes() {
+            self.schedule.settle_ms
+        } else {
+            0
         };
         let (rounds, mut converged) = self.simulation.run_rounds(settle_ms);
         self.check_rolled_back();
@@ -121,9 +122,10 @@ impl<P: Simulated> Player<P> {
             keys.extend(self.filler_keys());
             found.extend(self.workload.check(&mut self.simulation, &keys));
             if self.schedule.is_free_of_faults() {
-                found.extend(match self.schedule.layouts {
-                    true => self.failures(),
-                    false => self.workload.failures(),
+                found.extend(if self.schedule.layouts {
+                    self.failures()
+                } else {
+                    self.workload.failures()
                 });
             }
         } else {

@@ -252,9 +252,10 @@ impl<P: Simulated> Simulation<P> {
             let owners = self.owners.get(&partition).map_or(&[][..], Vec::as_slice);
             let owners = machines.as_deref().unwrap_or(owners);
             let others = owners.len().saturating_sub(1);
-            let others = match self.config.checks_every_step {
-                true => others,
-                false => others.min(1),
+            let others = if self.config.checks_every_step {
+                others
+            } else {
+                others.min(1)
             };
             let after = owners.iter().position(|owner| *owner == id);
             let after = after.map_or(0, |at| at + 1);

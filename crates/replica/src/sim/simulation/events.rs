@@ -89,9 +89,10 @@ impl<P: Simulated> Simulation<P> {
             self.mints.note(node, &ready.outputs, self.now_ms);
         }
         self.note_layout(id, is_durable);
-        match self.config.checks_every_step {
-            true => self.check_step(id),
-            false => self.note_minted(id),
+        if self.config.checks_every_step {
+            self.check_step(id)
+        } else {
+            self.note_minted(id)
         }
         for output in ready.outputs {
             match output {

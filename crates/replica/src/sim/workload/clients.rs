@@ -279,9 +279,10 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
                 _ => Level::Quorum,
             },
         };
-        let key = match is_trial {
-            true => task.key,
-            false => self.rotate(task.key),
+        let key = if is_trial {
+            task.key
+        } else {
+            self.rotate(task.key)
         };
         let (mut held, unix_ms) = (simulation.held(&key), simulation.unix_ms());
         let rng = simulation.rng();

@@ -91,9 +91,10 @@ impl Model for ExpiringRegisters {
         }
         let amends = effect.deadline_ms.is_some() && effect.adds.is_empty();
         effect.clears = effect.found.is_none() && !amends;
-        match amends && is_atomic {
-            true => (Command::execute(key, write, Mode::Atomic), effect),
-            false => (write.into_command(key), effect),
+        if amends && is_atomic {
+            (Command::execute(key, write, Mode::Atomic), effect)
+        } else {
+            (write.into_command(key), effect)
         }
     }
 

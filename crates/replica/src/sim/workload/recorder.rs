@@ -148,8 +148,9 @@ impl Recorder<Lww> {
 /// Returns the call that records `task` in the history of a last-writer-wins store.
 pub(super) fn call_of(task: &Task) -> Call {
     let (value, version) = (task.value(), None);
-    match task.is_read() {
-        true => Call::Read { value, version },
-        false => Call::Write { value, version },
+    if task.is_read() {
+        Call::Read { value, version }
+    } else {
+        Call::Write { value, version }
     }
 }

@@ -365,14 +365,13 @@ impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
             if minted.len() == 1 {
                 continue;
             }
-            match self.may_be_forgotten(named, *name, last.at_ms, memory) {
-                true => {
-                    self.forgotten.push(*name);
-                    self.tally.forgotten += 1;
-                }
-                false => found.push(format!(
+            if self.may_be_forgotten(named, *name, last.at_ms, memory) {
+                self.forgotten.push(*name);
+                self.tally.forgotten += 1;
+            } else {
+                found.push(format!(
                     "write {name} was carried out more than once: {minted:?}"
-                )),
+                ))
             }
         }
         found

@@ -146,11 +146,14 @@ impl Workload<Lww> for Sessions {
                 };
             }
             // The reply to a retry has the write's dot, but the timestamp of the current value.
-            let amend = |told| match reply.is_named {
-                true => reply
-                    .timestamp
-                    .map(|timestamp| Version { timestamp, ..told }),
-                false => Some(told),
+            let amend = |told| {
+                if reply.is_named {
+                    reply
+                        .timestamp
+                        .map(|timestamp| Version { timestamp, ..told })
+                } else {
+                    Some(told)
+                }
             };
             self.recorder.note(&reply.kept, &reply.result, amend);
         }

@@ -83,9 +83,10 @@ impl Added {
                 let count = if counts { 1 } else { rng.random_range(1..=3) };
                 effect.adds = (*last + 1..=*last + count).collect();
                 *last += count;
-                Some(match counts {
-                    true => Change::Increment(*last),
-                    false => Change::Add(effect.adds.clone()),
+                Some(if counts {
+                    Change::Increment(*last)
+                } else {
+                    Change::Add(effect.adds.clone())
                 })
             }
             Operation::Delete if counts || rng.random_bool(0.15) => {
@@ -121,9 +122,10 @@ impl Model for LargeSets {
             return (Command::get(key), effect);
         };
         effect.is_blind = draw.rng.random_bool(0.6);
-        match effect.is_blind {
-            true => (Command::write(key, change), effect),
-            false => (Command::execute(key, change, Mode::AfterRead), effect),
+        if effect.is_blind {
+            (Command::write(key, change), effect)
+        } else {
+            (Command::execute(key, change, Mode::AfterRead), effect)
         }
     }
 
@@ -192,9 +194,10 @@ impl Model for ExpiringSets {
             steps.push(Step::Key(expire));
             effect.deadline_ms = Some(deadline_ms);
         }
-        let mode = match is_free && !effect.adds.is_empty() && draw.rng.random_bool(0.3) {
-            true => Mode::Blind,
-            false => Mode::AfterRead,
+        let mode = if is_free && !effect.adds.is_empty() && draw.rng.random_bool(0.3) {
+            Mode::Blind
+        } else {
+            Mode::AfterRead
         };
         effect.is_blind = mode == Mode::Blind;
         (

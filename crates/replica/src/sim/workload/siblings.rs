@@ -46,9 +46,10 @@ impl Siblings {
         let has_read = write.is_none() || !rng.random_bool(0.3);
         let context = self.contexts.get(&key).filter(|_| has_read).cloned();
         // The checker cannot judge a write without a context, which replaces all local values.
-        let context = match self.mixes {
-            true => Some(context.unwrap_or_default()),
-            false => context,
+        let context = if self.mixes {
+            Some(context.unwrap_or_default())
+        } else {
+            context
         };
         let floor = Floor {
             context: context.clone().filter(|_| self.mixes).unwrap_or_default(),

@@ -102,9 +102,10 @@ impl Model for Tables {
         let found = effect.found.insert(Found::default());
         for (batch, count) in pages.counts {
             assert!(count <= OWN_PREFIXES.len(), "pages repeat batch {batch}");
-            match count == OWN_PREFIXES.len() {
-                true => found.whole.insert(batch),
-                false => found.partial.insert(batch),
+            if count == OWN_PREFIXES.len() {
+                found.whole.insert(batch)
+            } else {
+                found.partial.insert(batch)
             };
         }
         None
@@ -123,9 +124,10 @@ impl Model for Tables {
     fn check_cell(cell: &CellOf<Self>) -> Result<(), String> {
         let counts = count_batches(cell.store.iter());
         let [first, last] = SHARED_KEYS.map(|key| cell.store.get(key.as_bytes()));
-        match first == last && counts.values().all(|count| *count == OWN_PREFIXES.len()) {
-            true => Ok(()),
-            false => Err(format!("a batch is torn: {counts:?}, {first:?}, {last:?}")),
+        if first == last && counts.values().all(|count| *count == OWN_PREFIXES.len()) {
+            Ok(())
+        } else {
+            Err(format!("a batch is torn: {counts:?}, {first:?}, {last:?}"))
         }
     }
 }

@@ -97,12 +97,13 @@ impl Workload<Lww> for Timestamped {
         if matches!(task.operation, Operation::Delete) {
             self.deletes.push((task.key.clone(), timestamp));
         }
-        let (command, written) = match task.is_read() {
-            true => (task.command(), None),
-            false => (
+        let (command, written) = if task.is_read() {
+            (task.command(), None)
+        } else {
+            (
                 task.command().at(timestamp),
                 Some((timestamp, task.value())),
-            ),
+            )
         };
         // Level `One` guarantees nothing, and a sloppy read may miss any write.
         let kept = match level {

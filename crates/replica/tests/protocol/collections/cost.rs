@@ -202,9 +202,10 @@ fn check<S: Clear>(batch: u32, change: Change<S>) {
 type Set = Probe<AddWinsSet<Item>>;
 
 fn change_set(set: &mut Edit<'_, Set>, n: u32, adds: bool) {
-    match adds {
-        true => inner(set).add(Item(n)),
-        false => inner(set).remove(&Item(n)),
+    if adds {
+        inner(set).add(Item(n))
+    } else {
+        inner(set).remove(&Item(n))
     }
 }
 
@@ -220,13 +221,16 @@ fn change_of_a_set_in_a_tuple_does_not_depend_on_its_size() {
 
 #[test]
 fn change_of_a_map_does_not_depend_on_its_size() {
-    check::<OrMap<Item, Probe<DotSet>>>(1, |map, n, adds| match adds {
-        true => map.update(Item(n), |dots| {
-            let (store, delta, events) = dots.parts();
-            let dot = events.mint();
-            (store.0, delta.0) = (DotSet::from_iter([dot]), DotSet::from_iter([dot]));
-        }),
-        false => map.remove(&Item(n)),
+    check::<OrMap<Item, Probe<DotSet>>>(1, |map, n, adds| {
+        if adds {
+            map.update(Item(n), |dots| {
+                let (store, delta, events) = dots.parts();
+                let dot = events.mint();
+                (store.0, delta.0) = (DotSet::from_iter([dot]), DotSet::from_iter([dot]));
+            })
+        } else {
+            map.remove(&Item(n))
+        }
     });
 }
 
@@ -242,9 +246,10 @@ fn batch_in_a_map_of_large_sets_does_not_depend_on_their_size() {
 fn change_of_a_field_map_does_not_depend_on_its_size() {
     check::<Probe<FieldMap>>(1, |map, n, adds| {
         let key = Bytes::copy_from_slice(&n.to_be_bytes());
-        match adds {
-            true => FieldMap::put(&mut inner(map), key, Bytes::new(), Timestamp(1)),
-            false => FieldMap::remove(&mut inner(map), &key),
+        if adds {
+            FieldMap::put(&mut inner(map), key, Bytes::new(), Timestamp(1))
+        } else {
+            FieldMap::remove(&mut inner(map), &key)
         };
     });
 }

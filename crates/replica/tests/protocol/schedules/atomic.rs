@@ -96,9 +96,10 @@ fn fence_outlives_a_restart_and_the_loss_of_a_disk() {
         let (_, _, [write, _]) = put_below_a_ballot(&mut bench, Level::Quorum);
         // C must learn of the upgrade from its disk or from its peers.
         bench.mode = Mode::BeforeUpgrade;
-        match loses_disk {
-            true => bench.lose_data(C),
-            false => bench.restart_with(C, bench.disk(C)),
+        if loses_disk {
+            bench.lose_data(C)
+        } else {
+            bench.restart_with(C, bench.disk(C))
         }
         for _ in 0..12 {
             bench.tick(C);
@@ -199,9 +200,10 @@ fn stalled_coordinator_is_preempted_only_after_its_reservation() {
         bench.run(|f| f.among(&[B, C]));
         finish(&mut bench);
         assert_eq!(bench.result(second).applied, is_preempted);
-        match is_preempted {
-            true => assert_eq!(bench.failure(first), &RequestError::Preempted),
-            false => assert!(bench.result(first).applied),
+        if is_preempted {
+            assert_eq!(bench.failure(first), &RequestError::Preempted)
+        } else {
+            assert!(bench.result(first).applied)
         }
     }
 }

@@ -349,9 +349,10 @@ fn a_store_of_another_place_is_refused_by_name() {
     let refused = |change: &dyn Fn(&mut Config), as_new: bool| {
         let mut config = own.clone();
         change(&mut config);
-        let start = match as_new {
-            true => Partition::<replica::Lww>::recover_with,
-            false => Partition::restore,
+        let start = if as_new {
+            Partition::<replica::Lww>::recover_with
+        } else {
+            Partition::restore
         };
         let started = start(config, &disk, 9, Now::default());
         started.map(|p| p.is_some()).map_err(|e| e.operation)

@@ -429,9 +429,10 @@ fn a_session_writes_above_what_it_has_read_through_a_lagging_owner() {
         bench.lose_all();
         let read = bench.get_at(B, K, Level::One);
         assert_eq!(bench.read(read), Some("read"));
-        let floor = match has_session {
-            true => bench.seen(read),
-            false => Floor::default(),
+        let floor = if has_session {
+            bench.seen(read)
+        } else {
+            Floor::default()
         };
         let write = Request::new(put(K, "written"), Level::One).after(floor);
         let write = bench.ask(A, write);
@@ -461,9 +462,10 @@ fn a_session_replaces_the_sibling_it_has_read_through_a_lagging_owner() {
         bench.ask(B, Request::new(sibling("read"), Level::One));
         bench.lose_all();
         let read = bench.get_at(B, K, Level::One);
-        let floor = match has_session {
-            true => bench.seen(read),
-            false => Floor::default(),
+        let floor = if has_session {
+            bench.seen(read)
+        } else {
+            Floor::default()
         };
         let write = Request::new(sibling("written"), Level::One).after(floor);
         let write = bench.ask(A, write);

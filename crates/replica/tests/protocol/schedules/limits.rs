@@ -146,12 +146,11 @@ fn the_linearizable_level_needs_both_quorums_to_meet() {
         let quorum = bench.put_at(A, K, "v", Level::Quorum);
         bench.run(|_| true);
         assert!(bench.is_written(quorum), "W = {w}, R = {r}");
-        match is_offered {
-            true => assert!(bench.is_written(linearizable), "W = {w}, R = {r}"),
-            false => {
-                let error = RequestError::LevelNotOffered { k, w, r };
-                assert_eq!(bench.failure(linearizable), &error);
-            }
+        if is_offered {
+            assert!(bench.is_written(linearizable), "W = {w}, R = {r}")
+        } else {
+            let error = RequestError::LevelNotOffered { k, w, r };
+            assert_eq!(bench.failure(linearizable), &error);
         }
     }
 }

@@ -316,12 +316,11 @@ fn beside_a_write_without_a_name(plain_comes_first: bool) -> (Bench, u64, u64) {
         plain
     };
     let named = Request::new(put(K, "named"), Level::Quorum).named(ONE);
-    let (unnamed, named) = match plain_comes_first {
-        true => (plain(&mut bench), bench.ask(A, named)),
-        false => {
-            let named = bench.ask(A, named);
-            (plain(&mut bench), named)
-        }
+    let (unnamed, named) = if plain_comes_first {
+        (plain(&mut bench), bench.ask(A, named))
+    } else {
+        let named = bench.ask(A, named);
+        (plain(&mut bench), named)
     };
     bench.run(|f| f.among(&[A, B]) && f.kind().starts_with("read"));
     bench.run(|f| f.among(&[A, C]) && !f.kind().starts_with("read"));

@@ -102,17 +102,20 @@ fn run(seed: u64, nodes: u32, clock: ClockKind, seen: &mut Seen) {
         match random.random_range(0..100) {
             0..15 => {
                 let key = Bytes::from_static(KEYS[random.random_range(0..KEYS.len())].as_bytes());
-                let command = match random.random_bool(0.6) {
-                    true => Command::delete(key),
-                    false => Command::put(key, Bytes::from_static(b"v")),
+                let command = if random.random_bool(0.6) {
+                    Command::delete(key)
+                } else {
+                    Command::put(key, Bytes::from_static(b"v"))
                 };
-                let command = match by_caller {
-                    true => command.at(Timestamp(random.random_range(0..2 * STEPS as u64))),
-                    false => command,
+                let command = if by_caller {
+                    command.at(Timestamp(random.random_range(0..2 * STEPS as u64)))
+                } else {
+                    command
                 };
-                let level = match random.random_bool(0.5) {
-                    true => Level::One,
-                    false => Level::Quorum,
+                let level = if random.random_bool(0.5) {
+                    Level::One
+                } else {
+                    Level::Quorum
                 };
                 bench.ask(node, Request::new(command, level));
             }

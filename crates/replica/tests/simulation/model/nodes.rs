@@ -446,9 +446,10 @@ impl Nodes {
                 let _acknowledgement = self.feed(&mut live[to], Input::Arrives(*parcel));
             }
             let after = self.agree(&mut live)?;
-            match value == after {
-                true => Ok(value),
-                false => Err(format!("{value:?} became {after:?} by a late write")),
+            if value == after {
+                Ok(value)
+            } else {
+                Err(format!("{value:?} became {after:?} by a late write"))
             }
         });
         self.settled.insert(asked, settled.clone());

@@ -250,9 +250,10 @@ impl<W: Write> RowWriter<W> {
 
     /// Writes the last piece of a collection.
     pub(super) fn close(&mut self, mut collection: Collection<'_>) -> io::Result<()> {
-        match collection.piece.is_empty() {
-            true => Ok(()),
-            false => self.piece(&mut collection),
+        if collection.piece.is_empty() {
+            Ok(())
+        } else {
+            self.piece(&mut collection)
         }
     }
 

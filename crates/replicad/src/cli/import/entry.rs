@@ -260,12 +260,13 @@ impl Reader {
         keys: &[Bytes],
         found: &mut [Found],
     ) -> Result<(), ServerError> {
-        let (command, origin): (&[u8], _) = match self.has_deadlines {
-            true => (b"PEXPIRETIME", 0),
-            false => (
+        let (command, origin): (&[u8], _) = if self.has_deadlines {
+            (b"PEXPIRETIME", 0)
+        } else {
+            (
                 b"PTTL",
                 UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
-            ),
+            )
         };
         self.step(
             keys,

@@ -55,9 +55,10 @@ impl SourceOptions {
         };
         let cause = "it is a replica whose link to its primary is down, so its data may be stale or \
                      incomplete; import from the primary, or pass --allow-stale";
-        match is_down && !self.allow_stale {
-            true => Err(source.error(cause.into())),
-            false => Ok(()),
+        if is_down && !self.allow_stale {
+            Err(source.error(cause.into()))
+        } else {
+            Ok(())
         }
     }
 }

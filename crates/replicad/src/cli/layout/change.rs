@@ -98,9 +98,10 @@ impl ChangeArgs {
         if let Some(rate) = self.copy_rate {
             change = change.copy_bytes_per_second(rate);
         }
-        match self.accept_loss {
-            true => change.accept_loss(),
-            false => change,
+        if self.accept_loss {
+            change.accept_loss()
+        } else {
+            change
         }
     }
 }
@@ -126,16 +127,18 @@ fn node_and_address(text: &str) -> Result<(NodeId, String), String> {
 }
 
 fn new_node(text: &str) -> Result<(NodeId, Option<String>), String> {
-    match text.contains('=') {
-        true => node_and_address(text).map(|(node, address)| (node, Some(address))),
-        false => Ok((node_id(text)?, None)),
+    if text.contains('=') {
+        node_and_address(text).map(|(node, address)| (node, Some(address)))
+    } else {
+        Ok((node_id(text)?, None))
     }
 }
 
 fn address(text: &str) -> Result<(Option<NodeId>, String), String> {
-    match text.contains('=') {
-        true => node_and_address(text).map(|(node, address)| (Some(node), address)),
-        false => Ok((None, text.to_owned())),
+    if text.contains('=') {
+        node_and_address(text).map(|(node, address)| (Some(node), address))
+    } else {
+        Ok((None, text.to_owned()))
     }
 }
 

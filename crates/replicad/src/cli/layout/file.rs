@@ -34,13 +34,14 @@ struct Header {
 impl PlanFile {
     /// Returns the plan, if it was made for the cluster with this ID.
     pub(super) fn plan_for(self, cluster: &str) -> Result<Plan, CliError> {
-        match self.cluster == cluster {
-            true => Ok(self.plan),
-            false => Err(CliError::Other(format!(
+        if self.cluster == cluster {
+            Ok(self.plan)
+        } else {
+            Err(CliError::Other(format!(
                 "the plan was made for cluster {}, but the node belongs to cluster {cluster}; \
                  nothing was changed",
                 self.cluster
-            ))),
+            )))
         }
     }
 }
@@ -68,9 +69,12 @@ pub(super) fn read(path: &Path) -> Result<PlanFile, CliError> {
 
 /// Returns the contents of a plan file, or the predicate of a sentence about the file.
 fn parse(text: &str) -> Result<PlanFile, String> {
-    let header: Header = serde_json::from_str(text).map_err(|error| match error.is_eof() {
-        true => "is empty or truncated".to_owned(),
-        false => format!("is not a plan file ({error})"),
+    let header: Header = serde_json::from_str(text).map_err(|error| {
+        if error.is_eof() {
+            "is empty or truncated".to_owned()
+        } else {
+            format!("is not a plan file ({error})")
+        }
     })?;
     if header.replicad_plan != FORMAT {
         let format = header.replicad_plan;
@@ -80,9 +84,10 @@ fn parse(text: &str) -> Result<PlanFile, String> {
     }
     let file: PlanFile =
         serde_json::from_str(text).map_err(|error| format!("was edited or damaged ({error})"))?;
-    match checksum(&file.cluster, &file.plan).is_ok_and(|sum| sum == file.checksum) {
-        true => Ok(file),
-        false => Err("was edited or damaged (its checksum does not match)".into()),
+    if checksum(&file.cluster, &file.plan).is_ok_and(|sum| sum == file.checksum) {
+        Ok(file)
+    } else {
+        Err("was edited or damaged (its checksum does not match)".into())
     }
 }
 

@@ -118,9 +118,10 @@ async fn poll(
         None => target.connect().await?,
     };
     let status = status(&mut client).await?;
-    let layout = match status.is_changing {
-        true => None,
-        false => Some(current(&mut client).await?),
+    let layout = if status.is_changing {
+        None
+    } else {
+        Some(current(&mut client).await?)
     };
     *kept = Some(client);
     Ok((status, layout))
@@ -164,9 +165,10 @@ struct Report {
 
 impl Report {
     fn new() -> Self {
-        let bar = match io::stderr().is_terminal() {
-            true => ProgressBar::new(100),
-            false => ProgressBar::hidden(),
+        let bar = if io::stderr().is_terminal() {
+            ProgressBar::new(100)
+        } else {
+            ProgressBar::hidden()
         };
         if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos:>3} % {elapsed}, {msg}") {
             bar.set_style(style);

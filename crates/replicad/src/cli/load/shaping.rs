@@ -57,9 +57,10 @@ impl HeldDeadlines {
             return vec![(line, words)];
         }
         self.0.push((line, words));
-        match may_wait && self.0.len() < HELD_DEADLINES {
-            true => Vec::new(),
-            false => self.release(),
+        if may_wait && self.0.len() < HELD_DEADLINES {
+            Vec::new()
+        } else {
+            self.release()
         }
     }
 

@@ -249,9 +249,10 @@ impl<'a> Script<'a> {
     fn write(&mut self, number: u64, words: Words, is_counter: bool) -> io::Result<()> {
         let bytes: usize = words.iter().map(|word| word.len().max(1)).sum();
         let count = words.len();
-        let content = match is_counter {
-            true => Content::Counter(words),
-            false => Content::Command(words),
+        let content = if is_counter {
+            Content::Counter(words)
+        } else {
+            Content::Command(words)
         };
         let Some(transaction) = &mut self.transaction else {
             return (self.sink)(number, content);

@@ -65,9 +65,10 @@ pub(super) fn read_document(
 }
 
 fn document_error(error: serde_json::Error) -> io::Error {
-    match error.is_io() {
-        true => error.into(),
-        false => invalid(format!("invalid JSON: {error}")),
+    if error.is_io() {
+        error.into()
+    } else {
+        invalid(format!("invalid JSON: {error}"))
     }
 }
 

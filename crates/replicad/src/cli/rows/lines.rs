@@ -88,9 +88,10 @@ impl<R: BufRead> Lines<R> {
         self.count += 1;
         Ok(Some(Line {
             number: self.count,
-            text: match length <= self.max_bytes {
-                true => Ok(text),
-                false => Err(too_large("line", self.max_bytes)),
+            text: if length <= self.max_bytes {
+                Ok(text)
+            } else {
+                Err(too_large("line", self.max_bytes))
             },
             end,
         }))

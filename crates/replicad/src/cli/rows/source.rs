@@ -248,12 +248,11 @@ impl Decoding {
 
     fn malformed(&self) -> io::Error {
         let (line, encoding) = (self.line, self.decoder.encoding());
-        let advice = match encoding == UTF_8 {
-            true => {
-                "name the encoding, as in --encoding windows-1252, or pass --encoding binary to \
+        let advice = if encoding == UTF_8 {
+            "name the encoding, as in --encoding windows-1252, or pass --encoding binary to \
                  store the bytes unchanged"
-            }
-            false => "the input is truncated, corrupt or in another encoding (--encoding)",
+        } else {
+            "the input is truncated, corrupt or in another encoding (--encoding)"
         };
         invalid(format!(
             "line {line} is not valid {}; {advice}",

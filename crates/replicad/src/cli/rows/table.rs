@@ -97,13 +97,14 @@ fn find_header(
         && let Some(record) = next()?
     {
         if is_header(&record) {
-            return match is_promised || top.iter().all(is_title) {
-                true => Ok((Some(record), Vec::new())),
-                false => Err(invalid(format!(
+            return if is_promised || top.iter().all(is_title) {
+                Ok((Some(record), Vec::new()))
+            } else {
+                Err(invalid(format!(
                     "line {} looks like a header, but the rows above it look like data; pass \
                      --header to skip them, or --no-header to load every row",
                     record.line
-                ))),
+                )))
             };
         }
         // TSV may be a dump, in which a later row is data whatever it holds.

@@ -141,9 +141,10 @@ impl Configured {
             uses_tls,
             // A node's certificate is also valid as a client certificate.
             own: clients.ca.as_ref().and(clients.cert.zip(clients.key)),
-            authority: match has_one_certificate {
-                true => peers.ca,
-                false => clients.ca.or(peers.ca).filter(|_| uses_tls),
+            authority: if has_one_certificate {
+                peers.ca
+            } else {
+                clients.ca.or(peers.ca).filter(|_| uses_tls)
             },
             revoked: peers.revoked.filter(|_| has_one_certificate),
             name: has_one_certificate.then_some(name),

@@ -57,9 +57,10 @@ impl RecordRead {
 
     /// Starts a read that observes `floor`.
     pub(in crate::commands) fn after(asker: &Asker, key: &Bytes, floor: Floor) -> Self {
-        match asker.is_upgraded {
-            true => Self::Summary(asker.record_steps(key, vec![RecordStep::Describe], floor)),
-            false => Self::Whole(asker.ask_beside(key, Operation::Look, floor)),
+        if asker.is_upgraded {
+            Self::Summary(asker.record_steps(key, vec![RecordStep::Describe], floor))
+        } else {
+            Self::Whole(asker.ask_beside(key, Operation::Look, floor))
         }
     }
 
@@ -72,12 +73,11 @@ impl RecordRead {
         key: &Bytes,
         ask_string: impl FnOnce(Option<RecordProbe>) -> T,
     ) -> (T, Self) {
-        match asker.is_upgraded && !asker.shared.backend.peek(Space::Types, key) {
-            true => {
-                let probe = asker.probe(key);
-                (ask_string(Some(probe.clone())), Self::Probed(probe))
-            }
-            false => (ask_string(None), Self::start(asker, key)),
+        if asker.is_upgraded && !asker.shared.backend.peek(Space::Types, key) {
+            let probe = asker.probe(key);
+            (ask_string(Some(probe.clone())), Self::Probed(probe))
+        } else {
+            (ask_string(None), Self::start(asker, key))
         }
     }
 

@@ -93,9 +93,12 @@ impl Ticket {
             writes.is_closed && writes.waiting.contains_key(&self.number)
         };
         let mut future = pin!(future);
-        poll_fn(|context| match is_cancelled() {
-            true => Poll::Ready(Err(Reply::error("the connection has ended"))),
-            false => future.as_mut().poll(context).map(Ok),
+        poll_fn(|context| {
+            if is_cancelled() {
+                Poll::Ready(Err(Reply::error("the connection has ended")))
+            } else {
+                future.as_mut().poll(context).map(Ok)
+            }
         })
         .await
     }
@@ -120,9 +123,10 @@ impl Ticket {
     fn leave(&self, is_reading: bool) {
         let mut writes = self.queue.lock();
         writes.waiting.remove(&self.number);
-        match is_reading {
-            true => writes.reading.insert(self.number, Arc::clone(&self.woken)),
-            false => writes.reading.remove(&self.number),
+        if is_reading {
+            writes.reading.insert(self.number, Arc::clone(&self.woken))
+        } else {
+            writes.reading.remove(&self.number)
         };
         for next in writes
             .waiting

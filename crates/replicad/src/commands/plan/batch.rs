@@ -205,9 +205,10 @@ impl Budget {
             return Ok(outcome);
         }
         let error = reply_too_large(self.limit);
-        Err(match is_write {
-            true => although(error, "the writes to the key were executed"),
-            false => error,
+        Err(if is_write {
+            although(error, "the writes to the key were executed")
+        } else {
+            error
         })
     }
 }

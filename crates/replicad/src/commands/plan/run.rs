@@ -101,9 +101,10 @@ impl KeyRun {
         if overwrites && self.rules.has_string_steps() && ops.iter().all(|op| op.step().is_some()) {
             return Path::Overwrite;
         }
-        match self.is_write() {
-            true => Path::Survey,
-            false => Path::Read,
+        if self.is_write() {
+            Path::Survey
+        } else {
+            Path::Read
         }
     }
 
@@ -269,15 +270,14 @@ impl KeyRun {
     fn survey(&self) -> Survey {
         let exists = |probe| self.ask_strings(vec![Step::Exists], probe);
         // A probe knows nothing of the writes of earlier rounds.
-        let (string, record) = match self.rules.has_string_steps() && !self.has_changed {
-            true => RecordRead::beside(&self.asker, &self.key, exists),
-            false => {
-                let floor = self.seen_records.clone();
-                (
-                    exists(None),
-                    RecordRead::after(&self.asker, &self.key, floor),
-                )
-            }
+        let (string, record) = if self.rules.has_string_steps() && !self.has_changed {
+            RecordRead::beside(&self.asker, &self.key, exists)
+        } else {
+            let floor = self.seen_records.clone();
+            (
+                exists(None),
+                RecordRead::after(&self.asker, &self.key, floor),
+            )
         };
         Survey { string, record }
     }
@@ -417,9 +417,10 @@ impl KeyRun {
 
     fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {
         let floor = self.seen_strings.clone();
-        match self.rules.has_string_steps() || steps.is_empty() {
-            true => self.asker.string_steps(&self.key, steps, floor, probe),
-            false => plain::string_steps(&self.asker, &self.key, steps),
+        if self.rules.has_string_steps() || steps.is_empty() {
+            self.asker.string_steps(&self.key, steps, floor, probe)
+        } else {
+            plain::string_steps(&self.asker, &self.key, steps)
         }
     }
 

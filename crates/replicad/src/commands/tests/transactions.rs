@@ -268,9 +268,10 @@ proptest! {
             for line in &before {
                 c.run(line);
             }
-            let mut replies = vec![match is_transaction {
-                true => c.transaction(&lines),
-                false => Reply::Array(lines.iter().map(|line| c.run(line)).collect()),
+            let mut replies = vec![if is_transaction {
+                c.transaction(&lines)
+            } else {
+                Reply::Array(lines.iter().map(|line| c.run(line)).collect())
             }];
             replies.extend(["GET k", "PTTL k", "SMEMBERS k", "HGETALL k"].map(|it| c.run(it)));
             // A hidden record would count as a second key. R.GET and R.DEL see only the string.

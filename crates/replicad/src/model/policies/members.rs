@@ -88,9 +88,10 @@ impl Members {
             return;
         };
         for member in touched() {
-            match set.contains(member) {
-                true => sorted.insert(member.clone()),
-                false => sorted.remove(member),
+            if set.contains(member) {
+                sorted.insert(member.clone())
+            } else {
+                sorted.remove(member)
             };
         }
         if sorted.len() > 2 * set.len() {
@@ -153,12 +154,13 @@ impl DotStore for Members {
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
         let set = self.0.set.unknown_to(known);
-        match set.is_empty() {
-            true => Self::default(),
-            false => Self(Arc::new(Held {
+        if set.is_empty() {
+            Self::default()
+        } else {
+            Self(Arc::new(Held {
                 set,
                 ..Held::default()
-            })),
+            }))
         }
     }
 

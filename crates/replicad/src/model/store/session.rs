@@ -112,9 +112,10 @@ impl StoreSession {
 
     /// Returns the writes that the session's next read or write of `key` must observe.
     pub fn floor(&self, space: Space, key: &[u8], is_write: bool) -> Floor {
-        match is_write {
-            true => self.of(space).floor_of_writes(key),
-            false => self.of(space).floor_of_reads(key),
+        if is_write {
+            self.of(space).floor_of_writes(key)
+        } else {
+            self.of(space).floor_of_reads(key)
         }
     }
 

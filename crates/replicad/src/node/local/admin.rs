@@ -124,12 +124,13 @@ impl Shared {
     }
 
     fn check_known(&self, node: NodeId) -> Result<(), AdminError> {
-        match (1..=self.nodes).contains(&node.0) {
-            true => Ok(()),
-            false => Err(AdminError::UnknownNode {
+        if (1..=self.nodes).contains(&node.0) {
+            Ok(())
+        } else {
+            Err(AdminError::UnknownNode {
                 node,
                 nodes: self.nodes as usize,
-            }),
+            })
         }
     }
 

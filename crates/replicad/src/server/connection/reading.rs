@@ -153,9 +153,10 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         if self.session.is_stranger() {
             return self.introduction;
         }
-        let patience = match self.admitter.is_partial(buffer) {
-            true => Some(self.stall_timeout),
-            false => self.idle_timeout,
+        let patience = if self.admitter.is_partial(buffer) {
+            Some(self.stall_timeout)
+        } else {
+            self.idle_timeout
         };
         Instant::now().checked_add(patience?)
     }
@@ -390,9 +391,10 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 drop(permit);
                 let bytes = reply.bytes();
                 // All the room is there when it is its turn.
-                let share = match self.unread.is_in_the_way() {
-                    true => usize::MAX,
-                    false => bytes,
+                let share = if self.unread.is_in_the_way() {
+                    usize::MAX
+                } else {
+                    bytes
                 };
                 let Some(held) = self.permit(share).await else {
                     return false;

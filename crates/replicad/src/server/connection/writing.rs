@@ -118,9 +118,10 @@ impl<W: AsyncWrite + Unpin> Output<W> {
     }
 
     fn append(&mut self, encoded: BytesMut) {
-        match self.buffer.is_empty() {
-            true => self.buffer = encoded,
-            false => self.buffer.extend_from_slice(&encoded),
+        if self.buffer.is_empty() {
+            self.buffer = encoded;
+        } else {
+            self.buffer.extend_from_slice(&encoded)
         }
     }
 
@@ -182,9 +183,10 @@ async fn in_time<T>(
         if let Ok(taken) = time::timeout(left.min(CROWDED_PATIENCE), &mut taken).await {
             return taken;
         }
-        let patience = match unread.is_in_the_way() {
-            true => CROWDED_PATIENCE.min(stall_timeout),
-            false => stall_timeout,
+        let patience = if unread.is_in_the_way() {
+            CROWDED_PATIENCE.min(stall_timeout)
+        } else {
+            stall_timeout
         };
         if since.elapsed() >= patience {
             return Err(not_read());

@@ -173,9 +173,10 @@ fn code(error: &str) -> String {
     let code = error.split(' ').next().unwrap_or_default();
     let is_code = (1..=MAX_CODE_BYTES).contains(&code.len())
         && code.bytes().all(|byte| byte.is_ascii_uppercase());
-    match is_code {
-        true => code.to_ascii_lowercase(),
-        false => "err".to_owned(),
+    if is_code {
+        code.to_ascii_lowercase()
+    } else {
+        "err".to_owned()
     }
 }
 

@@ -224,9 +224,10 @@ impl Cluster {
 
     /// Sets whether a node offers only the wire versions of 0.1.0 from its next start on.
     pub(crate) fn set_old(&mut self, node: u32, is_old: bool) {
-        match is_old {
-            true => self.old.insert(node),
-            false => self.old.remove(&node),
+        if is_old {
+            self.old.insert(node)
+        } else {
+            self.old.remove(&node)
         };
     }
 

@@ -139,9 +139,10 @@ async fn of_a_damaged_store_only_the_partition_that_is_damaged_is_fetched_anew()
     cluster.until_equal().await;
     for (n, name) in names.iter().enumerate() {
         let read = cluster.ask_at(3, name, Operation::Get, Level::One).await;
-        let expected = match [damaged, sound].contains(&name) {
-            true => "newer".to_owned(),
-            false => value(name),
+        let expected = if [damaged, sound].contains(&name) {
+            "newer".to_owned()
+        } else {
+            value(name)
         };
         assert_eq!(values(read.expect("it is there")), [Bytes::from(expected)]);
         let look = cluster.ask_at(3, name, Operation::Look, Level::One).await;

@@ -47,9 +47,10 @@ impl Cluster {
             })
             .collect();
         // Unoptimised nodes on a busy machine need longer than the default.
-        let timeouts = match more.contains("[timeouts]") {
-            true => "",
-            false => "[timeouts]\nrequest_ms = 6000\n",
+        let timeouts = if more.contains("[timeouts]") {
+            ""
+        } else {
+            "[timeouts]\nrequest_ms = 6000\n"
         };
         for i in 0..count {
             let text = format!(
@@ -465,9 +466,10 @@ fn increments_and_members_through_three_processes_are_all_there() {
 }
 
 fn remove(path: &Path) {
-    let removed = match path.is_dir() {
-        true => std::fs::remove_dir_all(path),
-        false => std::fs::remove_file(path),
+    let removed = if path.is_dir() {
+        std::fs::remove_dir_all(path)
+    } else {
+        std::fs::remove_file(path)
     };
     removed.expect("it was there");
 }

@@ -214,9 +214,10 @@ async fn read_in_a_session(shared: &Shared, mut anybody: Anybody) {
         let (own, of_all) = (format!("own{key}"), format!("k{key}"));
         let number = round.to_string();
         let writes = round % 2 == 0;
-        let command = match writes {
-            true => words(&["R.PUT", &own, &number, "LEVEL", "QUORUM"]),
-            false => words(&["MGET", &own, &of_all]),
+        let command = if writes {
+            words(&["R.PUT", &own, &number, "LEVEL", "QUORUM"])
+        } else {
+            words(&["MGET", &own, &of_all])
         };
         let token = words(&["R.SESSION", "TOKEN"]);
         let replies = match anybody.ask(&[command, token]).await {

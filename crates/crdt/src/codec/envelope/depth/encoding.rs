@@ -29,9 +29,10 @@ macro_rules! containers {
         type $open = Limited<'a, S::$open>;
 
         fn $method(self, $($argument: $type),*) -> Result<Self::$open, S::Error> {
-            let depth = match $counts {
-                true => self.depth.deeper(S::Error::custom)?,
-                false => self.depth,
+            let depth = if $counts {
+                self.depth.deeper(S::Error::custom)?
+            } else {
+                self.depth
             };
             Ok(depth.wrap(self.inner.$method($($argument),*)?))
         }
@@ -116,9 +117,10 @@ macro_rules! contents {
             $($(fn skip_field(&mut self, $key: Name) -> Result<(), S::Error> {
                 self.depth.limit.has_skipped.set(true);
                 let mark = ciborium::tag::Required::<(), { tree::SKIPPED }>(());
-                match self.depth.limit.is_for_tree {
-                    true => self.inner.serialize_field($key, &mark),
-                    false => Ok(()),
+                if self.depth.limit.is_for_tree {
+                    self.inner.serialize_field($key, &mark)
+                } else {
+                    Ok(())
                 }
             })?)+
 

@@ -283,9 +283,10 @@ impl Reader<'_> {
             let entry = &mut self.entries[block][index];
             let (block, offset, len) = (entry.node.block(), entry.node.offset, entry.len);
             let [visible, chained] = &nodes[block];
-            let fits = match entry.kind.has_text() {
-                true => len <= MAX_REPEATED_CHARS && visible.contains(offset, len),
-                false => self.declared[block].contains(offset, len),
+            let fits = if entry.kind.has_text() {
+                len <= MAX_REPEATED_CHARS && visible.contains(offset, len)
+            } else {
+                self.declared[block].contains(offset, len)
             };
             let error =
                 InvalidBytes::Sequence("a run does not match the positions that it repeats");
@@ -337,13 +338,15 @@ impl Reader<'_> {
     fn start(&mut self, is_near: bool, len: u16) -> Result<u64> {
         let code = number(&mut self.columns[if is_near { NEAR } else { ADJACENT }])?;
         require(is_near || code >> 1 < WINDOW as u64, UNLISTED)?;
-        let ((start, end), is_before, gap) = match is_near {
-            true => (self.recent.near(code & 3), code & 4 != 0, code >> 3),
-            false => (self.recent.adjacent(code >> 1), code & 1 != 0, 0),
+        let ((start, end), is_before, gap) = if is_near {
+            (self.recent.near(code & 3), code & 4 != 0, code >> 3)
+        } else {
+            (self.recent.adjacent(code >> 1), code & 1 != 0, 0)
         };
-        Ok(match is_before {
-            true => start.wrapping_sub(gap + u64::from(len)),
-            false => end + gap,
+        Ok(if is_before {
+            start.wrapping_sub(gap + u64::from(len))
+        } else {
+            end + gap
         })
     }
 

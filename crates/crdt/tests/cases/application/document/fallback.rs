@@ -48,9 +48,12 @@ fn two_compact_handles_end_in_the_compact_protocol_after_any_history() {
                 _ => drop(deliver(doc, &sent[1 - at][count - 1])),
             }
             if step % 10 == 0 {
-                docs = docs.map(|doc| match step < 50 && random.below(2) == 0 {
-                    true => doc.with_format(Format::Compatible),
-                    false => doc.with_format(Format::Compact),
+                docs = docs.map(|doc| {
+                    if step < 50 && random.below(2) == 0 {
+                        doc.with_format(Format::Compatible)
+                    } else {
+                        doc.with_format(Format::Compact)
+                    }
                 });
             }
         }

@@ -35,9 +35,10 @@ fn lost_acknowledgement_is_repeated() {
     let (mut a, mut b) = pair();
     add(&mut a, "next", "x");
     deliver(&mut b, &message(&mut a));
-    match IS_COMPACT {
-        true => (a, b) = (b, a),
-        false => drop(deliver(&mut a, &message(&mut b))),
+    if IS_COMPACT {
+        (a, b) = (b, a)
+    } else {
+        deliver(&mut a, &message(&mut b));
     }
     let _lost = message(&mut a);
     assert_eq!(poll(&mut a, "peer"), None);

@@ -101,9 +101,12 @@ fn reordered_and_forged_deltas_give_the_defined_order_and_canonical_files() {
         let mut inboxes = [const { Vec::new() }; 3];
         for step in 0..144 {
             let i = choices.pick(3);
-            let delta = texts[i].change(|text| match seed % 4 == 3 && step == 100 {
-                true => crdt::causal::remove_observed(text, &CausalContext::default()),
-                false => (0..=choices.pick(2)).for_each(|_| edit(text, &mut choices)),
+            let delta = texts[i].change(|text| {
+                if seed % 4 == 3 && step == 100 {
+                    crdt::causal::remove_observed(text, &CausalContext::default())
+                } else {
+                    (0..=choices.pick(2)).for_each(|_| edit(text, &mut choices))
+                }
             });
             plain[i].join(&delta);
             let is_forged = seed % 3 == 2 && step % 10 == 0 && step >= 60;

@@ -60,9 +60,10 @@ async fn node_reconnects_to_the_last_good_address_while_dns_fails() {
     let fails = Arc::new(AtomicBool::new(false));
     let is_failing = Arc::clone(&fails);
     let [one, two] = pair_by_name(LIMIT, move |address| {
-        Box::pin(std::future::ready(match is_failing.load(Relaxed) {
-            true => Err(io::Error::other("no name server")),
-            false => Ok(vec![address]),
+        Box::pin(std::future::ready(if is_failing.load(Relaxed) {
+            Err(io::Error::other("no name server"))
+        } else {
+            Ok(vec![address])
         }))
     })
     .await;

@@ -88,9 +88,10 @@ impl Audits {
         cx.counters.audits_failed += 1;
         let reported = self.reported_for(&cx.members, digest);
         let agreeing = reported.filter(|(_, sum)| *sum == checksum).count();
-        match 2 * agreeing > cx.config.replication_factor as usize {
-            true => Err(Corrupt),
-            false => Ok(()),
+        if 2 * agreeing > cx.config.replication_factor as usize {
+            Err(Corrupt)
+        } else {
+            Ok(())
         }
     }
 

@@ -221,9 +221,10 @@ impl<P: Policy> Jobs<P> {
         let Some(queue) = self.get_mut(key) else {
             return;
         };
-        let limit_ms = match queue.refusals <= FEW_REFUSALS {
-            true => cx.config.resend_ms,
-            false => cx.config.request_timeout_ms / PATIENCE_DIVISOR,
+        let limit_ms = if queue.refusals <= FEW_REFUSALS {
+            cx.config.resend_ms
+        } else {
+            cx.config.request_timeout_ms / PATIENCE_DIVISOR
         };
         let factor = 2_u64.saturating_pow(queue.refusals);
         let longest_ms = (cx.response_time.average_ms() + 2).saturating_mul(factor);

@@ -45,9 +45,10 @@ impl<P: Policy> Jobs<P> {
         let above = in_round().map(|job| job.floor.time).max();
         let timeout_ms = deadline_ms.map(|ms| ms.saturating_sub(cx.now.elapsed_ms));
         let (request, floor, met) = (first.request, first.floor.clone(), first.met);
-        let ballot = match first.is_atomic {
-            true => Some(self.open_ballot(cx, key, above.unwrap_or_default())?),
-            false => None,
+        let ballot = if first.is_atomic {
+            Some(self.open_ballot(cx, key, above.unwrap_or_default())?)
+        } else {
+            None
         };
         if let Some(queue) = self.get_mut(key) {
             let results = VecDeque::new();
@@ -65,9 +66,10 @@ impl<P: Policy> Jobs<P> {
     pub(super) fn fail_round(&mut self, cx: &mut Context<P>, key: &Bytes, error: &RequestError) {
         let mut kept = 0;
         for _ in 0..self.round(key).map_or(0, |round| round.size) {
-            match self.job(key, kept).is_some_and(Job::is_plain_read) {
-                true => kept += 1,
-                false => self.fail(cx, key, kept, error.clone()),
+            if self.job(key, kept).is_some_and(Job::is_plain_read) {
+                kept += 1;
+            } else {
+                self.fail(cx, key, kept, error.clone())
             }
         }
         self.end_round(cx, key);
@@ -131,9 +133,10 @@ impl<P: Policy> Jobs<P> {
             return;
         };
         let has_changed = result.as_ref().is_some_and(Executed::took_effect);
-        let error = match has_changed || job.first_reply.is_some() {
-            true => error.of_a_write_made_before(),
-            false => error,
+        let error = if has_changed || job.first_reply.is_some() {
+            error.of_a_write_made_before()
+        } else {
+            error
         };
         cx.reply(job.request, Err(error));
     }
@@ -185,12 +188,11 @@ pub(super) fn next_step<P: Policy>(
 fn round_size<P: Policy>(cx: &Context<P>, key: &Bytes, jobs: &VecDeque<Job<P::Write>>) -> usize {
     let first = &jobs[0];
     let joins = |job: &&Job<P::Write>| {
-        let is_alike = match first.is_atomic {
-            true => {
-                (job.is_atomic || job.is_plain_read())
-                    && (job.met.level == Level::All) == (first.met.level == Level::All)
-            }
-            false => !job.is_atomic && job.mode == first.mode && job.met.level == first.met.level,
+        let is_alike = if first.is_atomic {
+            (job.is_atomic || job.is_plain_read())
+                && (job.met.level == Level::All) == (first.met.level == Level::All)
+        } else {
+            !job.is_atomic && job.mode == first.mode && job.met.level == first.met.level
         };
         // A session's dependencies may never arrive, so no other request waits for them.
         is_alike && (job.floor.context.is_empty() || sessions::is_satisfied(cx, key, &job.floor))

@@ -47,9 +47,10 @@ impl Sweep {
     /// A value expires only once this node has every write that a quorum acknowledged before the
     /// deadline. One of those writes may have extended the deadline.
     fn expire<P: Policy>(cx: &mut Context<P>, writes: &Writes<P>, rank: u64) -> bool {
-        let peers = match cx.is_gossip() {
-            true => 0,
-            false => cx.config.owners_that_meet_writes() - 1,
+        let peers = if cx.is_gossip() {
+            0
+        } else {
+            cx.config.owners_that_meet_writes() - 1
         };
         let caught_up_ms = cx.peers().copied_until_ms(peers).min(cx.now.unix_ms);
         // The first interval lets writes at level `One` arrive.

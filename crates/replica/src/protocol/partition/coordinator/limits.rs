@@ -73,9 +73,10 @@ fn check_execute<P: Policy>(
         return Ok(());
     }
     check_linearizable::<P>(&cx.config)?;
-    match P::OFFERS_ATOMIC && !cx.is_gossip() {
-        true => Ok(()),
-        false => Err(RequestError::AtomicNotOffered),
+    if P::OFFERS_ATOMIC && !cx.is_gossip() {
+        Ok(())
+    } else {
+        Err(RequestError::AtomicNotOffered)
     }
 }
 
@@ -90,8 +91,9 @@ fn check_linearizable<P: Policy>(config: &Config) -> Result<(), RequestError> {
     }
     let k = config.replication_factor;
     let (w, r) = (config.write_quorum, config.read_quorum);
-    match r + w <= k || 2 * w <= k {
-        true => Err(RequestError::LevelNotOffered { k, w, r }),
-        false => Ok(()),
+    if r + w <= k || 2 * w <= k {
+        Err(RequestError::LevelNotOffered { k, w, r })
+    } else {
+        Ok(())
     }
 }

@@ -40,9 +40,12 @@ pub(super) fn send_state<P: Policy>(
     let with_knowledge = query.with_knowledge;
     let listing = (with_knowledge || cx.local.live_digest(&key) != query.held).then(|| {
         let delta = known.and_then(|known| cx.local.changes_since(&key, &known, with_knowledge));
-        delta.unwrap_or_else(|| match with_knowledge {
-            true => cx.local.replica().list_known(key),
-            false => cx.local.replica().list_key(key),
+        delta.unwrap_or_else(|| {
+            if with_knowledge {
+                cx.local.replica().list_known(key)
+            } else {
+                cx.local.replica().list_key(key)
+            }
         })
     });
     let answer = Message::ReadAnswer {

@@ -34,12 +34,13 @@ pub(crate) fn check_nothing_lost<P: Policy>(
         return Ok(());
     }
     let lost = cx.lost_of(&floor.context);
-    match lost.is_empty() {
-        true => Ok(()),
-        false => Err(RequestError::SessionLost {
+    if lost.is_empty() {
+        Ok(())
+    } else {
+        Err(RequestError::SessionLost {
             partition: cx.config.partition,
             lost: Box::new(lost),
-        }),
+        })
     }
 }
 

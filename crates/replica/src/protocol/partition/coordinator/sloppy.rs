@@ -67,9 +67,10 @@ impl<P: Policy> PendingReads<P> {
         };
         let is_last_chance = pending.timer.has_expired(cx.now);
         pending.sloppy.resends = pending.sloppy.resends.saturating_add(1);
-        pending.needed = match is_last_chance || pending.sloppy.resends >= MAX_RESENDS {
-            true => 1,
-            false => pending.needed.min(cx.config.read_quorum as usize),
+        pending.needed = if is_last_chance || pending.sloppy.resends >= MAX_RESENDS {
+            1
+        } else {
+            pending.needed.min(cx.config.read_quorum as usize)
         };
         match &mut pending.sloppy.stand_ins {
             Some(silent) => silent.clear(),

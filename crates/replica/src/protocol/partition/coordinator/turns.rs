@@ -56,9 +56,10 @@ impl Turns {
 
     /// Returns the time before which this node starts no ballot.
     pub(super) fn waits_until_ms(&self) -> u64 {
-        match self.ahead.is_empty() {
-            true => 0,
-            false => self.until_ms,
+        if self.ahead.is_empty() {
+            0
+        } else {
+            self.until_ms
         }
     }
 

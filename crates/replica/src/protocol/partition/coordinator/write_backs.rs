@@ -50,9 +50,10 @@ impl<P: Policy> WriteBack<P> {
     /// Sends the result to the replicas that have not confirmed.
     pub(super) fn send(&self, cx: &mut Context<P>, read: u64, key: &Bytes) {
         // A fence must judge the result itself. Without fences, any later state confirms it too.
-        let listing = match P::OFFERS_ATOMIC {
-            true => Arc::clone(&self.listing),
-            false => Arc::new(cx.local.replica().list_known(key.clone())),
+        let listing = if P::OFFERS_ATOMIC {
+            Arc::clone(&self.listing)
+        } else {
+            Arc::new(cx.local.replica().list_known(key.clone()))
         };
         for peer in cx.peers().all() {
             if !self.confirmed.iter().any(|id| node_of(*id) == peer) {

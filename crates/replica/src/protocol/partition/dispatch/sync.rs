@@ -74,18 +74,20 @@ impl<P: Policy> Partition<P> {
             reconciled: is_ready,
             returning: self.lifecycle.has_data_without_serving(),
             // A gossip peer has no use for the causal context.
-            knowledge: match cx.is_gossip() {
-                true => Arc::default(),
-                false => Arc::new(cx.local.knowledge().clone()),
+            knowledge: if cx.is_gossip() {
+                Arc::default()
+            } else {
+                Arc::new(cx.local.knowledge().clone())
             },
             listings,
             extent,
             promises: promises.then(|| self.gc.promise(cx)),
             retired: cx.members.retired().clone(),
             closed: Arc::clone(cx.local.replica().closed()),
-            operations: match want_entries {
-                true => Vec::new(),
-                false => operations.latest(cx.config.operation_memory),
+            operations: if want_entries {
+                Vec::new()
+            } else {
+                operations.latest(cx.config.operation_memory)
             },
             unix_ms: cx.local.clock().unix_ms(cx.now).unwrap_or_default(),
         };
@@ -116,13 +118,14 @@ impl<P: Policy> Partition<P> {
                 fences,
             };
         }
-        match cx.local.is_upgraded() && (P::EXPIRES || P::OFFERS_ATOMIC) {
-            true => Message::ExtendedSyncAnswer {
+        if cx.local.is_upgraded() && (P::EXPIRES || P::OFFERS_ATOMIC) {
+            Message::ExtendedSyncAnswer {
                 answer: Box::new(answer),
                 unix_ms: cx.now.unix_ms,
                 fence: cx.fences.highest(),
-            },
-            false => Message::SyncAnswer(answer),
+            }
+        } else {
+            Message::SyncAnswer(answer)
         }
     }
 

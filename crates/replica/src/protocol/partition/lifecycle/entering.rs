@@ -107,9 +107,10 @@ impl Entering {
             .former()
             .is_some_and(|(set, _)| set.contains(from));
         let is_new = answer.extent == Extent::KnowledgeOnly
-            && match answer.reconciled {
-                true => !self.has_entered(from),
-                false => is_sealed && is_former && !is_known,
+            && if answer.reconciled {
+                !self.has_entered(from)
+            } else {
+                is_sealed && is_former && !is_known
             };
         if is_new || is_known {
             self.reported.join(answer.knowledge.base());

@@ -147,9 +147,10 @@ impl Recovery {
     ///
     /// If an operator has accepted loss, all reachable peers must have replied.
     pub(super) fn has_enough_hellos<P: Policy>(&self, cx: &Context<P>) -> bool {
-        match self.is_loss_accepted {
-            true => cx.peers().reachable().all(|n| self.hellos.contains_key(&n)),
-            false => self.reconciled_peers() >= self.sources_needed(cx),
+        if self.is_loss_accepted {
+            cx.peers().reachable().all(|n| self.hellos.contains_key(&n))
+        } else {
+            self.reconciled_peers() >= self.sources_needed(cx)
         }
     }
 
@@ -217,9 +218,10 @@ impl Recovery {
     /// Records whether a peer has its data.
     pub(crate) fn note_peer_state(&mut self, from: NodeId, has_data: bool) {
         if let Goal::Return(returning) = &mut self.goal {
-            match has_data {
-                true => returning.without_data.remove(&from),
-                false => returning.without_data.insert(from),
+            if has_data {
+                returning.without_data.remove(&from)
+            } else {
+                returning.without_data.insert(from)
             };
         }
     }
@@ -338,10 +340,11 @@ impl Recovery {
             return returning.sources_needed(cx);
         }
         let needed = cx.config.sources_needed();
-        match self.is_loss_accepted {
-            true => needed.min(self.reconciled_peers()),
+        if self.is_loss_accepted {
+            needed.min(self.reconciled_peers())
+        } else {
             // A sole replica waits until it is sure that the partition has not gained others.
-            false => needed.max(usize::from(cx.doubts_layout)),
+            needed.max(usize::from(cx.doubts_layout))
         }
     }
 

@@ -81,9 +81,10 @@ impl Lifecycle {
     /// Fetches the data again after the node has discarded its copy. The node has acknowledged
     /// nothing, so it stays whole.
     pub(crate) fn copy_again<P: Policy>(&mut self, cx: &Context<P>) {
-        self.enter(match cx.members.has_role(Role::Learner) {
-            true => Phase::Copying(Copying::new(cx)),
-            false => self.phase_of_whole(cx),
+        self.enter(if cx.members.has_role(Role::Learner) {
+            Phase::Copying(Copying::new(cx))
+        } else {
+            self.phase_of_whole(cx)
         });
         if let Some(recovery) = self.recovery_mut() {
             recovery.sources.start_transfer();

@@ -126,9 +126,10 @@ impl Sources {
             target.is_none_or(|(_, target)| !cx.local.knowledge().includes(target))
         };
         let helpful: Vec<NodeId> = sources.iter().copied().filter(knows_more).collect();
-        let sources = match helpful.is_empty() {
-            true => sources,
-            false => &helpful,
+        let sources = if helpful.is_empty() {
+            sources
+        } else {
+            &helpful
         };
         let next = cx.members.peers_mut().next_round_robin();
         let mut choices = self.transfer_source.into_iter().chain(next);

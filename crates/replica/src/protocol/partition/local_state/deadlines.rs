@@ -54,9 +54,10 @@ impl Deadlines {
             }
             self.by_time.extend(deadline.map(|ms| (ms, key.clone())));
         }
-        match cell.is_some_and(P::has_remains) {
-            true => self.remains.insert(key.clone()),
-            false => self.remains.remove(key),
+        if cell.is_some_and(P::has_remains) {
+            self.remains.insert(key.clone())
+        } else {
+            self.remains.remove(key)
         };
     }
 }

@@ -218,9 +218,10 @@ impl<C: Cell> History<C> {
             let known = context().difference(&step.events);
             backup.join(&known, &step.cell, &*step.claim);
         }
-        let version = match step.events.event_count() == step.covered.len() as u64 {
-            true => self.current().after(&step.covered),
-            false => Version::new(context()),
+        let version = if step.events.event_count() == step.covered.len() as u64 {
+            self.current().after(&step.covered)
+        } else {
+            Version::new(context())
         };
         self.step_bytes = self.step_bytes.saturating_add(step.bytes);
         self.added_bytes = self.added_bytes.saturating_add(step.bytes);

@@ -23,9 +23,10 @@ impl<P: Policy> LocalState<P> {
     /// Returns an entry that was read from storage, in the form in which to keep it.
     pub(crate) fn restored_entry(&self, key: &[u8], cell: P::Cell) -> (Bytes, P::Cell) {
         let key = Bytes::copy_from_slice(key);
-        match self.is_packing {
-            true => pack::<P>(&key, &cell),
-            false => (key, cell),
+        if self.is_packing {
+            pack::<P>(&key, &cell)
+        } else {
+            (key, cell)
         }
     }
 

@@ -76,9 +76,10 @@ impl<P: Policy> LocalState<P> {
         let (key, needs_event) = (request.key, request.needs_event);
         // The horizon may have risen since the request arrived.
         self.check_timestamp(P::timestamp_of(request.write))?;
-        let mut applied = match self.track(key) {
-            true => self.write_in_place(request, config, now)?,
-            false => self.write_to_copy(request, config, now)?,
+        let mut applied = if self.track(key) {
+            self.write_in_place(request, config, now)?
+        } else {
+            self.write_to_copy(request, config, now)?
         };
         // Under last-writer-wins, the entry that won represents the write.
         let is_represented = applied.written.is_some() || (P::BY_TIME && self.cell(key).is_some());
@@ -315,9 +316,10 @@ fn clock_error(error: crdt::ClockError) -> RequestError {
 
 /// Returns the weight to which `write` may grow a cell. A removal may always add its tombstones.
 fn limit_of<P: Policy>(write: &P::Write, config: &Config) -> usize {
-    match P::is_removal(write) {
-        true => usize::MAX,
-        false => config.cell_limit(),
+    if P::is_removal(write) {
+        usize::MAX
+    } else {
+        config.cell_limit()
     }
 }
 
@@ -326,8 +328,9 @@ fn limit_of<P: Policy>(write: &P::Write, config: &Config) -> usize {
 /// Concurrent writes can take a cell beyond the limit, and such a cell must be able to shrink. A
 /// last-writer-wins cell holds one value, which has its own limit.
 fn check_growth<P: Policy>(before: usize, size: usize, limit: usize) -> Result<(), RequestError> {
-    match !P::BY_TIME && size > limit.max(before) {
-        true => Err(RequestError::CellTooLarge { size, limit }),
-        false => Ok(()),
+    if !P::BY_TIME && size > limit.max(before) {
+        Err(RequestError::CellTooLarge { size, limit })
+    } else {
+        Ok(())
     }
 }

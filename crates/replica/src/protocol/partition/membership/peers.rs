@@ -161,9 +161,10 @@ impl Peers {
 
     /// Adds a reachable peer, or removes a peer.
     pub(crate) fn set_peer(&mut self, node: NodeId, is_peer: bool) {
-        match is_peer {
-            true => self.peers.entry(node).or_default().is_reachable = true,
-            false => drop(self.peers.remove(&node)),
+        if is_peer {
+            self.peers.entry(node).or_default().is_reachable = true
+        } else {
+            self.peers.remove(&node);
         }
         self.ids = self.peers.keys().copied().collect();
     }

@@ -161,9 +161,10 @@ impl Host {
             connection.socket.send_to_device(CONNECTION, &replicas);
         }
         for mut connection in mem::take(&mut self.connections) {
-            match self.read(&mut connection, cluster) {
-                true => self.connections.push(connection),
-                false => self.cache.leave(connection.member),
+            if self.read(&mut connection, cluster) {
+                self.connections.push(connection)
+            } else {
+                self.cache.leave(connection.member)
             }
         }
         self.take_reply(cluster, mail, ledger);

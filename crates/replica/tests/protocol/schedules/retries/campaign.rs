@@ -77,9 +77,10 @@ impl World {
             Step::Ask { node, operation } => {
                 let (id, write) = (OperationId::new(*operation as u128), add(more(*operation)));
                 let is_tried = std::mem::replace(&mut self.is_tried[*operation], true);
-                let request = match is_tried {
-                    true => write.retry_of(id),
-                    false => write.named(id),
+                let request = if is_tried {
+                    write.retry_of(id)
+                } else {
+                    write.named(id)
                 };
                 let asked = bench.ask(*node, request);
                 self.asked.insert(asked, *operation);

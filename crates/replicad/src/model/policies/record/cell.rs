@@ -113,9 +113,10 @@ fn marker() -> Counter {
 
 impl Serialize for RecordCell {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.is_plain() {
-            true => self.0.store.0.serialize(serializer),
-            false => (marker(), &self.0).serialize(serializer),
+        if self.is_plain() {
+            self.0.store.0.serialize(serializer)
+        } else {
+            (marker(), &self.0).serialize(serializer)
         }
     }
 }
@@ -126,9 +127,10 @@ impl<'de> Deserialize<'de> for RecordCell {
         // Such a counter could later be encoded as the marker.
         let ((counter, _), _) = &cell.0.store;
         let is_reserved = counter.dots().any(|dot| dot.replica == NO_REPLICA);
-        match is_reserved {
-            true => Err(D::Error::custom("a counter has a count of replica 0")),
-            false => Ok(cell),
+        if is_reserved {
+            Err(D::Error::custom("a counter has a count of replica 0"))
+        } else {
+            Ok(cell)
         }
     }
 }
@@ -150,12 +152,13 @@ impl<'de> Visitor<'de> for EitherForm {
             return Ok((counter, members).into());
         }
         let cell = RecordCell(pair.next_element()?.ok_or_else(|| missing(1))?);
-        match cell.is_plain() {
+        if cell.is_plain() {
             // Equal states must have equal bytes.
-            true => Err(A::Error::custom(InvalidBytes::Empty(
+            Err(A::Error::custom(InvalidBytes::Empty(
                 "the hash or the lifetime of a marked record",
-            ))),
-            false => Ok(cell),
+            )))
+        } else {
+            Ok(cell)
         }
     }
 }

@@ -214,9 +214,10 @@ impl RecordStep {
             | Self::SetScan(_) => kinds.set && !kinds.counter,
             _ => kinds.hash && !kinds.counter && !kinds.set,
         };
-        match has_own_kind || kinds.is_empty() {
-            true => Ok(()),
-            false => Err(RecordError::WrongKind(kinds)),
+        if has_own_kind || kinds.is_empty() {
+            Ok(())
+        } else {
+            Err(RecordError::WrongKind(kinds))
         }
     }
 

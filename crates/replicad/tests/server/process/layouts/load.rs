@@ -285,9 +285,10 @@ impl Ledger {
 
     fn write(&mut self, item: &Item, value: &Option<String>, is_acknowledged: bool) {
         let expected = self.items.entry(item.clone()).or_default();
-        match is_acknowledged {
-            true => expected.acknowledged.clone_from(value),
-            false => drop(expected.uncertain.insert(value.clone())),
+        if is_acknowledged {
+            expected.acknowledged.clone_from(value)
+        } else {
+            expected.uncertain.insert(value.clone());
         }
     }
 }

@@ -81,9 +81,10 @@ fn conditional_deletes_deadlines_and_expiry_work_while_disks_or_memory_are_full(
         for line in ["MSET lock a v 1", "INCR n", "HSET h f v", &large] {
             ask(&cluster, line);
         }
-        let setting = match is_memory {
-            true => "limits.max_memory_bytes=1000".to_owned(),
-            false => nearly_full(&cluster),
+        let setting = if is_memory {
+            "limits.max_memory_bytes=1000".to_owned()
+        } else {
+            nearly_full(&cluster)
         };
         restart_all(&mut cluster, &setting);
         assert_eq!(ask(&cluster, "DELEX lock IFEQ b"), Value::Integer(0));

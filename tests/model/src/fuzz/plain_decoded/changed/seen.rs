@@ -64,9 +64,10 @@ impl Changed for CausalContext {
             first: first.max(1),
             ..range
         });
-        let grew = match first == last {
-            true => self.insert(Dot::new(id, first)),
-            false => self.insert_range(range),
+        let grew = if first == last {
+            self.insert(Dot::new(id, first))
+        } else {
+            self.insert_range(range)
         };
         assert_eq!(
             grew,

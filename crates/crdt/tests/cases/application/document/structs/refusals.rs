@@ -130,9 +130,10 @@ fn either_end_gets_one_more_attempt_by_forgetting_the_link() {
             pair.tick(8);
             pair.assert_refused();
             assert_eq!(pair.refusals, attempts);
-            match is_stateless {
-                true => pair.new.forget_peer("a"),
-                false => pair.old.forget_peer("b"),
+            if is_stateless {
+                pair.new.forget_peer("a")
+            } else {
+                pair.old.forget_peer("b")
             }
         }
     }

@@ -54,9 +54,10 @@ impl Steps {
         now: &mut Place,
         writer: &mut Writer,
     ) {
-        let (from, to) = match is_redo {
-            true => (&mut self.undone, &mut self.done),
-            false => (&mut self.done, &mut self.undone),
+        let (from, to) = if is_redo {
+            (&mut self.undone, &mut self.done)
+        } else {
+            (&mut self.done, &mut self.undone)
         };
         let before = now.clone();
         for [old, new] in from.pop().unwrap().iter().rev() {

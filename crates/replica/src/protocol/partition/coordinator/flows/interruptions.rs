@@ -146,9 +146,10 @@ impl<P: Policy> Coordinator<P> {
             return;
         };
         let error = pending.failure(cx, too_few);
-        match purpose.is_round() {
-            true => self.jobs.fail_round(cx, &pending.key, &error),
-            false => cx.reply(purpose.request(), Err(error)),
+        if purpose.is_round() {
+            self.jobs.fail_round(cx, &pending.key, &error)
+        } else {
+            cx.reply(purpose.request(), Err(error))
         }
     }
 

@@ -48,9 +48,10 @@ impl<P: Policy> Coordinator<P> {
             return cx.reply(write.request, Err(error));
         }
         cx.counters.session_waits += u64::from(waits);
-        let needed = match queries {
-            true => cx.config.read_quorum as usize,
-            false => 1,
+        let needed = if queries {
+            cx.config.read_quorum as usize
+        } else {
+            1
         };
         let (key, met, timer) = (write.key.clone(), write.met, write.timer);
         write.queried_after = Some(cx.local.replica().own_counter());
@@ -257,9 +258,10 @@ impl<P: Policy> Coordinator<P> {
         }
         self.abort_reads(cx, &own_attempts);
         self.writes.operations.record(id, Record::NotExecuted);
-        Some(match self.writes.operations.is_authoritative() {
-            true => OperationAnswer::NotHere,
-            false => OperationAnswer::Forgotten,
+        Some(if self.writes.operations.is_authoritative() {
+            OperationAnswer::NotHere
+        } else {
+            OperationAnswer::Forgotten
         })
     }
 
