@@ -100,7 +100,8 @@ fn promises(listing: &str) -> BTreeSet<&str> {
             .and_then(|rest| rest.split(['(', '<']).next());
         path.is_some_and(|path| path.contains(char::is_uppercase))
     };
-    let (mut lines, mut in_trait_impl) = (BTreeSet::new(), false);
+    let mut lines = BTreeSet::new();
+    let mut in_trait_impl = false;
     for line in listing.lines() {
         if in_trait_impl && is_method(line) {
             continue;
@@ -146,7 +147,8 @@ fn item_path(line: &str) -> Option<&str> {
 
 /// Returns the lines that disappeared, and the new fields and variants of exhaustive types.
 fn breaks(old: &str, new: &str) -> Vec<String> {
-    let (old, new) = (promises(old), promises(new));
+    let old = promises(old);
+    let new = promises(new);
     let mut exhaustive: BTreeSet<&str> = old.iter().filter_map(|line| parent(line)).collect();
     for line in &old {
         if let Some(item) = line.strip_prefix("#[non_exhaustive] pub ") {

@@ -118,7 +118,8 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
     let mut fork = || ChaCha8Rng::seed_from_u64(rng.random());
     let mut cluster = Cluster::<S>::new(fork());
     let keys = KEYS.map(|(key, level)| (Clients::new(key, level, fork(), &cluster), String::new()));
-    let (mut keys, mut rounds) = (Vec::from(keys), 0);
+    let mut keys = Vec::from(keys);
+    let mut rounds = 0;
     while !keys.is_empty() {
         cluster.tick();
         keys.retain_mut(|(clients, previous)| {

@@ -479,8 +479,9 @@ fn show(result: &Result<Outcome, RequestError>) -> String {
             needed,
             may_take_effect,
         }) => {
-            let (acknowledged, needed, may_take_effect) =
-                (*acknowledged, *needed, *may_take_effect);
+            let acknowledged = *acknowledged;
+            let needed = *needed;
+            let may_take_effect = *may_take_effect;
             let acknowledged = if may_take_effect { acknowledged } else { 1 };
             let too_few = RequestError::NoMajority {
                 acknowledged,

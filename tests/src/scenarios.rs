@@ -127,7 +127,8 @@ pub fn lagging_read() -> Vec<Step> {
 /// A5: operations go on while a majority is up, and fail cleanly with one node less.
 pub fn failures(nodes: u32) -> Vec<Step> {
     let majority = nodes / 2 + 1;
-    let (left, needed) = (majority as usize - 1, majority as usize);
+    let left = majority as usize - 1;
+    let needed = majority as usize;
     let mut steps = vec![put(1, "a", "1"), put(2, "b", "2"), put(nodes, "c", "3")];
     steps.extend((majority + 1..=nodes).map(Step::Fail));
     steps.extend([put(1, "a", "4"), delete(2, "b")]);
@@ -169,7 +170,9 @@ pub fn silent_node(nodes: u32) -> Vec<Step> {
 
 /// A9: the worked scenario, of three nodes.
 pub fn worked() -> Vec<Step> {
-    let (a, b, c) = (1, 2, 3);
+    let a = 1;
+    let b = 2;
+    let c = 3;
     let concurrent = vec![
         (a, Request::Put("key1", "value1")),
         (b, Request::Put("key1", "value2")),

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 pub(crate) fn assert_layers(parent: &str, order: &[&str]) {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let prefix: Vec<_> = parent.split_terminator('/').collect();
-    let (mut problems, mut unused) = (Vec::new(), order.to_vec());
+    let mut problems = Vec::new();
+    let mut unused = order.to_vec();
     for file in source_files(&source.join(parent)) {
         let relative = file.strip_prefix(&source).expect("a source file");
         let stem = relative.with_extension("");
@@ -55,7 +56,8 @@ fn source_files(path: &Path) -> Vec<PathBuf> {
 /// Returns each path in `text` that starts with `crate` or `super`, from the crate root, with its
 /// line. A path that ends in a group or a glob ends with an empty name.
 fn imports<'a>(text: &'a str, module: &[&'a str]) -> Vec<(&'a str, Vec<&'a str>)> {
-    let (mut found, mut scope) = (Vec::new(), module.to_vec());
+    let mut found = Vec::new();
+    let mut scope = module.to_vec();
     let code = text.lines().take_while(|line| *line != "mod tests {");
     for line in code.filter(|line| !line.trim_start().starts_with("//")) {
         match line.strip_suffix(" {").and_then(|it| it.split_once("mod ")) {

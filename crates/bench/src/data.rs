@@ -141,9 +141,11 @@ impl Workload {
 
     /// Returns two states of `n` elements each.
     pub fn pair(self, difference: Difference, n: usize) -> SetPair {
-        let (mut left, mut right) = (self.adds(0..n), self.adds(0..n));
+        let mut left = self.adds(0..n);
+        let mut right = self.adds(0..n);
         let mut removed_right = Vec::new();
-        let (middle, end) = (1 + self.writers / 2, 1 + self.writers);
+        let middle = 1 + self.writers / 2;
+        let end = 1 + self.writers;
         match difference {
             Difference::Identical => {}
             Difference::OneNewer => right.push((1, element(n))),

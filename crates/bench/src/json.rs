@@ -111,7 +111,8 @@ fn enter<'a, D: Document + 'a>(contest: Contest<'a>, work: Work, board: &'a Valu
 }
 
 fn connected<D: Document>(saved: &[u8]) -> (D, D) {
-    let (mut document, mut other) = (D::load(saved, 3), D::load(saved, 2));
+    let mut document = D::load(saved, 3);
+    let mut other = D::load(saved, 2);
     document.connect(&mut other);
     // Reading finishes the loading of a library that loads lazily.
     document.value();

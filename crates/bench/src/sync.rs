@@ -116,7 +116,8 @@ async fn lost<E: Editor>() -> Fallible<f64> {
     servers.kill();
     let confirmed = typists.stop().await?;
     servers.restart().await?;
-    let (mut lost, mut all) = (0, 0);
+    let mut lost = 0;
+    let mut all = 0;
     for (name, writers) in confirmed {
         let reader = E::open(servers.url(0), &name).await?;
         for (writer, count) in writers {
@@ -128,7 +129,8 @@ async fn lost<E: Editor>() -> Fallible<f64> {
 }
 
 async fn keystrokes(report: &mut Report) -> Fallible<()> {
-    let (small, large) = (keystroke(1_000).await?, keystroke(500_000).await?);
+    let small = keystroke(1_000).await?;
+    let large = keystroke(500_000).await?;
     let costs = [
         ("to peers", Unit::Bytes),
         ("to disks", Unit::Bytes),

@@ -200,7 +200,9 @@ impl Run<'_> {
         row: Row,
         work: impl Fn(usize, &Library) -> Fallible<Outcome>,
     ) -> Fallible<Vec<Outcome>> {
-        let (name, work, end) = (row.name.clone(), &work, &self.trace.end);
+        let name = row.name.clone();
+        let work = &work;
+        let end = &self.trace.end;
         let results: Vec<_> = self.libraries.iter().map(|_| RefCell::new(None)).collect();
         let mut contest = Contest::new(row, effort(self.report));
         for (index, (&library, last)) in self.libraries.iter().zip(&results).enumerate() {

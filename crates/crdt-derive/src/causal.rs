@@ -18,7 +18,8 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
     let empty = quote!(Self { #(#fields,)* });
     let implementations = implementations(&mut input, &empty);
     let methods = input.fields.iter().map(|field| {
-        let (krate, accessor) = (&input.krate, input.accessor(field, &quote!(&mut)));
+        let krate = &input.krate;
+        let accessor = input.accessor(field, &quote!(&mut));
         let ty = &field.ty;
         Method {
             name: field.member.to_token_stream(),
@@ -56,7 +57,9 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
     let parts = quote!([#(#stores,)*] [#(#keys,)*]);
     let fields = input.fields.iter().enumerate().map(|(index, field)| {
         let index = Literal::usize_unsuffixed(index);
-        let (stored_name, described, ty) = (&field.stored_name, input.describe(field), &field.ty);
+        let stored_name = &field.stored_name;
+        let described = input.describe(field);
+        let ty = &field.ty;
         quote!(#index #stored_name #described => #ty,)
     });
     let fields = Vec::from_iter(fields);
@@ -129,8 +132,11 @@ fn check_names(input: &Input<'_>) -> Result<()> {
 
 /// Implements `crdt::derived::Struct`.
 fn field_list(input: &Input<'_>, bounds: &TokenStream, empty: &TokenStream) -> TokenStream {
-    let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
-    let (fields, empties) = (&input.fields, input.fields.iter().map(Field::empty));
+    let krate = &input.krate;
+    let this = &input.this;
+    let generics = &input.generics;
+    let fields = &input.fields;
+    let empties = input.fields.iter().map(Field::empty);
     let types = fields.iter().map(|field| &field.ty);
     let described = fields.iter().map(|field| input.describe(field));
     quote! {
@@ -163,7 +169,9 @@ pub(crate) fn edit_trait(
     predicates: &TokenStream,
     methods: &[Method],
 ) -> TokenStream {
-    let (krate, generics, visibility) = (&input.krate, &input.generics, &input.syntax.vis);
+    let krate = &input.krate;
+    let generics = &input.generics;
+    let visibility = &input.syntax.vis;
     let name = unraw(&input.syntax.ident);
     let edit = format_ident!("{name}Edit");
     let arguments = input.syntax.generics.split_for_impl().1;
@@ -172,10 +180,8 @@ pub(crate) fn edit_trait(
         .iter()
         .map(|Method { name, result, .. }| quote!(fn #name(&mut self) #result));
     let signatures: Vec<_> = signatures.collect();
-    let (docs, bodies) = (
-        methods.iter().map(|it| &it.doc),
-        methods.iter().map(|it| &it.body),
-    );
+    let docs = methods.iter().map(|it| &it.doc);
+    let bodies = methods.iter().map(|it| &it.body);
     quote! {
         #[doc = #summary]
         #[allow(

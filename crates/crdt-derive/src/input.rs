@@ -73,7 +73,8 @@ impl Field {
     }
 
     pub(crate) fn initializer(&self) -> TokenStream {
-        let (member, empty) = (&self.member, self.empty());
+        let member = &self.member;
+        let empty = self.empty();
         quote!(#member: #empty())
     }
 }
@@ -94,7 +95,8 @@ pub(crate) struct Parts<'a> {
 impl<'a> Input<'a> {
     /// Reads the struct. `is_stored` says whether `rename` is allowed.
     pub(crate) fn new(syntax: &'a DeriveInput, fields: &Fields, is_stored: bool) -> Result<Self> {
-        let (ident, (_, arguments, clause)) = (&syntax.ident, syntax.generics.split_for_impl());
+        let ident = &syntax.ident;
+        let (_, arguments, clause) = syntax.generics.split_for_impl();
         let this = quote!(#ident #arguments);
         let options = Options::parse(&syntax.attrs, "crate", is_stored)?;
         let members = fields.iter().zip(fields.members()).enumerate();
@@ -164,7 +166,9 @@ impl<'a> Input<'a> {
 
     /// Returns the bounds under which all fields implement `Crdt`.
     pub(crate) fn crdt_bounds(&self) -> TokenStream {
-        let (krate, predicates, parts) = (&self.krate, &self.predicates, self.parts());
+        let krate = &self.krate;
+        let predicates = &self.predicates;
+        let parts = self.parts();
         let stores = self.bounds(&parts.stores, &quote!(#krate::Crdt));
         let keys = self.bounds(&parts.keys, &quote!(#krate::derived::Key));
         quote!(#predicates #stores #keys)
@@ -172,7 +176,8 @@ impl<'a> Input<'a> {
 
     /// Returns a closure that borrows `field`, with `borrow` being `&` or `&mut`.
     pub(crate) fn accessor(&self, field: &Field, borrow: &TokenStream) -> TokenStream {
-        let (name, member) = (&self.syntax.ident, &field.member);
+        let name = &self.syntax.ident;
+        let member = &field.member;
         match &field.variant {
             None => quote!(|this| #borrow this.#member),
             Some((index, variant)) => quote!(|this| match #borrow this.0[#index] {
@@ -185,7 +190,9 @@ impl<'a> Input<'a> {
 
     /// Returns the `crdt::derived::Field` that describes `field`.
     pub(crate) fn describe(&self, field: &Field) -> TokenStream {
-        let (krate, name, position) = (&self.krate, &field.name, field.position);
+        let krate = &self.krate;
+        let name = &field.name;
+        let position = field.position;
         let variant = field
             .variant
             .as_ref()

@@ -13,8 +13,11 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
         return Err(Error::new(syntax.ident.span(), message));
     };
     let input = Input::new(syntax, &data.fields, false)?;
-    let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
-    let (predicates, stores) = (&input.predicates, input.parts().stores);
+    let krate = &input.krate;
+    let this = &input.this;
+    let generics = &input.generics;
+    let predicates = &input.predicates;
+    let stores = input.parts().stores;
     let field_bounds = input.bounds(&stores, &quote!(#krate::Lattice));
     // The standard derives put their own bounds on the type parameters.
     let supertraits = quote! {

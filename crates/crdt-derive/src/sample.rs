@@ -18,7 +18,9 @@ struct Case<'a> {
 /// Implements `Sample` under the additional predicates `bounds`.
 pub(crate) fn derive(syntax: &DeriveInput, bounds: &TokenStream) -> Result<TokenStream> {
     let input = Input::new(syntax, &Fields::Unit, true)?;
-    let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
+    let krate = &input.krate;
+    let this = &input.this;
+    let generics = &input.generics;
     let cases = cases(syntax)?;
     let values = cases.iter().map(|case| case.sample(krate));
     let body = if matches!(syntax.data, Data::Struct(_)) {

@@ -40,7 +40,8 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
             return Err(Error::new(syntax.ident.span(), message));
         }
     }
-    let (standard, stored) = (standard(&input, &cases), stored(&input, mirror)?);
+    let standard = standard(&input, &cases);
+    let stored = stored(&input, mirror)?;
     let sample = sample(&input, &cases)?;
     Ok(quote!(#standard #stored #sample))
 }
@@ -83,7 +84,8 @@ fn find<'a>(options: &'a [Meta], name: &str) -> Option<&'a Meta> {
 ///
 /// The key starts with the stored name without case and punctuation, which `rename_all` preserves.
 fn sort_key(attributes: &mut Vec<Attribute>, ident: Option<&Ident>) -> Result<[String; 2]> {
-    let (serde, own) = (options(attributes, "serde")?, options(attributes, "crdt")?);
+    let serde = options(attributes, "serde")?;
+    let own = options(attributes, "crdt")?;
     if let Some(option) = find(&serde, "alias").or(find(&own, "rename")) {
         let message = "keep the stored name of a variant or field with `#[serde(rename = \"..\")]`";
         return Err(Error::new_spanned(option, message));
@@ -105,18 +107,23 @@ fn sort_key(attributes: &mut Vec<Attribute>, ident: Option<&Ident>) -> Result<[S
 
 /// Returns the part of an `impl` header after `for`, in which each type parameter has `bound`.
 fn bounded(input: &Input<'_>, bound: &TokenStream) -> TokenStream {
-    let (this, predicates) = (&input.this, &input.predicates);
+    let this = &input.this;
+    let predicates = &input.predicates;
     let parameters = input.syntax.generics.type_params().map(|it| &it.ident);
     quote!(#this where #predicates #(#parameters: #bound,)*)
 }
 
 /// Implements the traits of the standard library.
 fn standard(input: &Input<'_>, cases: &[Case<'_>]) -> TokenStream {
-    let (krate, generics) = (&input.krate, &input.generics);
+    let krate = &input.krate;
+    let generics = &input.generics;
     let cases = cases.iter().enumerate().map(|(rank, case)| {
-        let (path, name, fields) = (&case.path, &case.name, &case.input.fields);
+        let path = &case.path;
+        let name = &case.name;
+        let fields = &case.input.fields;
         let describe = |&position: &usize| {
-            let (member, ty) = (&fields[position].member, &fields[position].ty);
+            let member = &fields[position].member;
+            let ty = &fields[position].ty;
             let [a, b] = ["a", "b"].map(|side| format_ident!("__{side}{position}"));
             quote!(#member #a #b #ty,)
         };
@@ -126,7 +133,8 @@ fn standard(input: &Input<'_>, cases: &[Case<'_>]) -> TokenStream {
             .any(|it| matches!(it.member, Member::Named(_)));
         let builder = format_ident!("debug_{}", if is_named { "struct" } else { "tuple" });
         let shown = fields.iter().map(|field| {
-            let (name, a) = (&field.name, format_ident!("__a{}", field.position));
+            let name = &field.name;
+            let a = format_ident!("__a{}", field.position);
             let label = is_named.then(|| quote!(#name,));
             quote!(.field(#label #a))
         });
@@ -139,7 +147,9 @@ fn standard(input: &Input<'_>, cases: &[Case<'_>]) -> TokenStream {
 
 /// Implements `Shape` and serde's traits. Serde derives the readable form on `mirror`.
 fn stored(input: &Input<'_>, mut mirror: DeriveInput) -> Result<TokenStream> {
-    let (krate, generics, name) = (&input.krate, &input.generics, &input.stored_name);
+    let krate = &input.krate;
+    let generics = &input.generics;
+    let name = &input.stored_name;
     let given = options(&mirror.attrs, "serde")?;
     let has = |option| find(&given, option).is_some();
     let fields: Vec<_> = match &mirror.data {
@@ -169,7 +179,8 @@ fn stored(input: &Input<'_>, mut mirror: DeriveInput) -> Result<TokenStream> {
 
 /// Implements `Sample`, except for a recursive type, whose samples could grow without end.
 fn sample(input: &Input<'_>, cases: &[Case<'_>]) -> Result<TokenStream> {
-    let (krate, mut types) = (&input.krate, Vec::new());
+    let krate = &input.krate;
+    let mut types = Vec::new();
     for case in cases {
         let plain = case.input.parts().stores;
         let is_plain = |ty| plain.iter().any(|plain| std::ptr::eq(*plain, ty));

@@ -19,7 +19,9 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
         ));
     }
     let mut input = Input::new(syntax, &Fields::Unit, true)?;
-    let (mut stored_names, mut methods, mut values) = (Vec::new(), Vec::new(), Vec::new());
+    let mut stored_names = Vec::new();
+    let mut methods = Vec::new();
+    let mut values = Vec::new();
     for (index, variant) in data.variants.iter().enumerate() {
         let stored_name = stored_name_of(variant)?;
         if stored_names.contains(&stored_name) {
@@ -29,7 +31,8 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
         let fields = fields_of(&input, index, variant, &stored_name)?;
         methods.push(switch(&input, index, variant));
         methods.extend(fields.iter().map(|it| accessor(&input, index, variant, it)));
-        let (name, variant) = (&syntax.ident, &variant.ident);
+        let name = &syntax.ident;
+        let variant = &variant.ident;
         let empty = fields.iter().map(Field::initializer);
         values.push(quote!(#name::#variant { #(#empty,)* }));
         input.fields.extend(fields);
@@ -41,13 +44,15 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
     let empty = unknown.empty();
     input.fields.push(unknown);
     let implementations = implementations(&mut input, &quote!(Self([#(#values),*], #empty())));
-    let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
-    let (visibility, predicates, bounds) = (&syntax.vis, &input.predicates, input.crdt_bounds());
+    let krate = &input.krate;
+    let this = &input.this;
+    let generics = &input.generics;
+    let visibility = &syntax.vis;
+    let predicates = &input.predicates;
+    let bounds = input.crdt_bounds();
     let edit_trait = edit_trait(&input, &quote!(#krate::OneOf<#of_enum>), &bounds, &methods);
-    let (names, count) = (
-        data.variants.iter().map(|it| unraw(&it.ident)),
-        values.len(),
-    );
+    let names = data.variants.iter().map(|it| unraw(&it.ident));
+    let count = values.len();
     Ok(quote! {
         #edit_trait
         const _: () = {
@@ -98,7 +103,8 @@ fn fields_of(
 
 /// Returns the method that switches to a variant.
 fn switch(input: &Input<'_>, index: usize, variant: &Variant) -> Method {
-    let (krate, variant) = (&input.krate, unraw(&variant.ident));
+    let krate = &input.krate;
+    let variant = unraw(&variant.ident);
     Method {
         name: format_ident!("set_{}", variant.to_snake_case()).into_token_stream(),
         doc: format!("Switches to the variant `{variant}`, unless it is the current one."),
@@ -109,7 +115,9 @@ fn switch(input: &Input<'_>, index: usize, variant: &Variant) -> Method {
 
 /// Returns the method that edits a field of a variant.
 fn accessor(input: &Input<'_>, index: usize, variant: &Variant, field: &Field) -> Method {
-    let (krate, variant, ty) = (&input.krate, unraw(&variant.ident), &field.ty);
+    let krate = &input.krate;
+    let variant = unraw(&variant.ident);
+    let ty = &field.ty;
     let mut name = variant.to_snake_case();
     if !field.name.is_empty() {
         name = format!("{name}_{}", field.name);

@@ -29,7 +29,8 @@ fn sync(a: &mut Document<Board>, b: &mut Document<Board>) -> Result<Vec<String>>
     let mut arrives = [false, true, true].into_iter().cycle();
     let mut changed = Vec::new();
     loop {
-        let (to_b, to_a) = (a.sync_message("b")?, b.sync_message("a")?);
+        let to_b = a.sync_message("b")?;
+        let to_a = b.sync_message("a")?;
         if to_b.is_none() && to_a.is_none() {
             return Ok(changed);
         }

@@ -406,7 +406,8 @@ mod tests {
             store: DotSet::from_iter([dot]),
             context: CausalContext::from_iter([dot]),
         };
-        let (store, context) = (state.store(), state.context());
+        let store = state.store();
+        let context = state.context();
         let expected = format!("Causal {{ store: {store:?}, context: {context:?} }}");
         assert_eq!(format!("{state:?}"), expected);
     }

@@ -15,6 +15,7 @@ pub(crate) fn count_before<T>(list: &[T], is_before: impl Fn(&T) -> bool) -> usi
     while list.get(end - 1).is_some_and(&is_before) {
         end *= 2;
     }
-    let (start, end) = ((end / 2).min(list.len()), end.min(list.len()));
+    let start = (end / 2).min(list.len());
+    let end = end.min(list.len());
     start + list[start..end].partition_point(is_before)
 }

@@ -191,7 +191,8 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
         ("(a == b)", &(a == b)),
         ("(a.partial_cmp(b) == Some(Equal))", &is_same_rank),
     )?;
-    let (law, bottom) = ("default is bottom", L::default());
+    let law = "default is bottom";
+    let bottom = L::default();
     check_below(law, &[], ("default()", &bottom), ("a", a))?;
     let joined = ("join(default(), a)", &join(&bottom, a));
     check_equal(law, &[("default()", &bottom)], joined, ("a", a))?;
@@ -200,7 +201,8 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
 }
 
 fn check_owned<L: Lattice>(a: &L, b: &L) -> Result<(), LawViolation> {
-    let (mut owned, mut borrowed) = (a.clone(), a.clone());
+    let mut owned = a.clone();
+    let mut borrowed = a.clone();
     check_equal(
         "join_owned agrees with join",
         &[("a", a), ("b", b)],
@@ -257,7 +259,8 @@ pub fn check_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation>
     let delta = a.difference(b);
     let mut joined = b.clone();
     let news = joined.join_news(a);
-    let (both, sum): (&Inputs<'_>, _) = (&[("a", a), ("b", b)], join(b, a));
+    let both: &Inputs<'_> = &[("a", a), ("b", b)];
+    let sum = join(b, a);
     let with_delta: &Inputs<'_> = &[("a", a), ("b", b), (DIFFERENCE, &delta)];
     check_equal(
         "the difference brings what was missing",
@@ -300,7 +303,8 @@ pub fn check_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation>
 /// The first violated law.
 pub fn check_least_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation> {
     check_difference(a, b)?;
-    let (delta, of_both) = (a.difference(b), join(a, b).difference(b));
+    let delta = a.difference(b);
+    let of_both = join(a, b).difference(b);
     check_equal(
         "the difference has nothing that the other side has",
         &[("a", a), ("b", b)],

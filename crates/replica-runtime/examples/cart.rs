@@ -25,7 +25,8 @@ impl Lattice for Cart {
 
 impl PartialOrd for Cart {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        let (mine, theirs) = (&self.items, &other.items);
+        let mine = &self.items;
+        let theirs = &other.items;
         match (mine.is_subset(theirs), mine.is_superset(theirs)) {
             (false, false) => None,
             (is_below, is_above) => Some(is_above.cmp(&is_below)),

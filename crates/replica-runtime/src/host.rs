@@ -177,7 +177,8 @@ impl Host {
         if self.transport.set(transport).is_err() {
             return;
         }
-        let (host, started) = (Arc::downgrade(self), Instant::now());
+        let host = Arc::downgrade(self);
+        let started = Instant::now();
         tokio::spawn(async move {
             while let Some(host) = host.upgrade().filter(|host| !*host.is_stopping.borrow()) {
                 lock(&host.links).detect_silence(milliseconds(started.elapsed()));

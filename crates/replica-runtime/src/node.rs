@@ -132,7 +132,8 @@ impl<V: Value> Node<V> {
     /// Fails if the node is not serving.
     pub async fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
         let timeout = Duration::from_millis(self.engine.config.request_timeout_ms);
-        let (prefix, started) = (key(prefix), Instant::now());
+        let prefix = key(prefix);
+        let started = Instant::now();
         loop {
             match self.collect_keys(prefix.clone()).await {
                 Err(Error::Request(RequestError::Moving { .. })) if started.elapsed() < timeout => {
@@ -145,7 +146,8 @@ impl<V: Value> Node<V> {
 
     async fn collect_keys(&self, prefix: Bytes) -> Result<Vec<Bytes>, Error> {
         let keys = self.engine.mailbox()?.inspect(move |machine| {
-            let (mut keys, unix_ms) = (Vec::new(), unix_ms());
+            let mut keys = Vec::new();
+            let unix_ms = unix_ms();
             let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
             for (_, partition) in machine.node.partitions() {
                 // Fails if the partition does not serve.

@@ -143,7 +143,8 @@ impl<V: Value> Cluster<V> {
     /// Starts a node again, after stopping it if it runs. Does not wait until it is ready.
     pub async fn restart(&mut self, id: u32) {
         self.stop(id).await;
-        let (index, node) = (self.index(id), self.builder(id).start().await);
+        let index = self.index(id);
+        let node = self.builder(id).start().await;
         self.nodes[index] =
             Some(node.unwrap_or_else(|error| panic!("node {id} cannot start: {error}")));
     }

@@ -42,7 +42,8 @@ impl Lane {
         congestion: CongestionControl,
     ) -> io::Result<Self> {
         let (queue, frames) = mpsc::sync_channel::<Outgoing>(QUEUE_FRAMES);
-        let (bytes, (end, ended)) = (Arc::<AtomicUsize>::default(), oneshot::channel());
+        let bytes = Arc::<AtomicUsize>::default();
+        let (end, ended) = oneshot::channel();
         let queued = Arc::clone(&bytes);
         let thread = std::thread::Builder::new().name("replica-zenoh".into());
         thread.spawn(move || {

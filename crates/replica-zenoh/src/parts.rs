@@ -45,7 +45,8 @@ impl Joiner {
     /// Adds a part, and returns the frame if the part completes it.
     pub(crate) fn add(&mut self, from: NodeId, header: &[u8], part: &[u8]) -> Option<Bytes> {
         let header = u128::from_be_bytes(header.try_into().ok()?);
-        let (length, offset) = ((header >> 32) as u32 as usize, header as u32);
+        let length = (header >> 32) as u32 as usize;
+        let offset = header as u32;
         let mut frame = match self.0.remove(&from) {
             _ if offset == 0 => Vec::new(),
             Some((expected, frame)) if expected == header => frame,

@@ -48,7 +48,8 @@ impl ZenohTransport {
         node: NodeId,
         handler: Arc<dyn Handler>,
     ) -> zenoh::Result<Self> {
-        let (own_token, presence) = (keys.token(node, session.zid()), Arc::default());
+        let own_token = keys.token(node, session.zid());
+        let presence = Arc::default();
         let joiner = Arc::<Mutex<Joiner>>::default();
         let on_frame = on_frame(Arc::clone(&joiner), Arc::clone(&handler));
         let frames = session.declare_subscriber(keys.frame(node, "*"));
@@ -154,7 +155,8 @@ fn on_token(
     handler: Arc<dyn Handler>,
 ) -> impl Fn(Sample) {
     move |sample| {
-        let (token, is_live) = (sample.key_expr().as_str(), sample.kind() == SampleKind::Put);
+        let token = sample.key_expr().as_str();
+        let is_live = sample.kind() == SampleKind::Put;
         match node_of_token(token) {
             Some(node) if node != own => {
                 // The lock keeps the reports about one node in order.

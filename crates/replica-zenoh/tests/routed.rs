@@ -84,7 +84,8 @@ async fn transport_passes_the_conformance_suite_through_a_router() {
 #[tokio::test(flavor = "multi_thread")]
 async fn gossip_store_of_20_nodes_converges_across_routers_and_after_an_outage() {
     // Ten nodes at each of two sites, and a third router as the only path between the sites.
-    let (east, west) = (free_endpoint(), free_endpoint());
+    let east = free_endpoint();
+    let west = free_endpoint();
     let _sites = [
         open("router", &[&east], &[]).await,
         open("router", &[&west], &[]).await,
@@ -137,7 +138,8 @@ async fn node_joins_a_quorum_cluster_with_an_invitation_from_the_network() {
     type Number = LastWriterWins<u32>;
     let endpoint = free_endpoint();
     let _router = open("router", &[&endpoint], &[]).await;
-    let (here, there) = (client(&endpoint).await, client(&endpoint).await);
+    let here = client(&endpoint).await;
+    let there = client(&endpoint).await;
     let alone = there.invitation(2).await.expect_err("no node runs");
     assert!(matches!(alone, Error::Join(JoinError::Unreachable { .. })));
 
@@ -189,7 +191,8 @@ impl Handler for FirstFrame {
 async fn frame_of_16_mb_crosses_a_link_of_1_mb_per_second() -> io::Result<()> {
     let endpoint = free_endpoint();
     let _router = open("router", &[&endpoint], &[]).await;
-    let (here, there) = (client(&slow_link(&endpoint)).await, client(&endpoint).await);
+    let here = client(&slow_link(&endpoint)).await;
+    let there = client(&endpoint).await;
     let received = Arc::<FirstFrame>::default();
     let sender = here.transport(NodeId(1), Arc::<FirstFrame>::default())?;
     let _receiver = there.transport(NodeId(2), received.clone())?;

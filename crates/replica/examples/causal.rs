@@ -18,7 +18,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let cluster = store.cluster();
     let placement = cluster.placement();
     let replicas = placement.owners(placement.partition_of(b"venue"));
-    let (healthy, lagging) = (cluster.node(replicas[0]), cluster.node(replicas[2]));
+    let healthy = cluster.node(replicas[0]);
+    let lagging = cluster.node(replicas[2]);
 
     // Ann reads her own write through any node.
     let mut ann = store.session();

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let store = MajorityStore::new(3)?;
-    let (a, b, c) = (store.node(1), store.node(2), store.node(3));
+    let a = store.node(1);
+    let b = store.node(2);
+    let c = store.node(3);
 
     // Two clients write the same key at the same time. All nodes pick the same winner.
     thread::scope(|threads| {

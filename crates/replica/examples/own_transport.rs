@@ -47,9 +47,12 @@ fn listen(listener: &TcpListener, inbox: &Sender<Input>) {
 }
 
 fn drive(config: Config, inputs: &Receiver<Input>, addresses: [SocketAddr; 3]) {
-    let (start, id, mut now) = (Instant::now(), config.node, Now::default());
+    let start = Instant::now();
+    let id = config.node;
+    let mut now = Now::default();
     let mut node: Node = Node::bootstrap(config, id.0.into(), now).expect("valid");
-    let (mut clients, mut streams) = (Vec::new(), [const { None::<TcpStream> }; 3]);
+    let mut clients = Vec::new();
+    let mut streams = [const { None::<TcpStream> }; 3];
     let open = |to: usize| TcpStream::connect(addresses[to]).ok();
     loop {
         let due = node.deadline().unwrap_or(u64::MAX);

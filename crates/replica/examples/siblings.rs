@@ -18,7 +18,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Connected nodes send their writes to each other.
 fn connected_nodes() -> Result<(), Box<dyn Error>> {
     let nodes = siblings::connected(3)?;
-    let (phone, laptop, tablet) = (&nodes[0], &nodes[1], &nodes[2]);
+    let phone = &nodes[0];
+    let laptop = &nodes[1];
+    let tablet = &nodes[2];
 
     // The laptop is offline, so these writes are concurrent. Both are kept.
     laptop.disconnect();
@@ -39,7 +41,8 @@ fn connected_nodes() -> Result<(), Box<dyn Error>> {
 
 /// With a plain `Node`, your code delivers the messages, in any order and any number of times.
 fn unreliable_delivery() -> Result<(), Box<dyn Error>> {
-    let (phone, laptop) = (Node::try_new(0, 2)?, Node::try_new(1, 2)?);
+    let phone = Node::try_new(0, 2)?;
+    let laptop = Node::try_new(1, 2)?;
     phone.put("cart".into(), "tea".into())?;
     phone.put("cart".into(), "milk".into())?;
     let messages = phone.take_messages();

@@ -166,10 +166,8 @@ fn summarise(campaign: &Campaign, options: &Options, reports: &[Report], violati
     } else {
         ""
     };
-    let (seeds, mode) = (
-        &options.seeds,
-        if options.legacy { " (legacy)" } else { "" },
-    );
+    let seeds = &options.seeds;
+    let mode = if options.legacy { " (legacy)" } else { "" };
     say(&format_args!(
         "{workload}{layouts}{mode}, seeds {seeds:?}: {violations} violations"
     ));
@@ -186,7 +184,8 @@ fn record(seed: u64, campaign: &Campaign, options: &Options) -> (Report, Option<
     };
     if !options.legacy {
         let mut shipped = Shipped::new(campaign);
-        (shipped.feature, shipped.layouts) = (feature, options.layouts);
+        shipped.feature = feature;
+        shipped.layouts = options.layouts;
         return shipped.record_seed(seed);
     }
     let (report, schedule) = match feature {

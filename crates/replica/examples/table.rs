@@ -12,7 +12,8 @@ use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let cluster = Cluster::builder(3).build_for::<Table>()?;
-    let (a, b) = (cluster.node(NodeId(1)), cluster.node(NodeId(2)));
+    let a = cluster.node(NodeId(1));
+    let b = cluster.node(NodeId(2));
 
     // The steps of one call are one atomic write.
     let messages = [

@@ -67,7 +67,8 @@ fn admitted(
     piece: usize,
     limits: &Limits,
 ) -> (Vec<Admitted>, Result<(), ProtocolError>) {
-    let (mut admitter, mut buffer) = (Admitter::new(limits, may_be_stored_key), BytesMut::new());
+    let mut admitter = Admitter::new(limits, may_be_stored_key);
+    let mut buffer = BytesMut::new();
     let mut commands = Vec::new();
     for piece in bytes.chunks(piece) {
         buffer.extend_from_slice(piece);

@@ -125,7 +125,8 @@ fn with_value<S: StringPolicy>(value: &Bytes) -> Vec<MessageOf<S>> {
     let name = Bytes::from_static(b"key-1");
     let cell = replica.map().get(&name).cloned().expect("it was written");
     let listing = || Arc::new(replica.list_known(name.clone()));
-    let (dot, read) = (Dot::new(crdt::ReplicaId(1), 1), 1);
+    let dot = Dot::new(crdt::ReplicaId(1), 1);
+    let read = 1;
     let transfer = |listings| Message::TransferAnswer {
         from: Cut::BelowAll,
         listings,
@@ -321,7 +322,8 @@ fn a_write_to_two_peers_takes_a_receive_buffer_at_each_and_no_copy() {
     let runtime = runtime.expect("a runtime");
     let all = runtime.block_on(connected());
     let value = large();
-    let (mut sender, mut receivers) = (node(1), [node(2), node(3)]);
+    let mut sender = node(1);
+    let mut receivers = [node(2), node(3)];
     let ((), heap) = allocated(|| {
         let put = Request::new(Command::put(key(), value.clone()), Level::Quorum);
         sender.handle_request(RequestId(1), put, now());
@@ -411,7 +413,8 @@ fn inbox_counts_the_memory_of_small_sets_and_hashes_within_a_factor_of_two() {
                 next: None,
                 closed: Arc::default(),
             });
-            let (frame, mut decoded) = (postcard::to_stdvec(&message).expect("encoded"), None);
+            let frame = postcard::to_stdvec(&message).expect("encoded");
+            let mut decoded = None;
             let heap = allocation_counter::measure(|| decoded = decode_copied(&frame).ok());
             let counted = memory_bytes::<Records>(&decoded.expect("decoded"));
             let used = usize::try_from(heap.bytes_current).expect("positive");
@@ -426,7 +429,8 @@ fn inbox_counts_the_memory_of_small_sets_and_hashes_within_a_factor_of_two() {
 /// Each key of a partial delta leaves an exception, which every later key changes.
 #[test]
 fn partial_delta_is_joined_without_copying_each_exception_for_each_key() {
-    let (source, events) = (written::<MultiValue>(&vec![key(); 1_000]), 500);
+    let source = written::<MultiValue>(&vec![key(); 1_000]);
+    let events = 500;
     let mut behind = MapReplica::new(crdt::ReplicaId(2));
     let budget = Budget {
         events,

@@ -127,7 +127,9 @@ impl<const PLANTED: bool> Subject for Machine<PLANTED> {
 
     /// Few players and few scores, so that they meet.
     fn op(Choice { what, which, .. }: Choice) -> Self::Op {
-        let (player, score, label) = (what % 2, what / 2 % 3, which % 4);
+        let player = what % 2;
+        let score = what / 2 % 3;
+        let label = which % 4;
         (player, GameResult { score, label })
     }
 

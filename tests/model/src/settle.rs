@@ -95,7 +95,8 @@ impl<K: Kind> World<K> {
         let all: CausalContext = self.events.keys().copied().collect();
         let mut bytes = Vec::new();
         for site in &self.sites {
-            let (map, id) = (site.replica.map(), site.replica.id());
+            let map = site.replica.map();
+            let id = site.replica.id();
             if *map.knowledge().base() != all || map.knowledge().exception_count() > 0 {
                 return Err(format!("{id} knows {:?} of {all}", map.knowledge()));
             }

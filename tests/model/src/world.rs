@@ -154,7 +154,8 @@ impl<K: Kind> Site<K> {
     /// Forgets what may be forgotten; returns how many tombstones went.
     pub(crate) fn purge(&mut self, owners: usize) -> usize {
         let base = self.replica.knowledge().base();
-        let (own, clock) = (self.replica.id(), self.clock.last());
+        let own = self.replica.id();
+        let clock = self.clock.last();
         let horizon = self.promises.horizon(&self.view, owners, own, base, clock);
         horizon.map_or(0, |horizon| self.replica.purge(horizon).len())
     }
@@ -213,7 +214,8 @@ impl<K: Kind> World<K> {
                 reversed,
             } => self.deliver(message, again, parts, reversed),
             Op::Ask { by, of } => {
-                let (by, to) = (self.site(by), self.site(of));
+                let by = self.site(by);
+                let to = self.site(of);
                 let knowledge = self.sites[by].replica.knowledge().clone();
                 let knowledge = self.carried(knowledge)?;
                 if by != to {
@@ -229,12 +231,14 @@ impl<K: Kind> World<K> {
                 late,
                 covering,
             } => {
-                let (at, from) = (self.site(at), self.site(from));
+                let at = self.site(at);
+                let from = self.site(from);
                 let listing = self.listing(from, Op::key(key), covering);
                 self.hand_over(at, from, vec![listing], late)
             }
             Op::Purge { at } => {
-                let (at, owners) = (self.site(at), self.sites.len());
+                let at = self.site(at);
+                let owners = self.sites.len();
                 self.probes.purged += self.sites[at].purge(owners);
                 self.check(at)
             }
@@ -278,7 +282,8 @@ impl<K: Kind> World<K> {
             None => K::write(&mut site.replica, key, timestamp, value),
             seen => K::write_seen(&mut site.replica, key, timestamp, value, seen),
         };
-        let (dot, after) = (written.dot, site.replica.map());
+        let dot = written.dot;
+        let after = site.replica.map();
         check_delta(&before, after, &as_map(&written.listing))?;
         if after.get(&key).is_some_and(|c| !c.is_live(dot)) && value.is_some() {
             self.probes.lost_writes += 1;

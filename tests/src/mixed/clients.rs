@@ -83,7 +83,8 @@ impl Clients {
 
     fn draw_round(&mut self, now_ms: u64) {
         let (pattern, scripts) = self.scripts.round(&self.round.before);
-        (self.round.pattern, self.is_inspecting) = (pattern, false);
+        self.round.pattern = pattern;
+        self.is_inspecting = false;
         self.clients = scripts
             .into_iter()
             .map(|it| Client::new(it, now_ms))
@@ -106,7 +107,9 @@ impl Client {
         };
         let Some((id, node)) = self.sent else {
             if now_ms >= self.since_ms + planned.pause_ms {
-                let (key, level, commands) = (&round.key, round.level, &planned.commands);
+                let key = &round.key;
+                let level = round.level;
+                let commands = &planned.commands;
                 self.sent = Some(cluster.submit(Request {
                     key,
                     level,
@@ -140,6 +143,7 @@ impl Client {
             span,
             response,
         });
-        (self.sent, self.since_ms) = (None, now_ms);
+        self.sent = None;
+        self.since_ms = now_ms;
     }
 }

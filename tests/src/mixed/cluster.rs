@@ -122,7 +122,9 @@ impl<S: Subject> Cluster<S> {
 
     /// Sends a request to a random member.
     pub(super) fn submit(&mut self, request: Request<'_>) -> (RequestId, NodeId) {
-        let (id, node, now) = (self.next_id(), self.any_member(), self.now());
+        let id = self.next_id();
+        let node = self.any_member();
+        let now = self.now();
         self.wake(node).handle_request(id, request, now);
         (id, node)
     }
@@ -166,7 +168,8 @@ impl<S: Subject> Cluster<S> {
         let limit_ms = self.now_ms + CHANGE_LIMIT_MS;
         while self.layout().is_changing() {
             if self.now_ms >= limit_ms {
-                let (now, nodes) = (self.now(), self.nodes.values_mut());
+                let now = self.now();
+                let nodes = self.nodes.values_mut();
                 let all = nodes.map(|(node, _)| node.with_leader(|it| it.layout_status(now)));
                 panic!("the change never ends: {:?}", all.collect::<Vec<_>>());
             }
@@ -191,7 +194,8 @@ impl<S: Subject> Cluster<S> {
     }
 
     fn boot(&mut self, start: Start) -> NodeId {
-        let (id, now) = (NodeId(self.nodes.len() as u32 + 1), self.now());
+        let id = NodeId(self.nodes.len() as u32 + 1);
+        let now = self.now();
         let config = Config {
             node: id,
             ..self.config.clone()
@@ -211,7 +215,8 @@ impl<S: Subject> Cluster<S> {
         if layout.is_changing() {
             return;
         }
-        let (members, leaver) = (layout.members().count() as u32, self.any_member());
+        let members = layout.members().count() as u32;
+        let leaver = self.any_member();
         let may_grow = self.nodes.len() < MAX_NODES;
         let change = match self.rng.random_range(0..4) {
             0 if may_grow => Change::new().replace(leaver, self.boot(Start::Recover)),
@@ -222,7 +227,9 @@ impl<S: Subject> Cluster<S> {
         };
         // The planner refuses a change that changes nothing.
         if let Ok(plan) = layout.plan(&change) {
-            let (id, node, now) = (self.next_id(), self.any_member(), self.now());
+            let id = self.next_id();
+            let node = self.any_member();
+            let now = self.now();
             self.wake(node)
                 .with_leader(|it| it.handle_plan(id, plan, now));
         }

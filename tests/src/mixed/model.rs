@@ -245,7 +245,8 @@ impl State {
     }
 
     fn put(&mut self, value: i64, deadline: Option<Span>) -> Reply {
-        (self.value, self.deadline) = (Value::Number(value), deadline);
+        self.value = Value::Number(value);
+        self.deadline = deadline;
         Reply::Ok
     }
 

@@ -103,7 +103,8 @@ impl Scripts {
         } else {
             self.kind()
         };
-        let (write, expire) = (self.write(kind, state), Command::Expire(self.ttl_ms()));
+        let write = self.write(kind, state);
+        let expire = Command::Expire(self.ttl_ms());
         let read = match kind {
             Kind::String | Kind::Counter => Command::Get,
             Kind::Set => Command::Members,
@@ -125,13 +126,16 @@ impl Scripts {
     }
 
     fn write(&mut self, kind: Kind, state: &State) -> Command {
-        let (value, ttl_ms) = (self.string(), self.ttl_ms());
-        let (item, by) = (self.pick(&[1, 1, 2]), self.rng.random_range(1..1_000));
+        let value = self.string();
+        let ttl_ms = self.ttl_ms();
+        let item = self.pick(&[1, 1, 2]);
+        let by = self.rng.random_range(1..1_000);
         let expected = match state.value {
             Value::Number(number) => number,
             _ => value - STRING_UNIT,
         };
-        let (add, increment) = (Command::SAdd(item), Command::HIncrBy(item, by));
+        let add = Command::SAdd(item);
+        let increment = Command::HIncrBy(item, by);
         match kind {
             Kind::String => self.pick(&[
                 Command::Set(value),

@@ -118,7 +118,8 @@ impl Driver for Clocks {
 /// A store of the protocol in which only requests move anything.
 fn config(nodes: u32) -> Config {
     let mut config = Config::new(NodeId(1), nodes);
-    (config.resend_ms, config.sync_interval_ms) = (NEVER_MS, NEVER_MS);
+    config.resend_ms = NEVER_MS;
+    config.sync_interval_ms = NEVER_MS;
     config
 }
 

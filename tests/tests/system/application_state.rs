@@ -68,7 +68,8 @@ fn simulate(seed: u64) {
         checks_every_step: false,
         ..SimConfig::new(config, seed)
     });
-    (simulation.network.loss, simulation.network.straggler) = (0.3, 0.2);
+    simulation.network.loss = 0.3;
+    simulation.network.straggler = 0.2;
     let mut acknowledged = Vec::new();
     for mark in 'A'..='z' {
         let rng = simulation.rng();

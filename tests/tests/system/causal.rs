@@ -406,7 +406,8 @@ fn vector_clocks_instead_of_timestamps() {
     let (both, context) = read(1);
     assert_eq!(both, [text("a"), text("b")]);
     let write = |write, context| {
-        let (key, context) = (text("x"), Some(context));
+        let key = text("x");
+        let context = Some(context);
         let command = Command::Write {
             key,
             write,
@@ -464,7 +465,8 @@ fn a_node_that_comes_back_gets_what_it_missed() {
 /// C2: sessions hold through every fault of the simulator's network.
 #[test]
 fn sessions_hold_over_a_bad_network() {
-    let (mut answered, mut unmet) = (0, 0);
+    let mut answered = 0;
+    let mut unmet = 0;
     for seed in 0..40_u64 {
         let mut simulation = simulation(5, 3, seed);
         simulation.network.loss = 0.2;

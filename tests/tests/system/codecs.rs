@@ -143,7 +143,9 @@ struct Coded<P: Policy, C> {
 impl<P: Policy, C: Codec<MessageOf<P>>> Coded<P, C> {
     fn new() -> Self {
         let mut config = Config::new(NodeId(1), 4).with_owners(3);
-        (config.partitions, config.max_log_events, config.chunk_keys) = (2, 4, 3);
+        config.partitions = 2;
+        config.max_log_events = 4;
+        config.chunk_keys = 3;
         let nodes = (1..=4).map(NodeId).map(|node| {
             let config = Config {
                 node,
@@ -210,7 +212,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> Coded<P, C> {
 
     fn ask(&mut self, node: u32, command: Command<P::Write>, level: Level) -> Outcome<P::Cell> {
         self.requests += 1;
-        let (id, now) = (RequestId(self.requests), self.now);
+        let id = RequestId(self.requests);
+        let now = self.now;
         let node = self.nodes.get_mut(&NodeId(node)).expect("one of the nodes");
         let request = Request::new(command, level);
         node.node_mut().handle_request(id, request, now);
@@ -227,7 +230,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> Coded<P, C> {
 
     /// A node loses its data and comes back.
     fn lose_data(&mut self, node: u32) {
-        let (node, now) = (NodeId(node), self.now);
+        let node = NodeId(node);
+        let now = self.now;
         let config = self.nodes[&node].node().config().clone();
         let recovered = Node::recover(config, 99, now).expect("a valid configuration");
         self.nodes.insert(node, CodedNode::new(recovered));

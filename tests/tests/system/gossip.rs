@@ -61,7 +61,8 @@ fn uninformed(simulation: &Simulation, key: &str, value: &str) -> usize {
 #[test]
 fn gossip_is_the_same_on_threads_and_in_the_simulator() {
     let mut config = scenario::config(6, 20);
-    let (fanout, peers) = (2, Vec::new());
+    let fanout = 2;
+    let peers = Vec::new();
     config.gossip = Some(Gossip { fanout, peers });
     for steps in scenarios::gossip() {
         scenario::play_with(&config, &steps);
@@ -180,7 +181,8 @@ fn quiet_cost(keys: u32) -> QuietCost {
         put(&mut simulation, 1 + i % 10, &format!("key {i}"), "value");
     }
     simulation.run_for(5_000);
-    let (bytes, messages) = (simulation.bytes(), simulation.messages());
+    let bytes = simulation.bytes();
+    let messages = simulation.messages();
     let allocated = allocation_counter::measure(|| simulation.run_for(1_000));
     let replica = simulation.partition(NodeId(1)).expect("up").replica();
     let memory = replica.memory_use(|_, _| 0);
@@ -196,7 +198,8 @@ fn quiet_cost(keys: u32) -> QuietCost {
 /// E4.
 #[test]
 fn quiet_round_and_memory_per_key_do_not_grow_with_the_keys() {
-    let (few, many) = (quiet_cost(50), quiet_cost(2_000));
+    let few = quiet_cost(50);
+    let many = quiet_cost(2_000);
     for cost in [&few, &many] {
         assert_eq!(
             cost.messages,
@@ -434,7 +437,8 @@ fn loss_rate_outside_zero_to_one_is_refused_and_changes_nothing() {
 fn what_counts_owners_is_not_offered() {
     let mut partial = config(10, 3);
     partial.replication_factor = 3;
-    (partial.write_quorum, partial.read_quorum) = (2, 2);
+    partial.write_quorum = 2;
+    partial.read_quorum = 2;
     assert_eq!(partial.validate(), Err(ConfigError::GossipIsPartial));
     assert_eq!(config(10, 0).validate(), Err(ConfigError::Zero("fanout")));
     let store = GossipStore::new(5, 2).expect("a valid configuration");

@@ -29,7 +29,8 @@ fn store(nodes: u32) -> MajorityStore {
 #[test]
 fn a1_strings_are_inserted_read_and_deleted() {
     let store = store(3);
-    let (a, b) = (store.node(1), store.node(2));
+    let a = store.node(1);
+    let b = store.node(2);
     assert_eq!(a.get("schlüssel"), Ok(None));
     assert_eq!(a.insert("schlüssel", "värde ✓"), Ok(()));
     assert_eq!(b.get("schlüssel"), Ok(Some("värde ✓".into())));
@@ -282,7 +283,8 @@ fn a8_a_node_that_fails_under_a_request_is_named() {
     // Long enough for both requests to wait at the same time.
     let builder = Cluster::builder(3).configure(|c| c.request_timeout_ms = 60_000);
     let store = MajorityStore::from(builder.build().expect("a valid configuration"));
-    let (cluster, node) = (store.cluster(), store.node(1));
+    let cluster = store.cluster();
+    let node = store.node(1);
     cluster.cut(NodeId(1), NodeId(2));
     cluster.cut(NodeId(1), NodeId(3));
     std::thread::scope(|threads| {

@@ -55,7 +55,8 @@ impl Subject for Library {
         {
             self.node.handle_timeout(now);
         }
-        let (mut messages, mut responses) = (Vec::new(), Vec::new());
+        let mut messages = Vec::new();
+        let mut responses = Vec::new();
         for output in self.node.take_ready().outputs {
             match output {
                 NodeOutput::Send { to, message } => messages.push((to, message)),

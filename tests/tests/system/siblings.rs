@@ -165,13 +165,15 @@ fn versions_are_compared_in_full() {
 fn impossible_updates_are_refused() {
     let node: Node = Node::new(1, 3);
     let receive = |clock: &[usize]| node.receive_update("k".into(), vec![], clock.to_vec());
-    let (entries, nodes) = (2, 3);
+    let entries = 2;
+    let nodes = 3;
     assert_eq!(
         receive(&[1, 0]),
         Err(UpdateError::Entries { entries, nodes })
     );
     assert_eq!(receive(&[0, 0, 0]), Err(UpdateError::Empty));
-    let (claimed, made) = (1, 0);
+    let claimed = 1;
+    let made = 0;
     assert_eq!(
         receive(&[0, 1, 0]),
         Err(UpdateError::OwnFuture { claimed, made })
@@ -234,7 +236,8 @@ fn nodes_are_shared_between_threads_and_values_are_not_copied() {
     assert_eq!(node.take_messages().len(), 1000);
     let large = Bytes::from(vec![1; 1 << 20]);
     let pointer = large.as_ptr();
-    let (key, vector_clock) = ("large".to_owned(), vec![0, 1, 0]);
+    let key = "large".to_owned();
+    let vector_clock = vec![0, 1, 0];
     let update = Update {
         key,
         value: large,

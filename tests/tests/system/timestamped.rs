@@ -51,7 +51,8 @@ fn timestamps_decide_on_two_sides_on_threads_and_in_the_simulator() {
 #[test]
 fn half_the_nodes_are_enough_on_threads_and_in_the_simulator() {
     let mut config = callers(4, 20);
-    (config.write_quorum, config.read_quorum) = (2, 3);
+    config.write_quorum = 2;
+    config.read_quorum = 3;
     scenario::play_with(&config, &scenarios::timestamps_of_half_the_nodes());
 }
 
@@ -84,7 +85,8 @@ fn each_key_is_on_k_of_n_nodes() {
         }
     }
     let too_many = TimestampedStore::new(3, Some(4)).map(|_| ());
-    let (owners, nodes) = (4, 3);
+    let owners = 4;
+    let nodes = 3;
     let expected = ConfigError::ReplicationFactor { owners, nodes };
     assert_eq!(too_many, Err(ClusterError::Config(expected)));
 }
@@ -169,7 +171,8 @@ fn default_store_serves_every_key_with_any_minority_down() {
 #[test]
 fn stand_in_serves_reads_and_hands_the_write_to_returning_replicas() {
     let store = store(5, 3);
-    let (cluster, placement) = (store.cluster(), store.cluster().placement());
+    let cluster = store.cluster();
+    let placement = store.cluster().placement();
     let owners = placement.owners(placement.partition_of(b"k"));
     let isolate = |nodes: &[NodeId]| {
         let rest: Vec<NodeId> = (1..=5).map(NodeId).filter(|n| !nodes.contains(n)).collect();
@@ -276,7 +279,8 @@ fn generated_timestamps_are_unique_and_rise() {
             assert!(time > before && all.insert(time));
         }
     }
-    let (ahead, before) = (Timestamp(u64::MAX), clocks[0].last());
+    let ahead = Timestamp(u64::MAX);
+    let before = clocks[0].last();
     assert!(clocks[0].observe(ahead, start_ms).is_err());
     assert_eq!(clocks[0].last(), before);
 }
@@ -310,7 +314,8 @@ fn a_partition_heals_by_timestamps() {
     for (time_alone, alone_wins) in [(19, false), (21, true)] {
         let store = store(5, 5);
         assert!(store.node(1).put("k", "before", 1));
-        let (few, many) = ([NodeId(1), NodeId(2)], [NodeId(3), NodeId(4), NodeId(5)]);
+        let few = [NodeId(1), NodeId(2)];
+        let many = [NodeId(3), NodeId(4), NodeId(5)];
         store.cluster().partition(&few, &many);
         // The nodes are told who cannot be reached, so nothing is begun.
         let refused = store.node(1).try_put("k", "minority", 30);
@@ -364,7 +369,8 @@ fn tombstones_go_only_behind_a_horizon() {
         std::thread::sleep(Duration::from_millis(20));
     }
     let refused = store.node(2).try_put("k", "late", 15);
-    let (timestamp, horizon) = (Timestamp(15), Timestamp(50));
+    let timestamp = Timestamp(15);
+    let horizon = Timestamp(50);
     let expected = RequestError::TimestampBelowHorizon { timestamp, horizon };
     assert_eq!(refused.map(|_| ()), Err(expected));
     assert!(store.node(2).put("k", "new", 51));

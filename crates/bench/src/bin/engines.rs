@@ -229,7 +229,8 @@ fn measure(name: &str, engine: &mut dyn Engine, size: Size) -> Result<(), Failur
     engine.finish()?;
     let mut making = Duration::ZERO;
     let mut commits = Vec::new();
-    let (processor, wall) = (ProcessTime::now(), Instant::now());
+    let processor = ProcessTime::now();
+    let wall = Instant::now();
     let mut unsynced = 0;
     for _ in 0..size.sets / size.commit {
         let made = ThreadTime::now();

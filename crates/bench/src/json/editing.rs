@@ -105,7 +105,8 @@ fn sent() -> f64 {
 
 fn saved() -> f64 {
     let mut notes = notes(500, &"Some words. ".repeat(170));
-    let (mut saved, mut stored) = (SavePoint::default(), 0);
+    let mut saved = SavePoint::default();
+    let mut stored = 0;
     per_keystroke(|keystroke| {
         type_in(&mut notes, keystroke);
         let chunk = notes

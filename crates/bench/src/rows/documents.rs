@@ -145,9 +145,11 @@ fn merge(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let (left, right) = (document_keys(0, KEYS), document_keys(KEYS, KEYS));
+    let left = document_keys(0, KEYS);
+    let right = document_keys(KEYS, KEYS);
     let b = ours(2, right.clone()).0;
-    let (c, d) = (automerge(&left), automerge(&right));
+    let c = automerge(&left);
+    let d = automerge(&right);
     let floor = sorted(&right);
     let update_yrs = yrs(2, &right)
         .transact()
@@ -248,7 +250,8 @@ fn merge_lww(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let (left, right) = (document_keys(0, KEYS), document_keys(KEYS, KEYS));
+    let left = document_keys(0, KEYS);
+    let right = document_keys(KEYS, KEYS);
     let build = || (lww(left.clone()), lww(right.clone()));
     let row = Row::new(name, Unit::Milliseconds);
     let row = report

@@ -56,10 +56,8 @@ fn join(report: &mut Report, n: usize, difference: Difference) {
         return;
     }
     let pair = Workload::DENSE.pair(difference, n);
-    let (a, b) = (
-        ours::set::<u64>(&pair.left, &[]),
-        ours::set::<u64>(&pair.right, &pair.removed_right),
-    );
+    let a = ours::set::<u64>(&pair.left, &[]);
+    let b = ours::set::<u64>(&pair.right, &pair.removed_right);
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
         .time(
@@ -82,10 +80,8 @@ fn map_join(report: &mut Report, n: usize) {
         return;
     }
     let pair = Workload::DENSE.pair(Difference::HalfOverlap, n);
-    let (a, b) = (
-        ours::mv_map::<u64>(&pair.left, &[]),
-        ours::mv_map::<u64>(&pair.right, &[]),
-    );
+    let a = ours::mv_map::<u64>(&pair.left, &[]);
+    let b = ours::mv_map::<u64>(&pair.right, &[]);
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
         .time(
@@ -153,7 +149,8 @@ fn gappy(replicas: u64, gaps: u64, shift: u64) -> CausalContext {
 
 fn context(report: &mut Report, replicas: u64, gaps: u64) {
     let what = format!("growth: context of {replicas} replicas with {gaps} gaps each");
-    let (a, b) = (gappy(replicas, gaps, 0), gappy(replicas, gaps, 2));
+    let a = gappy(replicas, gaps, 0);
+    let b = gappy(replicas, gaps, 2);
     let ranges = a.range_count();
     let name = format!("{what}, join, each range");
     if report.wants(&name) {

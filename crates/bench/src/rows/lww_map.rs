@@ -56,7 +56,8 @@ fn with_others<'a, K: Element>(
     left: &[Written],
     right: &[Written],
 ) -> Contest<'a> {
-    let (a, b) = (lww::garage::<K>(left), lww::garage::<K>(right));
+    let a = lww::garage::<K>(left);
+    let b = lww::garage::<K>(right);
     let contest = contest.time(
         Side::Peer("garage_util", "LwwMap"),
         1,
@@ -72,7 +73,8 @@ fn with_others<'a, K: Element>(
             lww::registers::<K>(entries).collect::<std::collections::HashMap<_, _>>(),
         )
     };
-    let (a, b) = (hashed(left), hashed(right));
+    let a = hashed(left);
+    let b = hashed(right);
     let contest = contest.time(
         Side::Peer("lattices", "MapUnion of HashMap"),
         1,
@@ -88,7 +90,8 @@ fn with_others<'a, K: Element>(
             lww::registers::<K>(entries).collect::<std::collections::BTreeMap<_, _>>(),
         )
     };
-    let (a, b) = (ordered(left), ordered(right));
+    let a = ordered(left);
+    let b = ordered(right);
     let contest = contest.time(
         Side::Peer("lattices", "MapUnion of BTreeMap"),
         1,
@@ -99,7 +102,8 @@ fn with_others<'a, K: Element>(
         },
         |a| fingerprint_pairs(a.as_reveal_ref().iter().map(lww::register_pair)),
     );
-    let (a, b) = (Sorted::<K>::of(pairs(left)), Sorted::<K>::of(pairs(right)));
+    let a = Sorted::<K>::of(pairs(left));
+    let b = Sorted::<K>::of(pairs(right));
     contest.time(
         Side::Floor("sorted vector"),
         1,
@@ -116,7 +120,8 @@ fn with_datacake<'a>(contest: Contest<'a>, left: &[Written], right: &[Written]) 
     let mut keys: Vec<u64> = left.iter().chain(right).map(|e| e.key).collect();
     keys.sort_unstable();
     keys.dedup();
-    let (a, b) = (lww::datacake(left), lww::datacake(right));
+    let a = lww::datacake(left);
+    let b = lww::datacake(right);
     contest.time(
         Side::Peer("datacake-crdt", "OrSWotSet, no values"),
         1,

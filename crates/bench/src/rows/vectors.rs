@@ -40,7 +40,8 @@ fn flat(counters: &[(u64, u64)]) -> Vec<u64> {
 }
 
 fn flat_compare(a: &[u64], b: &[u64]) -> Option<Ordering> {
-    let (mut less, mut greater) = (false, false);
+    let mut less = false;
+    let mut greater = false;
     for (a, b) in a.iter().zip(b) {
         less |= a < b;
         greater |= a > b;
@@ -64,10 +65,13 @@ fn compare(report: &mut Report, replicas: u64) {
     if !report.wants(&name) {
         return;
     }
-    let (low, high) = (counters(replicas, 0), counters(replicas, 1));
-    let (a, b) = (ours::vector(&low), ours::vector(&high));
+    let low = counters(replicas, 0);
+    let high = counters(replicas, 1);
+    let a = ours::vector(&low);
+    let b = ours::vector(&high);
     let (x, y) = (theirs::clock(&low), theirs::clock(&high));
-    let (p, q) = (flat(&low), flat(&high));
+    let p = flat(&low);
+    let q = flat(&high);
     let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMostTimesFloor(2.0));
     let row = report
         .contest(row)
@@ -105,18 +109,14 @@ fn merge(report: &mut Report, replicas: u64) {
     let steps: Vec<_> = (1..=ROUNDS as u64)
         .map(|more| counters(replicas, more))
         .collect();
-    let (a, more) = (
-        ours::vector(&base),
-        steps.iter().map(|s| ours::vector(s)).collect::<Vec<_>>(),
-    );
+    let a = ours::vector(&base);
+    let more = steps.iter().map(|s| ours::vector(s)).collect::<Vec<_>>();
     let (x, more_x) = (
         theirs::clock(&base),
         steps.iter().map(|s| theirs::clock(s)).collect::<Vec<_>>(),
     );
-    let (p, more_p) = (
-        flat(&base),
-        steps.iter().map(|s| flat(s)).collect::<Vec<_>>(),
-    );
+    let p = flat(&base);
+    let more_p = steps.iter().map(|s| flat(s)).collect::<Vec<_>>();
     let last = |counter: u64| counter;
     let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMostTimesFloor(2.0));
     let operations = ROUNDS * VECTORS;
@@ -184,9 +184,11 @@ fn allocations(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let (low, high) = (counters(4, 0), counters(4, 1));
+    let low = counters(4, 0);
+    let high = counters(4, 1);
     let (_, ours) = counted(|| {
-        let (mut a, b) = (ours::vector(&low), ours::vector(&high));
+        let mut a = ours::vector(&low);
+        let b = ours::vector(&high);
         a.join(&b);
         [a.clone(), a, b]
     });

@@ -72,12 +72,15 @@ pub fn total(profile: &str, event: &str) -> Fallible<u64> {
 /// Returns the number of calls to `functions`, except from one to another.
 pub fn calls(profile: &str, functions: &[&str]) -> Fallible<u64> {
     let mut ids = HashSet::new();
-    let (mut is_caller, mut is_callee, mut calls) = (false, false, 0);
+    let mut is_caller = false;
+    let mut is_callee = false;
+    let mut calls = 0;
     for (field, value) in profile.lines().filter_map(|line| line.split_once('=')) {
         // A function is `(id) name` at first and `(id)` afterwards. The name may end in a symbol
         // version (`@GLIBC`) or a recursion depth (`'2`).
         let mut words = value.split([' ', '@', '\'']);
-        let (first, name) = (words.next().unwrap_or(""), words.next().unwrap_or(""));
+        let first = words.next().unwrap_or("");
+        let name = words.next().unwrap_or("");
         if matches!(field, "fn" | "cfn") && functions.contains(&name.trim_start_matches("_rjem_")) {
             ids.insert(first);
         }

@@ -45,12 +45,14 @@ pub fn rows(report: &mut Report, program: &Path) {
 /// Returns the median rates of `work` and of `SET`.
 fn measure(program: &Path, work: Work, quick: bool) -> Result<[f64; 2], String> {
     let (rounds, requests) = if quick { (1, 6_400) } else { (3, 32_000) };
-    let (mut rates, mut sets) = (Vec::new(), Vec::new());
+    let mut rates = Vec::new();
+    let mut sets = Vec::new();
     for _ in 0..rounds {
         let system = System::ours(program, Setup::ON_DISK)?;
         let rate = |work| {
             let mut load = small_requests(work, 64, 1);
-            (load.requests, load.counted) = (Some(requests), Duration::from_secs(300));
+            load.requests = Some(requests);
+            load.counted = Duration::from_secs(300);
             let outcome = run(&system.addresses, system.wire, &load, || ())?;
             outcome.checked().map(|outcome| outcome.per_second())
         };

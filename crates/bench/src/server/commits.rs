@@ -46,7 +46,8 @@ pub fn rows(report: &mut Report) {
 
 fn per_second(puts: u64) -> Result<f64, Box<dyn Error>> {
     let directory = tempfile::tempdir()?;
-    let (cluster, node) = (ClusterId(1), NodeId(1));
+    let cluster = ClusterId(1);
+    let node = NodeId(1);
     let options = StoreOptions::new(StoreOwner { cluster, node });
     let mut store = Store::open(&directory.path().join("store"), options)?;
     store.start(&[])?;

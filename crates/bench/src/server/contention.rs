@@ -40,14 +40,17 @@ pub fn rows(report: &mut Report, program: &Path) {
 /// Runs `work` with one client and with 50, or without `work`, `SET` and `INCR` at the same time.
 fn measure(program: &Path, name: &str, work: Option<Work>, time: Duration) -> Fallible<Vec<Row>> {
     let system = System::ours(program, Setup::ON_DISK)?;
-    let (address, key) = (system.addresses[0], prefixed_key(PREFIX, 0));
+    let address = system.addresses[0];
+    let key = prefixed_key(PREFIX, 0);
     let reply = ask(address, &["SET", &key, "0"])?;
     if reply != "+OK\r\n" {
         return Err(format!("SET replied {reply:?}").into());
     }
     let send = |work, clients| {
         let mut load = small_requests(work, clients, 1);
-        (load.keys, load.warm_up, load.counted) = (1, time / 4, time);
+        load.keys = 1;
+        load.warm_up = time / 4;
+        load.counted = time;
         run(&system.addresses, system.wire, &load, || ())
     };
     let Some(work) = work else {
@@ -58,7 +61,8 @@ fn measure(program: &Path, name: &str, work: Option<Work>, time: Duration) -> Fa
             Ok([rate_and_errors(&format!("{name}: SET"), &sets), increments].concat())
         });
     };
-    let (one, many) = (send(work, 1)?, send(work, 50)?);
+    let one = send(work, 1)?;
+    let many = send(work, 50)?;
     let successes: u64 = many.all_successes.iter().sum();
     if work == INCR {
         // An increment that failed may have taken effect.

@@ -12,7 +12,8 @@ pub fn ask(address: SocketAddr, words: &[&str]) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, ANSWER)?;
     stream.set_read_timeout(Some(ANSWER))?;
     stream.write_all(&super::wire::command(words))?;
-    let (mut reply, mut chunk) = (Vec::new(), [0; 4096]);
+    let mut reply = Vec::new();
+    let mut chunk = [0; 4096];
     while !is_whole(&reply) {
         match stream.read(&mut chunk)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),

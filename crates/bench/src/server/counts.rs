@@ -47,7 +47,8 @@ pub fn rows(report: &mut Report) -> Fallible<()> {
             continue;
         }
         let requests = requests / if report.options.quick { 4 } else { 1 };
-        (load.requests, load.counted) = (Some(requests), TIME_LIMIT);
+        load.requests = Some(requests);
+        load.counted = TIME_LIMIT;
         let folder = target.join("callgrind").join(folder);
         let totals =
             measure(&program, &load, &folder).map_err(|error| format!("{name}: {error}"))?;
@@ -78,7 +79,8 @@ fn measure(program: &Path, load: &Load, folder: &Path) -> Fallible<[u64; 6]> {
             .sum()
     };
 
-    let (sent_before, written_before) = (sent()?, written()?);
+    let sent_before = sent()?;
+    let written_before = written()?;
     callgrind::set_counting(&system.processes, true)?;
     run(&system.addresses, system.wire, load, || ())?.checked()?;
     // The replica outside the quorum may be behind.
@@ -87,10 +89,14 @@ fn measure(program: &Path, load: &Load, folder: &Path) -> Fallible<[u64; 6]> {
         // Reads leave nothing to checkpoint, so the shutdown is no part of their cost.
         callgrind::set_counting(&system.processes, false)?;
     }
-    let (sent, written_running) = (sent()? - sent_before, written()?);
+    let sent = sent()? - sent_before;
+    let written_running = written()?;
     let mut written_at_exit = stop(&mut system)?;
 
-    let (mut instructions, mut allocations, mut calls, mut clock_reads) = (0, 0, 0, 0);
+    let mut instructions = 0;
+    let mut allocations = 0;
+    let mut calls = 0;
+    let mut clock_reads = 0;
     for path in profiles {
         let profile = fs::read_to_string(path)?;
         instructions += callgrind::total(&profile, "Ir")?;
@@ -155,7 +161,8 @@ fn bytes_to_disk(file: &str) -> Fallible<u64> {
 }
 
 fn bytes_to_peers(metrics: &SocketAddr) -> Fallible<u64> {
-    let (mut stream, mut reply) = (TcpStream::connect(metrics)?, String::new());
+    let mut stream = TcpStream::connect(metrics)?;
+    let mut reply = String::new();
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
     stream.read_to_string(&mut reply)?;

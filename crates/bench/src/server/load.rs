@@ -129,7 +129,8 @@ pub fn run(
                 None => load.counted.as_secs_f64(),
                 Some(requests) if requests == sum.operations => start.elapsed().as_secs_f64(),
                 Some(requests) => {
-                    let (done, limit) = (sum.operations, load.counted);
+                    let done = sum.operations;
+                    let limit = load.counted;
                     return Err(format!("{done} of {requests} replies within {limit:?}"));
                 }
             };
@@ -154,9 +155,11 @@ pub fn fill(
     let fail = |error: std::io::Error| format!("loading keys into {address}: {error}");
     let mut stream = std::net::TcpStream::connect(address).map_err(fail)?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(fail)?;
-    let (mut replies, mut buffer, mut chunk) =
-        (Replies::default(), BytesMut::new(), vec![0; 1 << 16]);
-    let (mut next, mut answered) = (keys.start, keys.start);
+    let mut replies = Replies::default();
+    let mut buffer = BytesMut::new();
+    let mut chunk = vec![0; 1 << 16];
+    let mut next = keys.start;
+    let mut answered = keys.start;
     while answered < keys.end {
         let mut out = Vec::new();
         while next < keys.end && next < answered + 8 * TOGETHER {

@@ -38,9 +38,11 @@ pub fn rows(report: &mut Report) {
     };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = cores.min(PARTITIONS as usize);
-    let (mut serial, mut parallel) = (Vec::new(), Vec::new());
+    let mut serial = Vec::new();
+    let mut parallel = Vec::new();
     for _ in 0..rounds {
-        let (one, many) = (run(puts, 1), run(puts, threads));
+        let one = run(puts, 1);
+        let many = run(puts, threads);
         assert_eq!(
             one.checksums, many.checksums,
             "the data depends on the number of threads"
@@ -48,7 +50,8 @@ pub fn rows(report: &mut Report) {
         serial.push(one.per_second);
         parallel.push(many.per_second);
     }
-    let (serial, parallel) = (median(&mut serial), median(&mut parallel));
+    let serial = median(&mut serial);
+    let parallel = median(&mut parallel);
     for (figure_name, unit, figure) in [
         ("1 thread".into(), Unit::PerSecond, serial),
         (

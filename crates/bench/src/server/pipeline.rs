@@ -33,7 +33,8 @@ fn measure(program: &Path, rounds: u64) -> Fallible<Row> {
     let hset = |number| command(&["HSET", &key(number), "field", VALUE]);
     let expire = |number| command(&["EXPIRE", &key(number), "3600"]);
     let keys = |run| run * PAIRS..(run + 1) * PAIRS;
-    let (mut paired, mut grouped) = (Vec::new(), Vec::new());
+    let mut paired = Vec::new();
+    let mut grouped = Vec::new();
     for round in 0..rounds {
         let pairs = keys(round).flat_map(|number| [hset(number), expire(number)]);
         paired.push(milliseconds(&stream, pairs)?);

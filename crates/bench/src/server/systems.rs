@@ -67,7 +67,9 @@ impl Setup {
             threads,
         } = self;
         let member = |i: usize| {
-            let (id, peer, client) = (i + 1, peers[i], clients[i]);
+            let id = i + 1;
+            let peer = peers[i];
+            let client = clients[i];
             format!("{{ id = {id}, address = \"{peer}\", client = \"{client}\" }}")
         };
         let members = (0..nodes).map(member).collect::<Vec<_>>().join(", ");
@@ -79,7 +81,9 @@ impl Setup {
         } else {
             String::new()
         };
-        let (id, peer, client) = (i + 1, peers[i], clients[i]);
+        let id = i + 1;
+        let peer = peers[i];
+        let client = clients[i];
         format!(
             "[node]\nid = {id}\ndata_dir = {data:?}\nthreads = {threads}\n\
              [cluster]\nnodes = [{members}]\n{sharding}\
@@ -219,7 +223,8 @@ impl System {
     }
 
     fn redis_servers(part: &'static str, count: usize, syncs: bool) -> Result<Self, String> {
-        let (directory, addresses) = (directory()?, ports(count)?);
+        let directory = directory()?;
+        let addresses = ports(count)?;
         let mut processes = Vec::new();
         for (i, address) in addresses.iter().enumerate() {
             let data = directory.path().join(i.to_string());
@@ -270,17 +275,16 @@ impl System {
     }
 
     fn etcd_nodes() -> Result<Self, String> {
-        let (directory, ports) = (directory()?, ports(6)?);
+        let directory = directory()?;
+        let ports = ports(6)?;
         let (clients, peers) = ports.split_at(3);
         let all: Vec<String> = (0..3)
             .map(|i| format!("n{i}=http://{}", peers[i]))
             .collect();
         let mut processes = Vec::new();
         for i in 0..3 {
-            let (client, peer) = (
-                format!("http://{}", clients[i]),
-                format!("http://{}", peers[i]),
-            );
+            let client = format!("http://{}", clients[i]);
+            let peer = format!("http://{}", peers[i]);
             let mut start = Command::new("etcd");
             start.args([
                 "--name",

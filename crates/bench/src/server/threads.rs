@@ -46,17 +46,16 @@ fn measure(report: &mut Report, name: &str, program: &Path, setup: Setup) -> Res
         ..small_requests(Work::Put, 50, 16)
     };
     let system = System::ours(program, setup)?;
-    let (cpu_before, threads_before) = (system.cpu(), cpu_by_thread(&system)?);
+    let cpu_before = system.cpu();
+    let threads_before = cpu_by_thread(&system)?;
     let round = |_| {
         Ok(run(&system.addresses, system.wire, &load, || ())?
             .checked()?
             .per_second())
     };
     let mut rates = (0..rounds).map(round).collect::<Result<Vec<_>, String>>()?;
-    let (cpu, threads) = (
-        system.cpu().saturating_sub(cpu_before),
-        cpu_by_thread(&system)?,
-    );
+    let cpu = system.cpu().saturating_sub(cpu_before);
+    let threads = cpu_by_thread(&system)?;
 
     let mut add = |figure_name: &str, unit, figure| {
         report.add(&Row::new(format!("{name}: {figure_name}"), unit).with(Side::Ours, figure));

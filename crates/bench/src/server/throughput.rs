@@ -156,7 +156,8 @@ fn compare(report: &mut Report, scene: &Scene, systems: &[System]) {
     for _ in 0..rounds {
         for (system, figures) in systems.iter().zip(&mut measured) {
             let mut load = scene.load.clone();
-            (load.warm_up, load.counted) = (counted / 4, counted);
+            load.warm_up = counted / 4;
+            load.counted = counted;
             if system.wire == Wire::Resp && system.side == crate::row::Side::Ours {
                 load.prelude = scene.ours;
             }
@@ -201,7 +202,8 @@ fn compare(report: &mut Report, scene: &Scene, systems: &[System]) {
 struct Figures([f64; 5]);
 
 fn one_run(system: &System, load: &Load) -> Result<Figures, String> {
-    let (warm_up, counted) = (load.warm_up, load.counted);
+    let warm_up = load.warm_up;
+    let counted = load.counted;
     let mut cpu = Duration::ZERO;
     let outcome = run(&system.addresses, system.wire, load, || {
         std::thread::sleep(warm_up);

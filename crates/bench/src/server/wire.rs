@@ -88,7 +88,8 @@ impl Wire {
 }
 
 fn etcd(is_put: bool, key: &str, value: &[u8]) -> Vec<u8> {
-    let (key, value) = (STANDARD.encode(key), STANDARD.encode(value));
+    let key = STANDARD.encode(key);
+    let value = STANDARD.encode(value);
     let (path, body) = if is_put {
         ("put", format!(r#"{{"key":"{key}","value":"{value}"}}"#))
     } else {
@@ -188,7 +189,8 @@ mod tests {
     fn replies_are_counted_however_they_are_cut() {
         let stream = b"+OK\r\n$3\r\nabc\r\n$-1\r\n-ERR no\r\n:5\r\n$0\r\n\r\n";
         for cut in 0..stream.len() {
-            let (mut replies, mut buffer) = (Replies::default(), BytesMut::new());
+            let mut replies = Replies::default();
+            let mut buffer = BytesMut::new();
             let mut ended = 0;
             for part in [&stream[..cut], &stream[cut..]] {
                 buffer.extend_from_slice(part);

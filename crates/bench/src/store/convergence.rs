@@ -30,7 +30,8 @@ fn add(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let (keys, value) = (keys(0..KEYS), value(VALUE_BYTES));
+    let keys = keys(0..KEYS);
+    let value = value(VALUE_BYTES);
     let row = Row::new(name, Unit::Microseconds).with(PEER, 8.4);
     let row = report
         .contest(row)
@@ -52,11 +53,13 @@ fn add(report: &mut Report) {
 
 /// From the first write until every node holds every key.
 fn converge(report: &mut Report) {
-    let (keys, value) = (keys(0..KEYS), value(VALUE_BYTES));
+    let keys = keys(0..KEYS);
+    let value = value(VALUE_BYTES);
     let write = || {
         let cluster = Cluster::new(3).expect("a valid configuration");
         let writer = cluster.node(NodeId(1));
-        let (start, processor) = (Instant::now(), ProcessTime::now());
+        let start = Instant::now();
+        let processor = ProcessTime::now();
         for key in &keys {
             let put = Command::put(key.clone(), value.clone());
             let written = writer.execute(Request::new(put, Level::One));
@@ -117,7 +120,8 @@ fn memory(report: &mut Report) {
 
 /// Heap for each key and replica beyond keys and values, in bytes.
 pub fn heap_of(n: usize, settle_ms: u64) -> f64 {
-    let (keys, value) = (keys(0..n), value(VALUE_BYTES));
+    let keys = keys(0..n);
+    let value = value(VALUE_BYTES);
     heap_per(n * REPLICAS, || {
         let mut nodes = Nodes::new(config(3));
         for key in &keys {

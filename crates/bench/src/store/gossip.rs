@@ -44,7 +44,8 @@ pub fn rounds_p99(nodes: u32, seeds: u64) -> f64 {
 fn rounds(count: u32, seed: u64) -> usize {
     const MAX_ROUNDS: usize = 100;
     let mut config = config(count);
-    let (fanout, peers) = (FANOUT, Vec::new());
+    let fanout = FANOUT;
+    let peers = Vec::new();
     config.gossip = Some(Gossip { fanout, peers });
     let mut nodes = Nodes::seeded(config, seed);
     let key = super::key(0);
@@ -68,14 +69,17 @@ fn rounds(count: u32, seed: u64) -> usize {
 /// All messages that a node that knows nothing new causes with one peer: the most of all nodes.
 fn quiet_exchange_bytes() -> f64 {
     let mut config = config(10);
-    let (fanout, peers) = (1, Vec::new());
+    let fanout = 1;
+    let peers = Vec::new();
     config.gossip = Some(Gossip { fanout, peers });
     let mut nodes = Nodes::new(config);
     // Something is known, and known to all.
-    let (key, value) = (super::key(0), super::value(64));
+    let key = super::key(0);
+    let value = super::value(64);
     nodes.put(NodeId(1), &key, &value, replica::Level::One);
     nodes.pass(20 * ROUND_MS, |_| ());
-    let (mut bytes, mut probes) = (0, 0);
+    let mut bytes = 0;
+    let mut probes = 0;
     nodes.pass(ROUND_MS, |message| {
         bytes += wire_bytes(message);
         probes += usize::from(matches!(

@@ -82,7 +82,8 @@ fn of_keys(report: &mut Report, n: usize) {
     ];
     if names.iter().any(|name| report.wants(name)) {
         let mut nodes = Nodes::three_with(n, VALUE_BYTES);
-        let (keys, value) = (keys(0..n), value(VALUE_BYTES));
+        let keys = keys(0..n);
+        let value = value(VALUE_BYTES);
         let step = n / OPERATIONS;
         let some = || keys.iter().step_by(step);
         often(report, &names[0], Unit::Nanoseconds, || {
@@ -121,7 +122,8 @@ fn of_nodes(report: &mut Report, n: u32) {
         return;
     }
     let mut nodes = Nodes::new(config(n));
-    let (keys, value) = (keys(0..PUTS), value(VALUE_BYTES));
+    let keys = keys(0..PUTS);
+    let value = value(VALUE_BYTES);
     often(report, &name, Unit::Microseconds, || {
         let before = nodes.succeeded;
         let nanos = nanos_each(PUTS, || {
@@ -155,7 +157,9 @@ fn of_copies(report: &mut Report, copies: u32) {
         })
         .build()
         .expect("a valid configuration");
-    let (node, keys, value) = (cluster.node(WRITER), keys(0..PUTS), value(VALUE_BYTES));
+    let node = cluster.node(WRITER);
+    let keys = keys(0..PUTS);
+    let value = value(VALUE_BYTES);
     often(report, &name, Unit::Microseconds, || {
         nanos_each(PUTS, || put_all(&node, &keys, &value))
     });
@@ -164,7 +168,8 @@ fn of_copies(report: &mut Report, copies: u32) {
 fn of_value_bytes(report: &mut Report, bytes: usize) {
     const PUTS: usize = 100;
     let name = format!("growth: values of {bytes} B, quorum put");
-    let (keys, value) = (keys(0..PUTS), value(bytes));
+    let keys = keys(0..PUTS);
+    let value = value(bytes);
     let mut nodes = Nodes::new(config(3));
     often(report, &name, Unit::Microseconds, || {
         nanos_each(PUTS, || {
@@ -290,9 +295,11 @@ fn quiet_gossip_of_keys(report: &mut Report) {
             continue;
         }
         let mut config = config(NODES);
-        let (fanout, peers) = (3, Vec::new());
+        let fanout = 3;
+        let peers = Vec::new();
         config.gossip = Some(Gossip { fanout, peers });
-        let (keys, value) = (keys(0..n), value(VALUE_BYTES));
+        let keys = keys(0..n);
+        let value = value(VALUE_BYTES);
         let (mut nodes, heap) = counted(|| {
             let mut nodes = Nodes::new(config);
             for key in &keys {
@@ -322,7 +329,8 @@ fn quiet_gossip_of_keys(report: &mut Report) {
 /// Bytes that a node sends in a second of virtual time.
 fn quiet_gossip(nodes: u32, seconds: u64) -> f64 {
     let mut node = config(nodes);
-    let (fanout, peers) = (5, Vec::new());
+    let fanout = 5;
+    let peers = Vec::new();
     node.gossip = Some(Gossip { fanout, peers });
     let mut sim_config = SimConfig::new(node, 1);
     sim_config.checks_every_step = false;

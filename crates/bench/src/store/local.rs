@@ -239,7 +239,8 @@ impl Load<'_> {
 
     /// The time of all operations of a thread, and how many reads have found something.
     fn run_thread(self, thread: usize, map: &impl Shared) -> (Duration, u64) {
-        let (start, processor) = (Instant::now(), ThreadTime::now());
+        let start = Instant::now();
+        let processor = ThreadTime::now();
         let mut found = 0;
         for operation in 0..OPERATIONS {
             let random = mix((thread * OPERATIONS + operation) as u64);

@@ -78,7 +78,8 @@ impl Nodes {
     pub fn put(&mut self, node: NodeId, key: &Bytes, value: &Bytes, level: Level) {
         self.requests += 1;
         let request = Request::new(Command::put(key.clone(), value.clone()), level);
-        let (id, now) = (RequestId(self.requests), self.now);
+        let id = RequestId(self.requests);
+        let now = self.now;
         self.input(node, |partition| {
             partition.handle_request(id, request, now);
         });

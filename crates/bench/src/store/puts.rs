@@ -23,7 +23,8 @@ pub fn rows(report: &mut Report) {
     if !names.iter().any(|name| report.wants(name)) {
         return;
     }
-    let (keys, value) = (keys(0..KEYS), value(VALUE_BYTES));
+    let keys = keys(0..KEYS);
+    let value = value(VALUE_BYTES);
     let cluster = cluster(3);
     let nodes = [1, 2].map(|node| cluster.node(NodeId(node)));
     put_all(&nodes[0], &keys, &value);

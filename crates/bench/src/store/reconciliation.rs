@@ -87,10 +87,12 @@ pub fn negentropy_bytes(n: usize, missing: usize) -> usize {
         storage.seal().expect("a storage that is not sealed");
         storage
     };
-    let (behind, ahead) = (sealed(n), sealed(n + missing));
+    let behind = sealed(n);
+    let ahead = sealed(n + missing);
     let mut asking = Negentropy::borrowed(&behind, 0).expect("no limit");
     let mut answering = Negentropy::borrowed(&ahead, 0).expect("no limit");
-    let (mut have, mut need) = (Vec::new(), Vec::new());
+    let mut have = Vec::new();
+    let mut need = Vec::new();
     let mut question = Some(asking.initiate().expect("the first question"));
     let mut bytes = 0;
     while let Some(asked) = question {

@@ -48,7 +48,8 @@ fn large(report: &mut Report) {
         return;
     }
     let mut node = config(NODES);
-    let (fanout, peers) = (5, Vec::new());
+    let fanout = 5;
+    let peers = Vec::new();
     node.gossip = Some(Gossip { fanout, peers });
     let mut sim_config = SimConfig::new(node, 1);
     sim_config.checks_every_step = false;

@@ -107,10 +107,8 @@ impl Servers {
     }
 
     fn command(&self, index: usize) -> Fallible<Command> {
-        let (data, address) = (
-            self.directory.path().join(index.to_string()),
-            self.clients[index],
-        );
+        let data = self.directory.path().join(index.to_string());
+        let address = self.clients[index];
         if self.system == System::Hocuspocus {
             let mut node = Command::new("node");
             node.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/hocuspocus"));
@@ -138,7 +136,8 @@ fn sum_of(label: &str, text: &str) -> Fallible<u64> {
 /// Runs one node with the default settings, except that a client may type at any rate.
 #[tokio::main]
 pub async fn run_node(mut arguments: Arguments) -> Fallible<()> {
-    let (id, data): (u32, PathBuf) = (arguments.free_from_str()?, arguments.free_from_str()?);
+    let id: u32 = arguments.free_from_str()?;
+    let data: PathBuf = arguments.free_from_str()?;
     let address: SocketAddr = arguments.free_from_str()?;
     let peers = arguments.finish();
     let builder = Node::builder(id).peers((1..).zip(peers.iter().map(|it| it.display())));

@@ -43,7 +43,8 @@ impl Typists {
     /// Starts typing at `rate` edits per second in all. Without a rate, each client types as soon
     /// as its previous edit is acknowledged.
     pub async fn start<E: Editor>(servers: &Servers, rate: Option<f64>) -> Fallible<Self> {
-        let (mut documents, mut editors) = (Vec::new(), Vec::new());
+        let mut documents = Vec::new();
+        let mut editors = Vec::new();
         for name in (0..DOCUMENTS).map(|index| format!("note {index}")) {
             let mut writers = Vec::new();
             for _ in 0..WRITERS {
@@ -56,7 +57,8 @@ impl Typists {
             }
             documents.push((name, Rc::<[Writer]>::from(writers)));
         }
-        let (mut tasks, delays) = (JoinSet::new(), Rc::default());
+        let mut tasks = JoinSet::new();
+        let delays = Rc::default();
         let period = rate.map(|rate| Duration::from_secs_f64(editors.len() as f64 / rate));
         for (index, editor) in editors.into_iter().enumerate() {
             let writers = Rc::clone(&documents[index / WRITERS].1);
@@ -76,10 +78,12 @@ impl Typists {
 
     pub async fn measure(self, servers: &Servers, duration: Duration) -> Fallible<Measured> {
         self.delays.take();
-        let (started, cpu) = (Instant::now(), servers.cpu());
+        let started = Instant::now();
+        let cpu = servers.cpu();
         time::sleep(duration).await;
-        let (elapsed, cpu, mut delays) =
-            (started.elapsed(), servers.cpu() - cpu, self.delays.take());
+        let elapsed = started.elapsed();
+        let cpu = servers.cpu() - cpu;
+        let mut delays = self.delays.take();
         self.stop().await?;
         delays.sort_unstable();
         let percentile_ms = |percent: usize| {
@@ -122,7 +126,8 @@ async fn type_on(
     period: Option<Duration>,
     delays: Rc<RefCell<Vec<Duration>>>,
 ) -> Fallible<()> {
-    let (me, mut received) = (&writers[own], [0; WRITERS]);
+    let me = &writers[own];
+    let mut received = [0; WRITERS];
     // The random ID spreads the clients over the period.
     let mut due = Instant::now() + period.unwrap_or_default() * (me.id % 1000) as u32 / 1000;
     loop {

@@ -310,7 +310,8 @@ impl Yrs {
 
     fn splice(&self, Patch { range, text }: &Patch) -> TransactionMut<'_> {
         let mut transaction = self.document.transact_mut();
-        let (start, deleted) = (range.start as u32, range.len() as u32);
+        let start = range.start as u32;
+        let deleted = range.len() as u32;
         if deleted > 0 {
             self.text.remove_range(&mut transaction, start, deleted);
         }

@@ -271,7 +271,8 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
     }
 
     fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure> {
-        let (saved, len) = (self.saved.0, if compact { 0 } else { self.saved.1 });
+        let saved = self.saved.0;
+        let len = if compact { 0 } else { self.saved.1 };
         let synced = self.synced.borrow();
         let document = synced.document.document();
         Ok(document.changes_since(saved, len as u64)?.map(|mut chunk| {

@@ -53,7 +53,8 @@ impl Guarded {
 async fn expired_token_is_renewed_on_the_open_connection_and_is_in_no_url() -> TestResult {
     let cluster = cluster(1).await;
     let server = Guarded::start(cluster.node(1), Access::Write);
-    let (granted, (fetches, fetched)) = (server.grant.subscribe(), watch::channel(0));
+    let granted = server.grant.subscribe();
+    let (fetches, fetched) = watch::channel(0);
     let token = Token::from_fn(move || {
         fetches.send_modify(|count| *count += 1);
         ready(Ok::<_, String>(granted.borrow().0.to_owned()))

@@ -9,7 +9,8 @@ use crate::support::*;
 
 #[tokio::test]
 async fn offline_edit_survives_a_restart_and_merges_with_the_cluster() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     laptop.edit(NAME, "!").await?;
     let client = laptop.start().await?;
     let note = client.document(NAME).await?;
@@ -27,7 +28,8 @@ async fn offline_edit_survives_a_restart_and_merges_with_the_cluster() -> TestRe
 
 #[tokio::test]
 async fn document_that_was_closed_offline_is_uploaded_in_the_same_run() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let endpoint = serve(cluster.node(1));
     let watcher = device(&endpoint.url, "read").await?;
     let clients = [
@@ -46,7 +48,9 @@ async fn document_that_was_closed_offline_is_uploaded_in_the_same_run() -> TestR
 
 #[tokio::test]
 async fn documents_with_odd_names_are_uploaded_in_the_next_run_without_opening() -> TestResult {
-    let (cluster, laptop, longest) = (cluster(1).await, Laptop::new(), letters(1_024));
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
+    let longest = letters(1_024);
     let names = [
         "", ".", "a/../b", "a\\b", "A", "a", "lock", " \0\n", "🍵", &longest,
     ];
@@ -67,7 +71,8 @@ async fn documents_with_odd_names_are_uploaded_in_the_next_run_without_opening()
 
 #[tokio::test]
 async fn unseen_document_is_loading_across_restarts_until_a_node_says_it_is_empty() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let is_loaded = async || -> TestResult<bool> {
         let client = laptop.start().await?;
         let status = client.document::<Note>("empty").await?.status();
@@ -86,7 +91,8 @@ async fn unseen_document_is_loading_across_restarts_until_a_node_says_it_is_empt
 
 #[tokio::test]
 async fn client_passes_an_unreachable_node_and_fails_over_when_its_node_stops() -> TestResult {
-    let (mut cluster, unreachable) = (cluster(3).await, Proxy::offline());
+    let mut cluster = cluster(3).await;
+    let unreachable = Proxy::offline();
     let [second, third] = [2, 3].map(|id| serve(cluster.node(id)).url);
     let urls = [&second, &unreachable.url, &third, &unreachable.url];
     let note = open(&Client::in_memory(urls, "write").await?, NAME).await?;
@@ -101,7 +107,8 @@ async fn client_passes_an_unreachable_node_and_fails_over_when_its_node_stops() 
 
 #[tokio::test]
 async fn torn_last_append_loses_only_its_edit_and_the_rest_is_uploaded() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     for name in ["reopened", "closed"] {
         laptop.edit(name, &page("")).await?;
         let client = laptop.start().await?;
@@ -125,7 +132,8 @@ async fn torn_last_append_loses_only_its_edit_and_the_rest_is_uploaded() -> Test
 
 #[tokio::test]
 async fn corrupt_or_foreign_file_is_reported_and_kept_until_the_user_removes_it() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     laptop.edit(NAME, &page("!")).await?;
     laptop.edit("other", &page("?")).await?;
     let file = laptop.file(NAME, "crdt");
@@ -166,7 +174,9 @@ async fn directory_is_locked_until_closing_which_also_ends_all_waits() -> TestRe
 #[cfg(unix)]
 #[tokio::test]
 async fn removed_directory_is_reported_while_sync_continues_and_saving_resumes() -> TestResult {
-    let (cluster, laptop, bin) = (cluster(1).await, Laptop::new(), tempfile::tempdir()?);
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
+    let bin = tempfile::tempdir()?;
     laptop.network.lead_to(&serve(cluster.node(1)));
     let client = laptop.start().await?;
     let note = open(&client, NAME).await?;
@@ -219,7 +229,8 @@ async fn client_with_an_invalid_url_or_none_does_not_start() {
 
 #[tokio::test]
 async fn more_changes_at_once_than_the_log_keeps_are_stored_and_saved() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     laptop.network.lead_to(&serve(cluster.node(1)));
     let client = laptop.start().await?;
     let note = open(&client, NAME).await?;
@@ -235,7 +246,8 @@ async fn more_changes_at_once_than_the_log_keeps_are_stored_and_saved() -> TestR
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn futures_are_send_and_changed_wakes_for_a_remote_edit() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let node = cluster.node(1).clone();
     laptop.network.lead_to(&serve(&node));
     let task = tokio::spawn(async move {
@@ -272,7 +284,8 @@ async fn each_offline_edit_is_in_the_file_once_it_counts_as_saved() -> TestResul
 
 #[tokio::test]
 async fn upload_omits_removed_content_and_is_not_blocked_by_a_refused_upload() -> TestResult {
-    let (cluster, laptop) = (small_cluster().await, Laptop::new());
+    let cluster = small_cluster().await;
+    let laptop = Laptop::new();
     laptop.edit("large", &letters(2 * LIMIT_BYTES)).await?;
     laptop
         .edit("shrunk", &page(&letters(20 * LIMIT_BYTES)))
@@ -293,7 +306,8 @@ async fn upload_omits_removed_content_and_is_not_blocked_by_a_refused_upload() -
 #[tokio::test]
 async fn document_edited_before_its_first_sync_is_loading_and_unconfirmed_after_a_restart()
 -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     laptop.edit(NAME, &page("")).await?;
     let client = laptop.start().await?;
     assert_eq!(client.unconfirmed().await?, [NAME.to_owned()].into());
@@ -311,15 +325,14 @@ async fn document_edited_before_its_first_sync_is_loading_and_unconfirmed_after_
 
 #[tokio::test]
 async fn file_of_another_id_and_format_is_imported_offline_and_only_once() -> TestResult {
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let mut old = Document::<Note>::new()?;
     let template = serde_json::json!({"body": page("")});
     old.fill_template(&template)?;
     let import = async |client: &Client| -> TestResult<_> {
-        let (note, opened) = (
-            client.document::<Note>("old").await?,
-            Document::open(&old.save()?)?,
-        );
+        let note = client.document::<Note>("old").await?;
+        let opened = Document::open(&old.save()?)?;
         note.update(|document| *document = opened);
         note.update(|document| document.fill_template(&template))?;
         Ok(note)
@@ -367,7 +380,8 @@ async fn forgotten_copy_of_the_wrong_type_frees_its_name_and_spares_the_others()
 #[tokio::test]
 async fn failed_save_and_its_recovery_are_reported() -> TestResult {
     // A denied document has no other event that could start a save or end a wait.
-    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let cluster = cluster(1).await;
+    let laptop = Laptop::new();
     let client = Client::open(
         laptop.directory.path(),
         [serve(cluster.node(1)).url],
@@ -395,7 +409,8 @@ fn replacing_a_document_counts_beyond_its_unnoticed_edits() -> TestResult {
     let mut synced = Synced::new(NAME, Doc::<Note>::new()?, None)?;
     for _ in 0..2 {
         synced.document.change(|it| it.body().push_str("!"));
-        let (before, other) = (synced.edit_count(), Document::new()?);
+        let before = synced.edit_count();
+        let other = Document::new()?;
         synced.update(|document| *document = other);
         assert!(synced.edit_count() > before);
     }

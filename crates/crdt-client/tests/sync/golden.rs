@@ -78,7 +78,8 @@ fn errors_have_frozen_bytes() {
 
 #[test]
 fn messages_between_nodes_have_frozen_bytes() {
-    let (first, second) = (Dot::new(ReplicaId(1), 2), Dot::new(ReplicaId(3), 4));
+    let first = Dot::new(ReplicaId(1), 2);
+    let second = Dot::new(ReplicaId(3), 4);
     let operation = Operation {
         known: vec![first],
         changes: Some(AB),
@@ -138,7 +139,8 @@ fn digest() -> Digest {
 /// Checks a message on channel 9, with its length.
 #[track_caller]
 fn assert_message<M: Serialize + DeserializeOwned + Clone + Eq + Debug>(message: &M, hex: &str) {
-    let (bytes, mut decoder) = (frame(9, message), Decoder::default());
+    let bytes = frame(9, message);
+    let mut decoder = Decoder::default();
     assert_hex(&bytes, hex);
     decoder.push(&bytes);
     assert_eq!(decoder.take(bytes.len()), Ok(Some((9, message.clone()))));

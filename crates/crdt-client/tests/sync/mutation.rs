@@ -33,7 +33,8 @@ enum Damage {
 
 impl Damage {
     fn apply(&self, bytes: &[u8]) -> Vec<u8> {
-        let (len, mut bytes) = (bytes.len(), bytes.to_vec());
+        let len = bytes.len();
+        let mut bytes = bytes.to_vec();
         match self {
             Self::Add(at, amount) => {
                 let byte = at.get_mut(&mut bytes);
@@ -64,7 +65,8 @@ fn damaged_deltas() -> impl Strategy<Value = Vec<(usize, Damage)>> {
 
 /// Returns the messages of a stream, and whether an error has ended it.
 fn decode(stream: &[u8], frame_bytes: usize) -> (Vec<(u64, ToNode)>, bool) {
-    let (mut decoder, mut messages) = (Decoder::default(), Vec::new());
+    let mut decoder = Decoder::default();
+    let mut messages = Vec::new();
     for frame in stream.chunks(frame_bytes) {
         decoder.push(frame);
         while let Some(message) = decoder.take(1_000).transpose() {
@@ -111,7 +113,8 @@ proptest! {
         let expected = node.cache.read::<RichNote>(200).unwrap();
         let mut chunks = node.chunks;
         for stage in ["appended", "compacted"] {
-            let (mut new, mut device) = (TestCache::new(chunks), TestDevice::opening(DEVICE_ID));
+            let mut new = TestCache::new(chunks);
+            let mut device = TestDevice::opening(DEVICE_ID);
             device.receive(&new.open(1)?[0].1);
             let note = device.note.borrow();
             prop_assert_eq!(note.status().error, None, "{}", stage);

@@ -67,7 +67,8 @@ async fn devices_that_type_during_a_layout_change_lose_nothing() -> TestResult {
 
 #[tokio::test]
 async fn restored_cluster_has_the_snapshot_and_gets_later_edits_from_a_device() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let mut cluster = durable_cluster(data.path()).await;
     let proxy = Proxy::to(&serve(cluster.node(1)));
     let note = device(&proxy.url, "write").await?;

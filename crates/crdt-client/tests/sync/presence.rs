@@ -33,7 +33,8 @@ async fn presence_crosses_nodes_reaches_newcomers_ends_with_its_handle_and_is_no
 #[tokio::test]
 async fn presence_goes_while_offline_and_returns_under_the_same_id_on_another_node() -> TestResult {
     let cluster = cluster(2).await;
-    let (proxy, other) = (Proxy::to(&serve(cluster.node(1))), serve(cluster.node(2)));
+    let proxy = Proxy::to(&serve(cluster.node(1)));
+    let other = serve(cluster.node(2));
     let mover = device(&proxy.url, "write").await?;
     let watcher = device(&other.url, "read").await?;
     mover.set_presence("mover")?;
@@ -101,7 +102,8 @@ fn presence_that_changes_quickly_is_delayed_and_only_its_last_value_is_sent() ->
 
 #[test]
 fn newcomer_to_a_crowded_document_gets_a_thousand_entries() -> TestResult {
-    let (mut node, mut crowd) = (TestCache::new(Vec::new()), Announcement::default());
+    let mut node = TestCache::new(Vec::new());
+    let mut crowd = Announcement::default();
     let present = |handle| Entry {
         handle,
         ..entry(1, Some("here"))

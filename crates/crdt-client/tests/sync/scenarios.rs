@@ -52,7 +52,8 @@ async fn deleted_name_keeps_no_chunk_and_refuses_server_code() -> TestResult {
 #[tokio::test]
 async fn reader_that_inserts_or_only_removes_is_refused_and_keeps_receiving() -> TestResult {
     let cluster = cluster(1).await;
-    let (node, url) = (cluster.node(1), serve(cluster.node(1)).url);
+    let node = cluster.node(1);
+    let url = serve(cluster.node(1)).url;
     let note = node.document::<Note>(NAME);
     note.change(|it| it.tags().add("kept".into())).await?;
     let readers = [device(&url, "read").await?, device(&url, "read").await?];
@@ -72,8 +73,10 @@ async fn reader_that_inserts_or_only_removes_is_refused_and_keeps_receiving() ->
 #[tokio::test]
 async fn reader_with_an_edit_that_its_new_node_lacks_keeps_receiving() -> TestResult {
     // A separate cluster stands for a node that the edit has not reached.
-    let (ahead, behind) = (cluster(1).await, cluster(1).await);
-    let (old, new) = (serve(ahead.node(1)), serve(behind.node(1)));
+    let ahead = cluster(1).await;
+    let behind = cluster(1).await;
+    let old = serve(ahead.node(1));
+    let new = serve(behind.node(1));
     let proxies = [Proxy::to(&old), Proxy::to(&old)];
     let reader = device(&proxies[0].url, "read").await?;
     let writer = device(&proxies[1].url, "write").await?;

@@ -151,7 +151,8 @@ async fn calls_on_a_stopped_node_fail() {
 
 #[tokio::test]
 async fn caches_that_forward_to_one_coordinator_finish_compacting() -> TestResult {
-    let (mut cluster, mut notes) = (cluster(1).await, Vec::new());
+    let mut cluster = cluster(1).await;
+    let mut notes = Vec::new();
     for _ in 0..3 {
         let outsider = cluster.join().await;
         notes.push(device(&serve(cluster.node(outsider)).url, "write").await?);

@@ -214,7 +214,8 @@ fn device_joins_the_edits_for_a_slow_node_and_sends_them_after_a_confirmation() 
 
 #[test]
 fn refusal_of_a_later_change_does_not_fail_the_wait_for_an_earlier_one() {
-    let (mut device, error) = (TestDevice::online(1), too_large(1_001, 1_000));
+    let mut device = TestDevice::online(1);
+    let error = too_large(1_001, 1_000);
     device.push("!");
     device.push(&page(""));
     device.receive(&ToDevice::Refused(2, error.clone()));
@@ -228,7 +229,9 @@ fn refusal_of_a_later_change_does_not_fail_the_wait_for_an_earlier_one() {
 fn unavailable_document_interrupts_an_online_one_ever_more_rarely() {
     let mut device = TestDevice::online(1);
     device.add("unavailable");
-    let (mut decoder, mut failures, mut moves) = (Decoder::default(), 0, Vec::new());
+    let mut decoder = Decoder::default();
+    let mut failures = 0;
+    let mut moves = Vec::new();
     while failures < 40 {
         match device.next_action().unwrap() {
             Action::Disconnect => moves.push(failures),

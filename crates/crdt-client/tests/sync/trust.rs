@@ -13,7 +13,8 @@ use crate::support::*;
 #[tokio::test]
 async fn malformed_or_oversized_change_and_its_successors_change_nothing() -> TestResult {
     let cluster = small_cluster().await;
-    let (endpoint, valid) = (serve(cluster.node(1)), delta(1, "!"));
+    let endpoint = serve(cluster.node(1));
+    let valid = delta(1, "!");
     for (bytes, reason) in [
         (vec![], "cannot be read"),
         (vec![0xff; 100], "cannot be read"),
@@ -181,7 +182,8 @@ async fn device_that_reads_nothing_is_disconnected_and_blocks_no_writer() -> Tes
     slow.send(1, &ToNode::Presence(entry)).await;
     until(|| !writer.presence().is_empty()).await;
     // The buffers of the operating system fill first.
-    let (tag, mut rounds) = (letters(200_000), 0..1_000);
+    let tag = letters(200_000);
+    let mut rounds = 0..1_000;
     while !writer.presence().is_empty() {
         rounds.next().ok_or("the output is unbounded")?;
         writer.change(|it| it.tags().add(tag.clone()));

@@ -75,7 +75,8 @@ async fn old_device_syncs_until_a_new_field_has_data_and_never_erases_that_field
 #[tokio::test]
 async fn old_node_refuses_data_in_a_new_field_and_an_upgraded_node_takes_it() -> TestResult {
     let cluster = cluster(2).await;
-    let (old, new) = (cluster.node(1), cluster.node(2));
+    let old = cluster.node(1);
+    let new = cluster.node(2);
     let proxy = Proxy::to(&serve(old));
     let client = client(&proxy.url, "write").await;
     let note = client.document::<RichNote>(NAME).await?;
@@ -103,7 +104,8 @@ async fn old_node_refuses_data_in_a_new_field_and_an_upgraded_node_takes_it() ->
 #[tokio::test]
 async fn first_type_to_be_stored_under_a_new_name_wins() -> TestResult {
     let cluster = cluster(1).await;
-    let (node, page) = (cluster.node(1), page(""));
+    let node = cluster.node(1);
+    let page = page("");
     let text = node.document::<Text>("new");
     let (as_note, as_text) =
         tokio::join!(write(node, "new", &page), text.change(|it| it.set(&page)));

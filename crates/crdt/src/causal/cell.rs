@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn a_cell_with_a_counter_zero_is_not_valid() {
-        let (zero, one) = (of::<DotSet>([dot(1, 0)]), of::<DotSet>([dot(1, 1)]));
+        let zero = of::<DotSet>([dot(1, 0)]);
+        let one = of::<DotSet>([dot(1, 1)]);
         let refused = Err(InvalidBytes::ZeroCounter);
         assert_eq!(zero.validate(), refused);
         assert_eq!(DotFun::from_iter([(dot(1, 0), 'a')]).validate(), refused);

@@ -36,7 +36,9 @@ impl DotRange {
 
 impl From<Dot> for DotRange {
     fn from(dot: Dot) -> Self {
-        let (replica, first, last) = (dot.replica, dot.counter, dot.counter);
+        let replica = dot.replica;
+        let first = dot.counter;
+        let last = dot.counter;
         Self {
             replica,
             first,
@@ -292,7 +294,8 @@ impl Knows for CausalContext {
 
     #[inline]
     fn knows_any(&self, range: DotRange) -> bool {
-        let (first, last) = (range.first.max(1), range.last);
+        let first = range.first.max(1);
+        let last = range.last;
         first <= last
             && (self.of(range.replica)).is_some_and(|r| r.holds_any(Range { first, last }))
     }
@@ -304,7 +307,8 @@ impl Knows for CausalContext {
 
 impl Lattice for CausalContext {
     fn join(&mut self, other: &Self) -> bool {
-        let (mut grew, mut cursor) = (false, 0);
+        let mut grew = false;
+        let mut cursor = 0;
         for (replica, theirs) in other.replicas.iter() {
             match self.replicas.seek_mut(&mut cursor, *replica) {
                 Some(mine) => grew |= mine.union(theirs),
@@ -589,7 +593,8 @@ mod tests {
 
     #[test]
     fn set_operations_drop_replicas_without_events() {
-        let (a, b) = (context(&[(1, 1), (2, 1)]), context(&[(2, 1), (3, 1)]));
+        let a = context(&[(1, 1), (2, 1)]);
+        let b = context(&[(2, 1), (3, 1)]);
         assert_eq!(a.difference(&b), context(&[(1, 1)]));
         assert_eq!(a.intersection(&b), context(&[(2, 1)]));
         assert!(a.intersects(&b));

@@ -89,7 +89,8 @@ impl<'a, V> Iterator for Iter<'a, V> {
                 return Some((Dot::new(self.replica, self.number * BLOCK + bit), value));
             }
             if let Some(block) = self.blocks.next() {
-                (self.number, self.live) = (block.number, block.live);
+                self.number = block.number;
+                self.live = block.live;
                 self.values = block.values.iter();
                 continue;
             }
@@ -148,7 +149,8 @@ impl<V> Block<V> {
 
     /// Removes the bits in `gone`, and returns their values in counter order.
     fn remove_all(&mut self, gone: u64) -> SmallVec<[V; 1]> {
-        let (mut kept, mut taken) = (SmallVec::new(), SmallVec::new());
+        let mut kept = SmallVec::new();
+        let mut taken = SmallVec::new();
         kept.reserve_exact((self.live & !gone).count_ones() as usize);
         taken.reserve_exact(gone.count_ones() as usize);
         for (bit, value) in bits(self.live).zip(core::mem::take(&mut self.values)) {
@@ -157,7 +159,8 @@ impl<V> Block<V> {
                 _ => taken.push(value),
             }
         }
-        (self.live, self.values) = (self.live & !gone, kept);
+        self.live = self.live & !gone;
+        self.values = kept;
         taken
     }
 

@@ -117,7 +117,8 @@ impl<'de> Visitor<'de> for Dots {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut listed: A) -> Result<Self::Value, A::Error> {
-        let (mut dots, mut code) = (SmallVec::new(), DeltaDots::default());
+        let mut dots = SmallVec::new();
+        let mut code = DeltaDots::default();
         while let Some(dot) = listed.next_element()? {
             dots.push(code.decode(dot).map_err(A::Error::custom)?);
         }

@@ -93,7 +93,8 @@ impl Events {
             .checked_add(1)
             .expect("dot counter overflowed u64");
         let dot = Dot::new(self.replica, self.last);
-        let (range, is_live) = (dot.into(), true);
+        let range = dot.into();
+        let is_live = true;
         self.touched.push(Touched { range, is_live });
         dot
     }
@@ -109,7 +110,8 @@ impl Events {
     /// Use this when a new event wins over the old one, as in a last-writer-wins register. The
     /// caller must replace the old event in the store.
     pub fn supersede(&mut self, dot: Dot) {
-        let (range, is_live) = (dot.into(), false);
+        let range = dot.into();
+        let is_live = false;
         self.touched.push(Touched { range, is_live });
     }
 

@@ -24,10 +24,12 @@ impl<S: DotStore> Causal<S> {
     /// assert_eq!((used.live, used.tombstones, used.ranges), (1, 1, 1));
     /// ```
     pub fn memory_use(&self, heap: impl FnOnce(&S) -> usize) -> MemoryUse {
-        let (store, ranges) = (self.store(), self.context().range_count());
+        let store = self.store();
+        let ranges = self.context().range_count();
         let count = |run: DotRange| usize::try_from(run.last - run.first).unwrap_or(usize::MAX);
         let counts = store.dot_ranges().map(|run| count(run).saturating_add(1));
-        let (events, tombstones) = (counts.fold(0, usize::saturating_add), store.mark_count());
+        let events = counts.fold(0, usize::saturating_add);
+        let tombstones = store.mark_count();
         let parts = [store.heap_bytes(), heap(store), context_bytes(ranges)];
         MemoryUse {
             live: events.saturating_sub(tombstones),

@@ -100,7 +100,8 @@ impl Ranges {
         let start = self.0.partition_point(|r| r.last < first);
         let within = self.0[start..].iter().take_while(|r| r.first <= last);
         within.fold(0, |mask, r| {
-            let (low, high) = (r.first.max(first) - first, r.last.min(last) - first);
+            let low = r.first.max(first) - first;
+            let high = r.last.min(last) - first;
             mask | ((u64::MAX >> (63 - (high - low))) << low)
         })
     }
@@ -159,7 +160,8 @@ impl Ranges {
             return false;
         }
         let mut all: SmallVec<[Range; 1]> = SmallVec::with_capacity(self.0.len() + other.0.len());
-        let (mut a, mut b) = (self.0.iter().peekable(), other.0.iter().peekable());
+        let mut a = self.0.iter().peekable();
+        let mut b = other.0.iter().peekable();
         loop {
             let next = match (a.peek(), b.peek()) {
                 (Some(x), Some(y)) if x.first <= y.first => a.next(),
@@ -223,13 +225,16 @@ impl Ranges {
 
     /// Iterates over the ranges of the intersection, in ascending order.
     fn shared_with<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Range> + 'a {
-        let (mut mine, mut theirs) = (self.as_slice(), other.as_slice());
+        let mut mine = self.as_slice();
+        let mut theirs = other.as_slice();
         core::iter::from_fn(move || {
             loop {
                 mine = reaching(mine, theirs.first()?.first);
                 theirs = reaching(theirs, mine.first()?.first);
-                let (a, b) = (mine.first()?, theirs.first()?);
-                let (first, last) = (a.first.max(b.first), a.last.min(b.last));
+                let a = mine.first()?;
+                let b = theirs.first()?;
+                let first = a.first.max(b.first);
+                let last = a.last.min(b.last);
                 if first > last {
                     continue;
                 }
@@ -311,7 +316,8 @@ mod tests {
     proptest! {
         #[test]
         fn ranges_behave_as_a_set_of_counters(a in counters(), b in counters(), n in 1_u64..24, m in 0_u64..5) {
-            let (ra, rb) = (of(&a), of(&b));
+            let ra = of(&a);
+            let rb = of(&b);
             prop_assert_eq!(ra.count(), a.len() as u64);
             prop_assert_eq!(ra.contains(n), a.contains(&n));
             prop_assert_eq!(ra.includes(&rb), a.is_superset(&b));

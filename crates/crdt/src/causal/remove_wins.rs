@@ -178,7 +178,8 @@ mod wire {
         #[test]
         fn a_dot_that_is_an_add_and_a_remove_is_refused() {
             let dots: DotSet = [Dot::new(ReplicaId(1), 1)].into_iter().collect();
-            let (adds, removes) = (dots.clone(), dots);
+            let adds = dots.clone();
+            let removes = dots;
             let both = RemoveWins { adds, removes };
             let json = serde_json::to_string(&both).expect("marks encode");
             let error = serde_json::from_str::<RemoveWins>(&json).expect_err("invalid");
@@ -226,7 +227,8 @@ mod tests {
             (&one, &zero, Err(InvalidBytes::ZeroCounter)),
             (&one, &one, Err(InvalidBytes::DotTwice)),
         ] {
-            let (adds, removes) = (adds.clone(), removes.clone());
+            let adds = adds.clone();
+            let removes = removes.clone();
             assert_eq!(RemoveWins { adds, removes }.validate(), expected);
         }
     }

@@ -250,7 +250,8 @@ impl<S: DotStore> CausalReplica<S> {
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> Result<Causal<S>, ReadContextError> {
         if seen.object != self.object {
-            let (read, here) = (seen.object, self.object);
+            let read = seen.object;
+            let here = self.object;
             return Err(ReadContextError::WrongObject { read, here });
         }
         let missing = seen.context.difference(&self.state.context);

@@ -232,7 +232,8 @@ impl VersionVector {
         else {
             return None;
         };
-        let (mine, theirs) = (halves(mine), halves(theirs));
+        let mine = halves(mine);
+        let theirs = halves(theirs);
         same(mine.0, theirs.0).then_some((mine.1, theirs.1))
     }
 
@@ -266,7 +267,8 @@ impl Lattice for VersionVector {
             (&mut self.counters, &other.counters)
         {
             let half = mine.len() / 2;
-            let (mine, theirs) = (mine.split_at_mut(half), halves(theirs));
+            let mine = mine.split_at_mut(half);
+            let theirs = halves(theirs);
             if same(mine.0, theirs.0) {
                 let mut grows = false;
                 for (mine, theirs) in mine.1.iter_mut().zip(theirs.1) {
@@ -308,7 +310,8 @@ impl PartialOrd for VersionVector {
     #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         if let Some((mine, theirs)) = self.aligned_with(other) {
-            let (mut below, mut above) = (true, true);
+            let mut below = true;
+            let mut above = true;
             for (mine, theirs) in mine.iter().zip(theirs) {
                 below &= mine <= theirs;
                 above &= mine >= theirs;
@@ -459,7 +462,8 @@ mod tests {
         let mut grown = VersionVector::default();
         let mut entries = Vec::new();
         for id in (0..MAX_LIST as u64 + 3).rev() {
-            let (before, delta) = (grown.clone(), vector(&[(id, 2)]));
+            let before = grown.clone();
+            let delta = vector(&[(id, 2)]);
             assert!(grown.join(&delta) && !grown.join(&delta));
             entries.insert(0, (id, 2));
             if entries.len() + 2 > MAX_LIST {
@@ -484,7 +488,8 @@ mod tests {
                 let all = |f: fn(u64, u64) -> bool| {
                     (0..4).map(ReplicaId).all(|r| f(a.counter(r), b.counter(r)))
                 };
-                let (below, above) = (all(|a, b| a <= b), all(|a, b| a >= b));
+                let below = all(|a, b| a <= b);
+                let above = all(|a, b| a >= b);
                 assert_eq!(a.dominates(&b), above);
                 assert_eq!(
                     a.partial_cmp(&b),

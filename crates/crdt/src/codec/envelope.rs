@@ -272,7 +272,8 @@ pub(crate) fn decode_with<T: Enveloped, E: From<EnvelopeError>>(
 
 /// Checks the type of an envelope, and finds the payload in the `bytes` after the header.
 fn payload<T: Enveloped>(version: u8, kind: u16, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
-    let (expected, found) = (T::KIND, kind);
+    let expected = T::KIND;
+    let found = kind;
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found });
     }
@@ -347,7 +348,8 @@ mod tests {
         assert_eq!(bytes[7..11], VersionVector::SHAPE.to_le_bytes());
         assert_eq!(bytes[11..14], [1, 1, 3]);
         assert_eq!(decode::<VersionVector>(&bytes, bytes.len()), Ok(vector()));
-        let (size, limit) = (bytes.len(), bytes.len() - 1);
+        let size = bytes.len();
+        let limit = bytes.len() - 1;
         let too_large = EnvelopeError::TooLarge { size, limit };
         assert_eq!(decode::<VersionVector>(&bytes, limit), Err(too_large));
         for short in 0..HEADER {
@@ -363,7 +365,8 @@ mod tests {
         assert_eq!(with(0, b'X'), EnvelopeError::NotAnEnvelope);
         assert_eq!(with(4, 0), EnvelopeError::NotAnEnvelope);
         assert_eq!(with(4, 9), EnvelopeError::UnknownVersion { version: 9 });
-        let (expected, found) = (1, 2);
+        let expected = 1;
+        let found = 2;
         let wrong = EnvelopeError::WrongKind { expected, found };
         assert_eq!(with(5, 2), wrong);
         let expected = VersionVector::SHAPE;
@@ -401,7 +404,8 @@ mod tests {
     fn a_value_with_other_contents_is_refused() {
         let numbers: GSet<u64> = [7, 300].into_iter().collect();
         let bytes = encode(&numbers).expect("sets encode");
-        let (expected, found) = (GSet::<String>::SHAPE, GSet::<u64>::SHAPE);
+        let expected = GSet::<String>::SHAPE;
+        let found = GSet::<u64>::SHAPE;
         let wrong = EnvelopeError::WrongShape { expected, found };
         assert_eq!(decode::<GSet<String>>(&bytes, LIMIT), Err(wrong.clone()));
         let text = format!(

@@ -269,7 +269,8 @@ mod tests {
 
     #[test]
     fn map_behaves_like_a_btree_map_as_a_list_and_as_a_tree() {
-        let (mut map, mut model) = (SmallMap::<usize, usize, 1>::default(), BTreeMap::new());
+        let mut map = SmallMap::<usize, usize, 1>::default();
+        let mut model = BTreeMap::new();
         let hash = crate::causal::value_index::hash::<SmallMap<usize, usize, 1>>;
         for step in 0..900 {
             let key = step * 37 % 300;

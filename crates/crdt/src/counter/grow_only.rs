@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn an_overflow_is_an_error_and_changes_nothing() {
-        let (a, b) = (ReplicaId(1), ReplicaId(2));
+        let a = ReplicaId(1);
+        let b = ReplicaId(2);
         let mut counter = GCounter::default();
         let _delta = counter.increment(a, u64::MAX).expect("the first increment");
         let before = counter.clone();

@@ -145,7 +145,8 @@ impl Edit<'_, Counter> {
     /// Removes the total of this writer, and returns it.
     fn take_own_total(&mut self) -> i128 {
         let (counter, delta, events) = self.parts();
-        let (writer, mut sum) = (events.next_dot().replica, 0);
+        let writer = events.next_dot().replica;
+        let mut sum = 0;
         // The new total includes the writer's own, even if the read context does not include it.
         counter.totals.retain(|dot, total| {
             if dot.replica == writer {

@@ -116,7 +116,9 @@ impl fmt::Display for PnCounter {
     /// Formats the value and then the increments and decrements of each replica, for example
     /// `-1 (+1 <3:1>, -2 <1:1, 2:1>)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (value, up, down) = (self.value(), &self.increments, &self.decrements);
+        let value = self.value();
+        let up = &self.increments;
+        let down = &self.decrements;
         write!(f, "{value} (+{up}, -{down})")
     }
 }

@@ -206,8 +206,10 @@ impl DotStore for ResettableCounter {
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let (held, received) = (self.affected_by(other, theirs), other.list());
-        let (here, there) = (events_of(&held), events_of(&received));
+        let held = self.affected_by(other, theirs);
+        let received = other.list();
+        let here = events_of(&held);
+        let there = events_of(&received);
         let both = overlaps(&held, &received).into_iter();
         let mut parts: Vec<Run> = both
             .map(|(range, a, b)| Run::new(range, a.min(b)))

@@ -292,7 +292,8 @@ impl<L: Difference> DeltaBuffer<L> {
     /// [`AcknowledgeError`] if the peer is unknown or claims to have joined deltas that were not
     /// sent to it. The buffer is unchanged.
     pub fn refused(&mut self, peer: ReplicaId, gap: Gap) -> Result<(), AcknowledgeError> {
-        let (joined, dropped) = (gap.expected.saturating_sub(1), self.dropped());
+        let joined = gap.expected.saturating_sub(1);
+        let dropped = self.dropped();
         let known = Self::sent_to(&mut self.peers, peer, joined)?;
         if joined < known.acknowledged {
             known.acknowledged = joined;
@@ -423,7 +424,8 @@ impl<L: Difference> DeltaBuffer<L> {
         let known = peers.get_mut(&peer);
         let known = known.ok_or(AcknowledgeError::UnknownPeer { peer })?;
         if sequence > known.sent {
-            let (sent, acknowledged) = (known.sent, sequence);
+            let sent = known.sent;
+            let acknowledged = sequence;
             return Err(AcknowledgeError::AheadOfSent {
                 peer,
                 sent,
@@ -469,7 +471,9 @@ mod tests {
 
     #[test]
     fn who_refuses_a_packet_gets_the_deltas_that_are_kept_or_else_the_state() {
-        let (mut buffer, state, [fast, slow]) = (empty(), counted(1..=4), PEERS);
+        let mut buffer = empty();
+        let state = counted(1..=4);
+        let [fast, slow] = PEERS;
         PEERS.iter().for_each(|peer| buffer.add_peer(*peer));
         (1..=4).for_each(|id| buffer.push(counted([id])));
         for (peer, joined) in [(fast, 4), (slow, 2)] {
@@ -488,7 +492,8 @@ mod tests {
 
     #[test]
     fn a_refusal_that_tells_nothing_new_asks_for_no_full_state() {
-        let (mut buffer, [peer, _]) = (empty(), PEERS);
+        let mut buffer = empty();
+        let [peer, _] = PEERS;
         buffer.add_peer(peer);
         buffer.push_from(peer, counted([1]));
         assert!(
@@ -499,14 +504,16 @@ mod tests {
         for _ in 0..2 {
             let packet = buffer.packet_for(peer, &counted(1..=2)).expect("a delta");
             assert_eq!(packet.into_payload(), counted([2]));
-            let (expected, first) = (1, 2);
+            let expected = 1;
+            let first = 2;
             assert_eq!(buffer.refused(peer, Gap { expected, first }), Ok(()));
         }
     }
 
     #[test]
     fn a_sender_that_was_forgotten_starts_anew() {
-        let (mut buffer, [peer, _]) = (empty(), PEERS);
+        let mut buffer = empty();
+        let [peer, _] = PEERS;
         let packet = Packet::new(1, 1, counted([1]));
         for forgets in [true, false] {
             match buffer.receive(peer, packet.clone()) {

@@ -110,7 +110,8 @@ impl Inbox {
             });
         }
         // `joined < packet.last()`, so the addition cannot overflow.
-        let (expected, first) = (joined + 1, packet.first());
+        let expected = joined + 1;
+        let first = packet.first();
         if first > expected {
             return Err(Gap { expected, first });
         }

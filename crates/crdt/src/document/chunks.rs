@@ -108,7 +108,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             return Err(DocumentError::NeedsCompactFormat);
         }
         self.log.follow();
-        let (handle, since) = (self.replica.id(), saved.version.unwrap_or(0));
+        let handle = self.replica.id();
+        let since = saved.version.unwrap_or(0);
         let is_whole = self.needs_whole_chunk(saved, stored_len);
         if !is_whole && since == self.log.version() {
             return Ok(None);
@@ -163,7 +164,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let Some((held, chunks)) = complete else {
             return Ok(SavePoint::default());
         };
-        let (version, base) = (held.version_of(handle), &self.ancestry.opened_from);
+        let version = held.version_of(handle);
+        let base = &self.ancestry.opened_from;
         let has_base = !base.is_empty() && base.iter().all(|id| held.includes(*id));
         Ok(SavePoint {
             handle: (version.is_some() || has_base).then_some(handle),

@@ -138,11 +138,13 @@ pub(super) fn decode<V: Enveloped + DeserializeOwned>(
 pub(super) fn unframe<V: Enveloped>(bytes: &[u8]) -> Result<&[u8], DocumentError> {
     check_size(bytes)?;
     let frame = frame::read(bytes).map_err(|_| EnvelopeError::Corrupt)?;
-    let (expected, found) = (V::KIND, frame.kind.into());
+    let expected = V::KIND;
+    let found = frame.kind.into();
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found }.into());
     }
-    let (expected, found) = (V::SHAPE, frame.shape);
+    let expected = V::SHAPE;
+    let found = frame.shape;
     if found != expected {
         return Err(EnvelopeError::WrongShape { expected, found }.into());
     }
@@ -162,7 +164,8 @@ fn readable<V: Enveloped + DeserializeOwned>(bytes: Vec<u8>) -> Result<Vec<u8>, 
 }
 
 pub(super) const fn check_size(bytes: &[u8]) -> Result<(), EnvelopeError> {
-    let (size, limit) = (bytes.len(), MAX_DOCUMENT_BYTES);
+    let size = bytes.len();
+    let limit = MAX_DOCUMENT_BYTES;
     if size <= limit {
         Ok(())
     } else {

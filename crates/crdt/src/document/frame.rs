@@ -73,7 +73,9 @@ pub(super) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
     }
     let header = take_checked(&mut rest, HEADER)?;
     let word = |at: usize| u32::from_le_bytes(core::array::from_fn(|i| header[at + i]));
-    let (kind, length, shape) = (header[5], word(6), word(10));
+    let kind = header[5];
+    let length = word(6);
+    let shape = word(10);
     let payload = take_checked(&mut rest, length as usize)?;
     Ok(Frame {
         kind,
@@ -96,7 +98,10 @@ mod tests {
 
     #[test]
     fn concatenated_frames_are_read_one_at_a_time() {
-        let (kind, shape, payload, rest) = (1, 2, &b"first"[..], &write(3, 4, b"")[..]);
+        let kind = 1;
+        let shape = 2;
+        let payload = &b"first"[..];
+        let rest = &write(3, 4, b"")[..];
         let both = [&write(kind, shape, payload), rest].concat();
         assert_eq!(
             read(&both),

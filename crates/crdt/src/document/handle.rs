@@ -248,7 +248,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `Option`, `Vec` or `Float`.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
-        let (document, state) = (self.id(), self.replica.state());
+        let document = self.id();
+        let state = self.replica.state();
         let file = File { document, state };
         self.format.encode::<File<Causal<T>>>(&file)
     }
@@ -259,7 +260,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// edits that it has completed stay, and are saved and synced like any others. To discard them
     /// instead, use [`try_change`](Self::try_change).
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        let (mut delta, is_logged) = (Causal::default(), self.is_logged());
+        let mut delta = Causal::default();
+        let is_logged = self.is_logged();
         let guard = SkipOnPanic(&mut self.log);
         let (result, is_changed) =
             (self.replica).change_into(&mut delta, is_logged, self.format, change);

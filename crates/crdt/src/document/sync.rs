@@ -105,7 +105,10 @@ impl Link {
     fn prompt(&mut self, format: Format) {
         match format {
             Format::Compatible => self.use_compatible().prompt(),
-            Format::Compact => (self.compatible, self.compact.remote.owed.hello) = (None, true),
+            Format::Compact => {
+                self.compatible = None;
+                self.compact.remote.owed.hello = true;
+            }
         }
     }
 }
@@ -188,7 +191,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// The errors of [`save`](Self::save), and [`DocumentError::RefusedByPeer`].
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
-        let (format, local, log) = (self.format(), &self.replica, &self.log);
+        let format = self.format();
+        let local = &self.replica;
+        let log = &self.log;
         let encode = |message: &Message<T>| {
             let bytes = Format::Compatible.encode::<Message<T>>(message);
             match format {
@@ -327,7 +332,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
         self.check_document(message.document)?;
-        let (replica, format) = (self.replica.id(), self.format());
+        let replica = self.replica.id();
+        let format = self.format();
         if message.from == replica {
             return Ok(());
         }
@@ -356,8 +362,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         bytes: &[u8],
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
-        let (document, replica, format) = (self.id(), self.replica.id(), self.format());
-        let (to, before) = (Some(replica), self.log.version());
+        let document = self.id();
+        let replica = self.replica.id();
+        let format = self.format();
+        let to = Some(replica);
+        let before = self.log.version();
         let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
         let chain = remote.and_then(|remote| remote.received_chain.as_ref());
         let (remote, received) = remote.map_or((None, None), |it| (it.id, it.received));
@@ -374,8 +383,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             link.prompt(format);
             return Ok(());
         };
-        let (header, from) = (&packet.header, Some(packet.route.from));
-        let (is_addressed, probes) = (packet.route.to == to, self.links.probes);
+        let header = &packet.header;
+        let from = Some(packet.route.from);
+        let is_addressed = packet.route.to == to;
+        let probes = self.links.probes;
         if is_addressed && (header.acknowledged > Some(before) || header.echo > probes) {
             return Err(DocumentError::ReplicaIdReused { replica });
         }
@@ -414,8 +425,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             Err(error) => Outcome::Refused(error),
         };
         let (link, _) = self.links.open(peer);
-        (link.compatible, link.follows_refusal) = (None, false);
-        let (compact, version) = (&mut link.compact, self.log.version());
+        link.compatible = None;
+        link.follows_refusal = false;
+        let compact = &mut link.compact;
+        let version = self.log.version();
         compact.note_received(&packet, digest, outcome, &self.replica, version, probes);
         let is_latest = joined.is_ok() && Some(header.version) >= received;
         if is_latest && let Some(chain) = packet.chain(bytes, body.tables) {

@@ -153,7 +153,8 @@ impl<A: Shape, B: Shape> Enveloped for (A, B) {
 impl fmt::Display for KindName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.0;
-        let (packets, causal) = (usize::from(kind >> 12), usize::from(kind >> 8 & 0xf));
+        let packets = usize::from(kind >> 12);
+        let causal = usize::from(kind >> 8 & 0xf);
         match KINDS.iter().find(|known| known.0 == kind & 0xff) {
             _ if kind >= 0x8000 => f.write_str("an application-defined type")?,
             Some((_, name)) if causal <= 1 => {

@@ -109,7 +109,8 @@ mod tests {
         let [mut a, mut b] =
             [1, 2].map(|id| CausalReplica::<DisableWinsFlag>::new(ObjectId(1), ReplicaId(id)));
         b.join(&a.change(start))?;
-        let (by_a, by_b) = (a.change(ops[0]), b.change(ops[1]));
+        let by_a = a.change(ops[0]);
+        let by_b = b.change(ops[1]);
         a.join(&by_b)?;
         b.join(&by_a)?;
         assert_eq!(a.state(), b.state());

@@ -110,7 +110,8 @@ mod tests {
         let [mut a, mut b] =
             [1, 2].map(|id| CausalReplica::<EnableWinsFlag>::new(ObjectId(1), ReplicaId(id)));
         b.join(&a.change(|flag| flag.enable()))?;
-        let (by_a, by_b) = (a.change(ops[0]), b.change(ops[1]));
+        let by_a = a.change(ops[0]);
+        let by_b = b.change(ops[1]);
         a.join(&by_b)?;
         b.join(&by_a)?;
         Ok([a.state().clone(), b.state().clone()])
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn every_row_of_the_outcome_table_holds() -> Result<(), IdentityReused> {
-        let (enable, disable): (Op, Op) = (|flag| flag.enable(), |flag| flag.disable());
+        let enable: Op = |flag| flag.enable();
+        let disable: Op = |flag| flag.disable();
         for (ops, enabled) in [
             ([enable, enable], true),
             ([enable, disable], true),

@@ -141,7 +141,8 @@ pub(super) fn discard<S: DotStore>(edit: &mut Edit<'_, S>, is_replaced: bool) {
     if is_replaced && !edit.is_bottom() {
         let (store, delta, events) = edit.parts();
         let seen = events.make_all_obsolete(&live_ranges(store, None).collect());
-        (*store, *delta) = (store.unknown_to(&seen), delta.unknown_to(&seen));
+        *store = store.unknown_to(&seen);
+        *delta = delta.unknown_to(&seen);
     }
 }
 
@@ -202,7 +203,8 @@ fn assign_items(node: &mut NodeEdit<'_>, values: &[Value], hints: Hints<'_>) {
 
 /// Removes the items that are not among `sources`, and returns their texts.
 fn remove_others(array: &mut Edit<'_, List<Node>>, sources: &[Option<Source>]) -> Texts {
-    let (mut is_kept, mut texts) = (vec![false; array.len()], Texts::default());
+    let mut is_kept = vec![false; array.len()];
+    let mut texts = Texts::default();
     for source in sources.iter().flatten() {
         is_kept[source.index] = true;
     }

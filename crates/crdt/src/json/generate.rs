@@ -11,7 +11,8 @@ use crate::traits::{Choices, Generate, Sample as _};
 impl Generate for Json {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         let (pointer, held) = place(edit.to_value(), choices);
-        let (value, text) = (sample(choices, 2), <&str>::sample(choices));
+        let value = sample(choices, 2);
+        let text = <&str>::sample(choices);
         // A rejected edit changes nothing, which is a valid generated change.
         let _ = match (choices.pick(8), &held) {
             (0, _) => edit.remove(&pointer),

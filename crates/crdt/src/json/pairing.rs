@@ -92,7 +92,8 @@ fn take_records(label: &mut Label, keys: &[&str], found: &mut BTreeSet<Label>) {
 /// alone is no evidence, because it can have moved.
 fn pair_containers(labels: &mut [Vec<Label>; 2], keys: &[&str]) {
     let split = |label: &Label| {
-        let (mut rest, mut records) = (label.clone(), BTreeSet::new());
+        let mut rest = label.clone();
+        let mut records = BTreeSet::new();
         take_records(&mut rest, keys, &mut records);
         (rest, records)
     };
@@ -105,7 +106,8 @@ fn pair_containers(labels: &mut [Vec<Label>; 2], keys: &[&str]) {
     let by_both = unique_pairs([&old, &new].map(|side| side.iter().enumerate()));
     for (from, to) in by_rest.into_iter().chain(by_both) {
         if !old[from].1.is_disjoint(&new[to].1) && labels[0][from] != labels[1][to] {
-            (labels[0][from], labels[1][to]) = (Label::Keyed(from), Label::Keyed(from));
+            labels[0][from] = Label::Keyed(from);
+            labels[1][to] = Label::Keyed(from);
         }
     }
 }
@@ -114,10 +116,12 @@ fn labels(old: &[&Node], new: &[Value], keys: &[&str]) -> [Vec<Label>; 2] {
     let old_keys: Vec<_> = old.iter().map(|item| old_key(item, keys)).collect();
     let new_keys = new.iter().map(|item| new_key(item, keys)).collect();
     let keyed = [old_keys, new_keys].map(|keys| (0..).zip(keys).filter(|(_, key)| key.is_some()));
-    let (mut olds, mut news) = (vec![None; old.len()], vec![None; new.len()]);
+    let mut olds = vec![None; old.len()];
+    let mut news = vec![None; new.len()];
     for (from, to) in unique_pairs(keyed) {
         if !keys_differ(old[from], &new[to], keys) {
-            (olds[from], news[to]) = (Some(from), Some(from));
+            olds[from] = Some(from);
+            news[to] = Some(from);
         }
     }
     let of_old = |i: usize| olds[i].map_or_else(|| content(&old[i].to_value()), Label::Keyed);
@@ -153,9 +157,11 @@ pub(super) fn sources(array: &Node, values: &[Value], keys: &[&str]) -> Vec<Opti
     };
     let mut is_taken = vec![false; old.len()];
     for (from, to) in unique_pairs([&old, &new].map(|labels| labels.iter().enumerate())) {
-        (sources[to], is_taken[from]) = (source(from, to, true), true);
+        sources[to] = source(from, to, true);
+        is_taken[from] = true;
     }
-    let (mut start, end) = ((0, 0), (old.len(), new.len()));
+    let mut start = (0, 0);
+    let end = (old.len(), new.len());
     for hunk in hunks.into_iter().rev().chain([Hunk::between(end, end)]) {
         for (from, to) in (start.0..hunk.old.start).zip(start.1..) {
             sources[to] = source(from, to, false);

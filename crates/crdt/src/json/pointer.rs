@@ -75,7 +75,8 @@ impl<'a> Pointer<'a> {
     /// Follows the pointer from `root`. Missing keys are allowed, and missing items are not.
     pub(super) fn route<'n>(&self, root: &'n Node, limit: usize) -> Result<Route<'n>, JsonError> {
         let tokens = self.tokens(limit)?;
-        let (hops, node) = (SmallVec::new(), Some(root));
+        let hops = SmallVec::new();
+        let node = Some(root);
         let mut route = Route { hops, node };
         for token in tokens {
             route.follow(token)?;

@@ -32,12 +32,11 @@ impl Undo for Node {
         if head.is_empty() && contents.is_empty() {
             return Inverse::default();
         }
-        let (before, after) = (old.head(), self.head());
+        let before = old.head();
+        let after = self.head();
         let is_replaced = !head.is_empty() && before.zip(after).is_some_and(|(a, b)| a != b);
-        let (container, is_removed) = (
-            after.or(before).filter(|_| !is_replaced).cloned(),
-            after.is_none(),
-        );
+        let container = after.or(before).filter(|_| !is_replaced).cloned();
+        let is_removed = after.is_none();
         let had = [Head::Array, Head::Text].map(|kind| old.heads().contains(&&kind));
         Inverse::new(move |node: &mut NodeEdit<'_>| {
             // Another replica may have replaced the container with a value of another type.

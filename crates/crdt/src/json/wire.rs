@@ -43,7 +43,8 @@ impl Serialize for Json {
 impl<'de> Deserialize<'de> for Json {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The guard stops the recursion in formats without a limit. `fits` checks the exact depth.
-        let (guard, is_compact) = (Limit::default(), has_tables::<D::Error>());
+        let guard = Limit::default();
+        let is_compact = has_tables::<D::Error>();
         let root = if is_compact {
             Deep::<Node>::deserialize(deserializer).map(|deep| deep.0)
         } else {

@@ -122,7 +122,8 @@ impl<'a, O> History<'a, O> {
     /// Iterates over the visible events in causal order: each event comes after all events that its
     /// author had seen.
     pub fn events(&self) -> impl Iterator<Item = &'a Event<O>> + use<'a, O> {
-        let (events, visible) = (self.events, self.visible);
+        let events = self.events;
+        let visible = self.visible;
         events
             .iter()
             .filter(move |event| visible.contains(event.index))

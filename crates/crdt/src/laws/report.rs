@@ -153,7 +153,8 @@ pub(super) fn write_replay(script: &Script, f: &mut fmt::Formatter<'_>) -> fmt::
         name
     };
     let replica = |index: u8| format!("replica_{}", id_of(index).0);
-    let (mut authors, mut steps) = (Vec::new(), String::new());
+    let mut authors = Vec::new();
+    let mut steps = String::new();
     for step in script.resolved().steps {
         let call = match step {
             Step::Change { at, what, which } => {
@@ -165,7 +166,8 @@ pub(super) fn write_replay(script: &Script, f: &mut fmt::Formatter<'_>) -> fmt::
                 format!("join({from}, {})", named(replica(to), to))
             }
             Step::Deliver { delta, to } => {
-                let (author, so_far) = (authors[usize::from(delta)], &authors[..=delta.into()]);
+                let author = authors[usize::from(delta)];
+                let so_far = &authors[..=delta.into()];
                 let counter = so_far.iter().filter(|&&at| at == author).count();
                 let change = named(format!("change_{}_{counter}", id_of(author).0), delta);
                 format!("deliver({change}, {})", named(replica(to), to))

@@ -162,7 +162,8 @@ impl Script {
 
     /// Returns the equivalent script in which all numbers are in range and no step is skipped.
     pub(super) fn resolved(&self) -> Self {
-        let (replicas, mut changes) = (self.replica_count(), 0);
+        let replicas = self.replica_count();
+        let mut changes = 0;
         let steps = self.steps.iter().filter_map(|step| {
             let step = step.resolved(replicas, changes)?;
             changes += usize::from(matches!(step, Step::Change { .. }));

@@ -56,7 +56,8 @@ pub(super) fn candidates(script: &Script) -> impl Iterator<Item = Script> + use<
     if resolved != *script {
         all.push(resolved.clone());
     }
-    let (script, count) = (&resolved, resolved.steps.len());
+    let script = &resolved;
+    let count = resolved.steps.len();
     let sizes = iter::successors(Some(count), |size| Some(size / 2));
     // A very long script first has to shrink by larger parts, which bounds the memory.
     for size in sizes.take_while(|&size| size > count / 1_024) {
@@ -97,7 +98,8 @@ pub(super) fn candidates(script: &Script) -> impl Iterator<Item = Script> + use<
 
 /// Removes a range of steps from a resolved script, and the deliveries of the removed changes.
 fn without_steps(script: &Script, removed: Range<usize>) -> Script {
-    let (mut new_indices, mut unused) = (Vec::new(), 0..);
+    let mut new_indices = Vec::new();
+    let mut unused = 0..;
     let steps = script.steps.iter().enumerate().filter_map(|(index, step)| {
         let kept = Some(*step).filter(|_| !removed.contains(&index));
         if let Step::Change { .. } = step {

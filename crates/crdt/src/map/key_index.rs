@@ -37,8 +37,10 @@ impl<K: Clone + Eq> KeyIndex<K> {
     where
         K: 'a,
     {
-        let (mut keys, mut live) = (Vec::new(), Vec::new());
-        let (mut own, mut size) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut live = Vec::new();
+        let mut own = Vec::new();
+        let mut size = 0;
         for (key, ranges) in entries {
             // The events of a value are often consecutive, which leaves few runs to sort together.
             own.extend(ranges);
@@ -113,7 +115,9 @@ impl<K: Clone + Eq> KeyIndex<K> {
         let backwards = self.runs.range(..=end).rev();
         backwards
             .map(|(start, (last, key))| {
-                let (replica, first, last) = (start.replica, start.counter, *last);
+                let replica = start.replica;
+                let first = start.counter;
+                let last = *last;
                 let run = DotRange {
                     replica,
                     first,

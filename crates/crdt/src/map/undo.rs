@@ -83,7 +83,8 @@ impl<T: Undo> Undo for Optional<T> {
             });
         }
         let restoration = old.restoration(self, dots);
-        let (creators, was_dropped) = (self.creators().count(), self.is_bottom());
+        let creators = self.creators().count();
+        let was_dropped = self.is_bottom();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             if edit.generation() != after || edit.is_bottom() && !was_dropped {
                 return;
@@ -140,7 +141,8 @@ impl<T: Undo> Optional<T> {
         let rest = self.generation().and_then(|it| new.store.get(&it));
         let rest = rest.map(|(_, value)| value).filter(|it| !it.is_bottom());
         let value = inverse_of([self.get(), rest], dots);
-        let (generation, creators) = (self.generation(), self.creators().count());
+        let generation = self.generation();
+        let creators = self.creators().count();
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             if let Some(generation) = generation {

@@ -66,10 +66,8 @@ fn marks_are_no_live_events() {
     });
     assert_eq!(counts(set.memory_use(|_| 0)), (5, 100));
     // An add that a remove beats goes with it.
-    let (mut a, mut b) = (
-        CausalReplica::<RemoveWinsSet<u8>>::new(ObjectId(1), ReplicaId(1)),
-        CausalReplica::<RemoveWinsSet<u8>>::new(ObjectId(1), ReplicaId(2)),
-    );
+    let mut a = CausalReplica::<RemoveWinsSet<u8>>::new(ObjectId(1), ReplicaId(1));
+    let mut b = CausalReplica::<RemoveWinsSet<u8>>::new(ObjectId(1), ReplicaId(2));
     let _removed = a.change(|set| set.remove(1));
     let added = b.change(|set| set.add(1));
     a.join(&added).expect("identities are unique");
@@ -146,8 +144,9 @@ fn bytes_are_those_of_elements_values_and_indices() {
 
 #[test]
 fn plain_maps_and_sets_count_what_they_remember_of_the_removed() {
-    let (mut map, mut set, mut phases) =
-        (LwwMap::default(), LwwSet::default(), TwoPhaseSet::default());
+    let mut map = LwwMap::default();
+    let mut set = LwwSet::default();
+    let mut phases = TwoPhaseSet::default();
     for n in 0..100_u64 {
         let _delta = map.insert(n, n, Timestamp(1));
         let _delta = set.insert(n, Timestamp(1));

@@ -227,7 +227,8 @@ mod tests {
         let [mut a, mut b] = servers();
         put(&mut a, &ReadContext::blind(KEY), 1);
         b.join(a.state())?;
-        let (read, also_read) = (a.read_context(), b.read_context());
+        let read = a.read_context();
+        let also_read = b.read_context();
         put(&mut a, &read, 2);
         put(&mut b, &also_read, 3);
         a.join(b.state())?;

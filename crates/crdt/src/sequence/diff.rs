@@ -23,7 +23,8 @@ pub(crate) struct Hunk {
 
 impl Hunk {
     pub(crate) const fn between(start: Pair, end: Pair) -> Self {
-        let (old, new) = (start.0..end.0, start.1..end.1);
+        let old = start.0..end.0;
+        let new = start.1..end.1;
         Self { old, new }
     }
 }
@@ -75,7 +76,8 @@ pub(crate) fn unique_pairs<T: Ord>(sides: [impl Iterator<Item = (usize, T)>; 2])
 /// Returns a longest subsequence of `pairs` whose new indices ascend, last first.
 fn longest_ascending(pairs: &[Pair]) -> Vec<Pair> {
     // `ends[n]` is the pair with the least new index that ends a subsequence of length `n + 1`.
-    let (mut ends, mut previous) = (Vec::<usize>::new(), Vec::new());
+    let mut ends = Vec::<usize>::new();
+    let mut previous = Vec::new();
     for (index, pair) in pairs.iter().enumerate() {
         let len = ends.partition_point(|end| pairs[*end].1 < pair.1);
         previous.push(ends[..len].last().copied());
@@ -90,14 +92,17 @@ fn longest_ascending(pairs: &[Pair]) -> Vec<Pair> {
 
 /// Compares the parts between `bounds` separately. The bounds and the result are last first.
 fn compare<T: Eq>(old: &[T], new: &[T], bounds: &[Pair]) -> Vec<Hunk> {
-    let (mut hunks, mut start) = (Vec::new(), (0, 0));
+    let mut hunks = Vec::new();
+    let mut start = (0, 0);
     for &end in bounds.iter().rev().chain([&(old.len(), new.len())]) {
         let is_common = |(a, b): &(&T, &T)| a == b;
-        let (a, b) = (&old[start.0..end.0], &new[start.1..end.1]);
+        let a = &old[start.0..end.0];
+        let b = &new[start.1..end.1];
         let prefix = zip(a, b).take_while(is_common).count();
         let from_end = zip(a[prefix..].iter().rev(), b[prefix..].iter().rev());
         let suffix = from_end.take_while(is_common).count();
-        let (old, new) = (&old[..end.0 - suffix], &new[..end.1 - suffix]);
+        let old = &old[..end.0 - suffix];
+        let new = &new[..end.1 - suffix];
         start = (start.0 + prefix, start.1 + prefix);
         while let Some(reached) = search(old, new, start, &mut hunks) {
             start = reached;
@@ -131,7 +136,8 @@ fn search<T: Eq>(old: &[T], new: &[T], start: Pair, hunks: &mut Vec<Hunk>) -> Op
         for deletions in 0..=edits {
             let (mut x, mut y) = rows.last().map_or(start, |row| last_edit(row, deletions).1);
             while x < old.len() && y < new.len() && old[x] == new[y] {
-                (x, y) = (x + 1, y + 1);
+                x = x + 1;
+                y = y + 1;
             }
             if (x, y) == (old.len(), new.len()) {
                 trace_back(&rows, deletions, hunks);

@@ -209,7 +209,8 @@ impl<T: Crdt> DotStore for List<T> {
     forward_store!(lookups to store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let ((positions, items), index) = (&mut self.store, &mut self.index);
+        let (positions, items) = &mut self.store;
+        let index = &mut self.index;
         let mut affected = Vec::new();
         let mut changed =
             positions.join_observed(mine, &other.store.0, theirs, |runs, new, obsolete| {
@@ -314,7 +315,8 @@ impl<T: Crdt> Crdt for List<T> {
 impl<T: Generate> Generate for List<T> {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         let len = edit.len();
-        let (index, target) = (choices.pick(len), choices.pick(len));
+        let index = choices.pick(len);
+        let target = choices.pick(len);
         let result = match choices.pick(if len == 0 { 3 } else { 9 }) {
             0 => edit.insert(choices.pick(len + 1), |_| {}),
             1 | 2 => edit.insert(choices.pick(len + 1), |item| T::generate(item, choices)),

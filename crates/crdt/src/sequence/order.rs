@@ -333,10 +333,8 @@ impl Order {
                 return false;
             }
         }
-        let (mut steps, limit) = (
-            0,
-            (self.spans.capacity() + waiting.len()).saturating_mul(STEPS_PER_RUN),
-        );
+        let mut steps = 0;
+        let limit = (self.spans.capacity() + waiting.len()).saturating_mul(STEPS_PER_RUN);
         // A run waits for another pass if its parent is in a later run.
         let mut count = usize::MAX;
         while (1..count).contains(&waiting.len()) {
@@ -424,7 +422,8 @@ impl Order {
             Side::Left => self.spans.get(at).node,
             Side::Right => self.spans.get(at).last(),
         };
-        let (node, flags) = (self.blocks.intern(node), 0);
+        let node = self.blocks.intern(node);
+        let flags = 0;
         Span {
             node,
             len,
@@ -459,10 +458,13 @@ impl Order {
     /// Moves away from `parent` over the subtrees of the siblings that belong nearer to it than
     /// `new`. Links `new` to its siblings, and returns the last span that was skipped.
     fn skip_siblings(&mut self, parent: At, new: &mut Span, steps: &mut usize) -> At {
-        let (side, node) = (new.side, self.blocks.dot(new.node));
-        let (mut at, mut skipped) = (parent, parent);
+        let side = new.side;
+        let node = self.blocks.dot(new.node);
+        let mut at = parent;
+        let mut skipped = parent;
         loop {
-            (at, *steps) = (self.spans.step(at, side), *steps + 1);
+            at = self.spans.step(at, side);
+            *steps = *steps + 1;
             let sibling = *self.spans.get(at);
             if sibling.parent != new.parent {
                 continue;
@@ -474,7 +476,8 @@ impl Order {
             let has_outer = self.spans.set_flag(at, HAS_OUTER);
             let mut open_links = isize::from(sibling.has(has_child(side)));
             while open_links > 0 {
-                (at, *steps) = (self.spans.step(at, side), *steps + 1);
+                at = self.spans.step(at, side);
+                *steps = *steps + 1;
                 open_links += self.spans.get(at).excess(side);
             }
             if !has_outer {

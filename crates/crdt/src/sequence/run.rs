@@ -335,7 +335,8 @@ impl Run {
         let continues = |low: &Self, high: &Self| {
             high.node() == plus(low.node(), low.len) && high.anchor == Anchor::chained(high.node())
         };
-        let (forwards, backwards) = (continues(self, next), continues(next, self));
+        let forwards = continues(self, next);
+        let backwards = continues(next, self);
         match (&mut self.content, &next.content) {
             (Content::Text(text), Content::Text(more)) if forwards => text.push_str(more),
             (Content::Restored(own), Content::Restored(more)) if forwards => {
@@ -343,7 +344,8 @@ impl Run {
             }
             (Content::Deleted(_), Content::Deleted(_)) if forwards => {}
             (Content::Backspaced(node), Content::Backspaced(lower)) if backwards => {
-                (*node, self.anchor) = (*lower, next.anchor);
+                *node = *lower;
+                self.anchor = next.anchor;
             }
             _ => return false,
         }
@@ -354,7 +356,8 @@ impl Run {
 
 /// Returns the offsets in `own` of the dots that are also in `other`. The two must overlap.
 pub(super) fn clip(own: DotRange, other: DotRange) -> (u16, u16) {
-    let (first, last) = (own.first.max(other.first), own.last.min(other.last));
+    let first = own.first.max(other.first);
+    let last = own.last.min(other.last);
     ((first - own.first) as u16, (last - own.first) as u16 + 1)
 }
 

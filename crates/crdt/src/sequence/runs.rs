@@ -235,7 +235,8 @@ impl Runs {
             }
             self.chunks.insert(chunk + 1, moved);
             if index >= keep {
-                (chunk, index) = (chunk + 1, 0);
+                chunk = chunk + 1;
+                index = 0;
             }
         }
         let runs = &mut self.chunks[chunk];
@@ -374,7 +375,8 @@ impl DotStore for Runs {
     fn conflict(&self, other: &Self) -> Option<Dot> {
         other.iter().find_map(|theirs| {
             self.within(theirs.dots()).find_map(|mine| {
-                let (a, b) = (mine.clip(theirs.dots()), theirs.clip(mine.dots()));
+                let a = mine.clip(theirs.dots());
+                let b = theirs.clip(mine.dots());
                 if mine.slice(a) == theirs.slice(b) {
                     return None;
                 }

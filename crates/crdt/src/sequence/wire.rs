@@ -215,9 +215,11 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
         firsts: is_compact.then(Firsts::new),
         ..Writer::default()
     };
-    let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
+    let mut end = Anchor::ROOT.parent();
+    let mut previous = Anchor::ROOT.parent();
     for run in runs.iter() {
-        let (node, has_gap) = (run.node(), run.dot != end);
+        let node = run.node();
+        let has_gap = run.dot != end;
         if has_gap {
             writer.dot(DOTS, run.dot, end);
         }
@@ -247,7 +249,8 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
         let header =
             u128::from(run.len - 1) << 5 | u128::from(has_gap) << 4 | anchor << 2 | content;
         put(&mut writer.columns[HEADERS], header);
-        (end, previous) = (plus(run.dot, run.len), node);
+        end = plus(run.dot, run.len);
+        previous = node;
     }
     let has_lengths = runs.iter().nth(is_compact.into()).is_some();
     let mut bytes = Column::new();
@@ -263,7 +266,8 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
             bytes.extend_from_slice(column);
         }
     }
-    let (firsts, bytes) = (writer.firsts, Bytes(bytes));
+    let firsts = writer.firsts;
+    let bytes = Bytes(bytes);
     Packed { firsts, bytes }
 }
 
@@ -271,10 +275,12 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
 fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
     let mut reader = Reader::new(packed, text)?;
     let mut runs = Runs::default();
-    let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
+    let mut end = Anchor::ROOT.parent();
+    let mut previous = Anchor::ROOT.parent();
     while !reader.columns[HEADERS].is_empty() {
         let run = reader.run(end, previous)?;
-        (end, previous) = (plus(run.dot, run.len), run.node());
+        end = plus(run.dot, run.len);
+        previous = run.node();
         runs.insert(run);
     }
     if reader.text.is_some_and(|rest| !rest.is_empty()) {

@@ -172,7 +172,8 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
                 lookup.note_removed(&set.adds, at, &wanted);
             }
         }
-        let (dot, hash) = (events.mint(), wanted.hash());
+        let dot = events.mint();
+        let hash = wanted.hash();
         let digest = digest_of_range(dot.into());
         let at = set.adds.insert(dot, element.clone());
         set.live_digest = set.live_digest.wrapping_add(digest);
@@ -307,7 +308,8 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
         let is_disjoint = contexts.is_some_and(|(mine, theirs)| !mine.intersects(theirs));
         let counted = if is_disjoint { other.live_digest } else { 0 };
         let mut digest = self.live_digest.wrapping_add(counted);
-        let (mut lookup, mut changed) = (self.lookup.get_mut(), false);
+        let mut lookup = self.lookup.get_mut();
+        let mut changed = false;
         let at_once = lookup.is_some();
         let mut note = |adds: &DotBlocks<E>, change| {
             changed = true;
@@ -555,7 +557,8 @@ mod tests {
             divisor in 2_u64..40,
         ) {
             let split = |all: &BTreeSet<Dot>| all.iter().partition(|d| d.counter % divisor == 0);
-            let (live, dead): ((BTreeSet<Dot>, _), (BTreeSet<Dot>, _)) = (split(&live), split(&dead));
+            let live: (BTreeSet<Dot>, _) = split(&live);
+            let dead: (BTreeSet<Dot>, _) = split(&dead);
             let ((other, other_plain), theirs) = states(&live.0, &dead.0);
             let ((mut set, mut plain), mine) = states(&live.1, &dead.1);
             prop_assert!(!mine.intersects(&theirs));

@@ -233,9 +233,11 @@ mod tests {
                 ([REMOVE, ADD], false),
                 ([REMOVE, REMOVE], false),
             ] {
-                let (mut a, mut b) = (replica(1), replica(2));
+                let mut a = replica(1);
+                let mut b = replica(2);
                 b.join(&a.change(start))?;
-                let (by_a, by_b) = (a.change(ops[0]), b.change(ops[1]));
+                let by_a = a.change(ops[0]);
+                let by_b = b.change(ops[1]);
                 a.join(&by_b)?;
                 b.join(&by_a)?;
                 assert_eq!(a.state(), b.state());
@@ -272,7 +274,8 @@ mod tests {
     fn clearing_removes_what_the_author_saw_whatever_remove_has_arrived_since()
     -> Result<(), IdentityReused> {
         let [mut a, mut b, mut c] = [1, 2, 3].map(replica);
-        let (added, removed) = (a.change(|set| set.add(7)), b.change(|set| set.remove(7)));
+        let added = a.change(|set| set.add(7));
+        let removed = b.change(|set| set.remove(7));
         let read = a.read_context();
         a.join(&removed)?;
         let cleared = a.change_seen(&read, |set| set.clear());

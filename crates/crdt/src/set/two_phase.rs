@@ -96,7 +96,8 @@ impl<T: Ord> TwoPhaseSet<T> {
     ///
     /// `heap` must return the number of heap bytes that an element owns.
     pub fn memory_use(&self, heap: impl Fn(&T) -> usize) -> MemoryUse {
-        let (live, tombstones) = (self.inserted.len(), self.removed.len());
+        let live = self.inserted.len();
+        let tombstones = self.removed.len();
         let held = self.inserted.iter().chain(&self.removed).map(heap);
         let trees = tree_bytes::<T>(live).saturating_add(tree_bytes::<T>(tombstones));
         MemoryUse {

@@ -180,7 +180,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         &'a self,
         interval: &'a Interval<K>,
     ) -> impl DoubleEndedIterator<Item = (&'a K, &'a C)> {
-        let (start, end) = (interval.start(), interval.end());
+        let start = interval.start();
+        let end = interval.end();
         let bounds = start.as_lower_bound().zip(end.as_upper_bound());
         let bounds = bounds.map(|bounds| self.entries.bounds::<K, _>(&bounds));
         let within = bounds.map(|bounds| self.entries.between(bounds));
@@ -314,7 +315,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         let mine = self.knowledge.of_key(key);
         let visible = &mut self.visible;
         let join = |cell: &mut C| {
-            let (before, tombstone) = (cell.sibling_count(), cell.tombstone());
+            let before = cell.sibling_count();
+            let tombstone = cell.tombstone();
             let changed = cell.join(&mine, theirs, known);
             let change = changed.then(|| {
                 let now = cell.sibling_count();
@@ -498,7 +500,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> Lattice for CausalMap<K, C> {
         let held = self.entries().chain(other.entries());
         let keys: BTreeSet<&K> = held.map(|(key, _)| key).collect();
         let keys: Vec<K> = keys.into_iter().cloned().collect();
-        let (mut grew, absent) = (false, C::default());
+        let mut grew = false;
+        let absent = C::default();
         for key in &keys {
             let theirs = other.entries.get(key).unwrap_or(&absent);
             let known = other.knowledge.of_key(key);
@@ -750,7 +753,8 @@ mod tests {
         };
         assert_ne!(hash(&held), hash(&purged));
         assert_ne!(hash(&purged), hash(&CausalMap::default()));
-        let (entries, knowledge) = (&held.entries, &held.knowledge);
+        let entries = &held.entries;
+        let knowledge = &held.knowledge;
         let expected = format!("CausalMap {{ entries: {entries:?}, knowledge: {knowledge:?} }}");
         assert_eq!(format!("{held:?}"), expected);
     }

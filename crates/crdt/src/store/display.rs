@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn views_and_promises_read_well() {
-        let (mut view, mut promises) = (OwnerView::default(), Promises::default());
+        let mut view = OwnerView::default();
+        let mut promises = Promises::default();
         assert_eq!(
             (view.to_string(), promises.to_string()),
             ("{}".into(), "{}".into())
@@ -217,7 +218,8 @@ mod tests {
             view.record(position, ReplicaId(replica));
         }
         assert_eq!(view.to_string(), "{0: 1 < 11, 1: 5}");
-        let (time, counter) = (Timestamp(300), 2);
+        let time = Timestamp(300);
+        let counter = 2;
         promises.record(ReplicaId(11), Promise { time, counter });
         assert_eq!(promises.to_string(), "{11: above @300 after 2}");
     }

@@ -119,13 +119,15 @@ impl<K: Ord + Clone> Exceptions<K> {
         }
         self.named = self.named.difference(base);
         // The keys of a partial delta all have the same exception, so they share one result.
-        let (mut before, mut after) = (Arc::default(), Arc::default());
+        let mut before = Arc::default();
+        let mut after = Arc::default();
         for step in self.steps.values_mut().filter(|step| !step.is_empty()) {
             if !Arc::ptr_eq(step, &before) && *step != before {
                 if !step.intersects(base) {
                     continue;
                 }
-                (before, after) = (Arc::clone(step), Arc::new(step.difference(base)));
+                before = Arc::clone(step);
+                after = Arc::new(step.difference(base));
             }
             *step = Arc::clone(&after);
         }
@@ -163,7 +165,8 @@ impl<K: Ord + Clone> Exceptions<K> {
             named: contexts.flat_map(CausalContext::ranges).collect(),
         };
         for (interval, context) in steps {
-            let (start, end) = (interval.start().clone(), interval.end().clone());
+            let start = interval.start().clone();
+            let end = interval.end().clone();
             exceptions.steps.insert(start, Arc::new(context));
             if end != Cut::AboveAll {
                 exceptions.steps.insert(end, Arc::default());

@@ -58,7 +58,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// assert!(used.bytes > 100 * 24, "a key, a value and a dot for each");
     /// ```
     pub fn memory_use(&self, heap: impl Fn(&K, &C) -> usize) -> MemoryUse {
-        let (map, log) = (self.map().memory_use(heap), self.log().len());
+        let map = self.map().memory_use(heap);
+        let log = self.log().len();
         let beside = [
             tree_bytes::<(u64, K)>(log),
             tree_bytes::<(Timestamp, K)>(self.tombstone_count()),

@@ -465,7 +465,8 @@ mod tests {
 
     #[test]
     fn the_horizon_needs_every_owner_and_every_promised_event() {
-        let (mut promises, mut view) = (Promises::default(), view());
+        let mut promises = Promises::default();
+        let mut view = view();
         let mut base = CausalContext::default();
         let horizon = |promises: &Promises, view: &OwnerView, base: &CausalContext| {
             promises
@@ -527,7 +528,8 @@ mod tests {
 
     #[test]
     fn nobody_is_no_proof() {
-        let (base, clock) = (CausalContext::default(), Timestamp(50));
+        let base = CausalContext::default();
+        let clock = Timestamp(50);
         let horizon = |view: &OwnerView| Promises::default().horizon(view, 0, A, &base, clock);
         assert_eq!(horizon(&OwnerView::default()), None);
         let mut alone = OwnerView::default();
@@ -537,14 +539,16 @@ mod tests {
 
     #[test]
     fn who_holds_a_tombstone_back_is_named() {
-        let (mut promises, view) = (Promises::default(), view());
+        let mut promises = Promises::default();
+        let view = view();
         let mut base = CausalContext::default();
         let held = |promises: &Promises, base: &CausalContext| {
             promises.held_back_by(&view, A, base, Timestamp(30))
         };
         assert_eq!(held(&promises, &base), [(B, HeldBack::NoPromise)]);
         promises.record(B, promise(1, 20));
-        let (promised, time) = (1, Timestamp(20));
+        let promised = 1;
+        let time = Timestamp(20);
         assert_eq!(
             held(&promises, &base),
             [(B, HeldBack::EventsMissing { promised })]

@@ -268,7 +268,8 @@ impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
         events: &mut Events,
         is_distinctive: fn(&V) -> bool,
     ) {
-        let ([old, new], local) = (&self.0, events.next_dot().replica);
+        let [old, new] = &self.0;
+        let local = events.next_dot().replica;
         let mut others = now.clone();
         let mut added = Vec::new();
         for (dot, value) in new.iter() {

@@ -65,9 +65,11 @@ impl Undo for RemoveWins {
         let inverse = self.to_writes().inverse(&old.to_writes(), dots);
         inverse.nested(|inverse, edit: &mut Edit<'_, Self>| {
             let (store, delta, events) = edit.parts();
-            let (mut all, mut new) = (store.to_writes(), delta.to_writes());
+            let mut all = store.to_writes();
+            let mut new = delta.to_writes();
             inverse.apply(&mut Edit::new(&mut all, &mut new, events));
-            (*store, *delta) = (Self::from_writes(&all), Self::from_writes(&new));
+            *store = Self::from_writes(&all);
+            *delta = Self::from_writes(&new);
         })
     }
 }

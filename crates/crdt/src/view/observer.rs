@@ -62,7 +62,8 @@ impl<T: View + Serialize> Observer<T> {
     /// # Errors
     /// The error of [`View::to_json`] for a changed value. The next call covers these changes again.
     pub fn patches(&mut self, document: &Document<T>) -> Result<Vec<Patch>, ViewError> {
-        let (delta, mut patches) = (self.seen.missing(document), Patches::new(self.unit));
+        let delta = self.seen.missing(document);
+        let mut patches = Patches::new(self.unit);
         match &delta {
             Some(delta) => T::diff(document, &self.seen.state, delta.context(), &mut patches)?,
             None => patches.set(&**document)?,

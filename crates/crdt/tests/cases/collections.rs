@@ -15,7 +15,8 @@ fn replica<S: DotStore>(change: impl FnOnce(&mut Edit<'_, S>)) -> CausalReplica<
 /// A loop shows what `iter` does, from both ends.
 macro_rules! assert_loops {
     ($collection:expr, $expected:expr) => {
-        let (mut seen, collection) = (Vec::new(), &$collection);
+        let mut seen = Vec::new();
+        let collection = &$collection;
         for item in collection {
             seen.push(item);
         }
@@ -85,7 +86,8 @@ fn a_loop_over_a_causal_map_shows_no_tombstones() {
             value,
         });
     });
-    let (mut keys, map) = (Vec::new(), replica.map());
+    let mut keys = Vec::new();
+    let map = replica.map();
     for (key, _) in map {
         keys.push(key);
     }

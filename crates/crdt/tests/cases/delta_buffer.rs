@@ -204,7 +204,8 @@ impl<S: Subject> World<S> {
     }
 
     fn deliver(&mut self, message: &Message<S::State>) -> Result<(), String> {
-        let (from, to) = (message.from, message.to);
+        let from = message.from;
+        let to = message.to;
         let Some(site) = self.sites.iter_mut().find(|site| site.id == to) else {
             return Ok(());
         };
@@ -417,7 +418,8 @@ fn shown(title: &Title) -> Vec<char> {
 /// late.
 #[test]
 fn a_lost_delta_never_shows_an_old_value_beside_a_new_one() {
-    let ((mut a, mut from_a), (mut b, mut from_b)) = (title(0), title(1));
+    let (mut a, mut from_a) = title(0);
+    let (mut b, mut from_b) = title(1);
     let mut packets = Vec::new();
     for value in ['x', 'y', 'z'] {
         from_a.push(a.change(|title| title.set(value)));
@@ -458,7 +460,8 @@ fn a_lost_delta_never_shows_an_old_value_beside_a_new_one() {
 /// acknowledged, and may be lost.
 #[test]
 fn a_packet_reaches_back_to_what_was_acknowledged() {
-    let ((mut a, mut from_a), (mut b, mut from_b)) = (title(0), title(1));
+    let (mut a, mut from_a) = title(0);
+    let (mut b, mut from_b) = title(1);
     let mut packets = ['x', 'y', 'z'].map(|value| {
         from_a.push(a.change(|title| title.set(value)));
         from_a.packet_for(id(1), a.state()).expect("a new delta")
@@ -500,7 +503,8 @@ fn one_write_crosses_a_line_in_as_many_packets_as_it_has_links_and_stops_in_a_ri
 
 #[test]
 fn a_restarted_sender_is_refused_until_its_full_state_comes() {
-    let ((mut a, mut from_a), (mut b, mut from_b)) = (title(0), title(1));
+    let (mut a, mut from_a) = title(0);
+    let (mut b, mut from_b) = title(1);
     from_a.push(a.change(|title| title.set('x')));
     let mut a = a.into_incarnation(id(7)).expect("few events");
     let mut from_a = DeltaBuffer::new(a.state(), 100);
@@ -582,7 +586,8 @@ fn the_largest_sequence_number_does_not_overflow() {
 /// A payload that the state refuses leaves the cursor where it was.
 #[test]
 fn a_payload_that_is_refused_may_come_again() {
-    let ((mut a, mut from_a), (mut b, mut from_b)) = (title(0), title(1));
+    let (mut a, mut from_a) = title(0);
+    let (mut b, mut from_b) = title(1);
     from_a.push(a.change(|title| title.set('x')));
     let packet = from_a.packet_for(id(1), a.state()).expect("a new delta");
     let refused = from_b.receive_news(id(0), packet.clone(), |_| Err("not today"));

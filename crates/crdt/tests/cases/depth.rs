@@ -52,14 +52,17 @@ impl Enveloped for Folder {
 
 /// Returns an envelope of format version 2, which needs no checksum.
 fn envelope<T: Enveloped>(payload: &[u8]) -> Vec<u8> {
-    let (kind, shape) = (T::KIND.to_le_bytes(), T::SHAPE.to_le_bytes());
+    let kind = T::KIND.to_le_bytes();
+    let shape = T::SHAPE.to_le_bytes();
     [b"CRDT\x02".as_slice(), &kind, &shape, payload].concat()
 }
 
 /// Decodes `levels` nested maps with one event in the innermost folder.
 fn folders(levels: usize) -> Result<Causal<Folder>, EnvelopeError> {
-    let (open, close) = ([1, 7].repeat(levels - 1), [0].repeat(levels - 1));
-    let (innermost, context) = ([0, 1, 1, 1], [1, 1, 1, 0, 0]);
+    let open = [1, 7].repeat(levels - 1);
+    let close = [0].repeat(levels - 1);
+    let innermost = [0, 1, 1, 1];
+    let context = [1, 1, 1, 0, 0];
     let payload = [open.as_slice(), &innermost, &close, &context].concat();
     decode(&envelope::<Causal<Folder>>(&payload), usize::MAX)
 }

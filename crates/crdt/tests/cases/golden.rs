@@ -194,7 +194,8 @@ fn owner_view() -> OwnerView {
 
 fn promises() -> Promises {
     let mut promises = Promises::default();
-    let (time, counter) = (Timestamp(300), 2);
+    let time = Timestamp(300);
+    let counter = 2;
     promises.record(B, Promise { time, counter });
     promises
 }
@@ -211,7 +212,8 @@ type Siblings = MapReplica<String, MvCell<String>>;
 
 /// Two replicas that wrote concurrently, and the first of two writes of one of them lost.
 fn siblings() -> Siblings {
-    let (mut a, mut b) = (Siblings::new(A), Siblings::new(B));
+    let mut a = Siblings::new(A);
+    let mut b = Siblings::new(B);
     let tea = a.write("drink".into(), |cell, dot| cell.write(dot, "tea".into()));
     let _lost = b.write("food".into(), |cell, dot| cell.write(dot, "rice".into()));
     let coffee = b.write("drink".into(), |cell, dot| cell.write(dot, "coffee".into()));
@@ -261,7 +263,8 @@ fn interval_listing() -> Listing<String, MvCell<String>> {
 fn object<S: crdt::DotStore>(change: fn(&mut Edit<'_, S>, u8)) -> Causal<S> {
     let mut a = CausalReplica::<S>::new(ObjectId(1), A);
     let mut b = CausalReplica::<S>::new(ObjectId(1), B);
-    let (first, second) = (a.change(|s| change(s, 1)), a.change(|s| change(s, 2)));
+    let first = a.change(|s| change(s, 1));
+    let second = a.change(|s| change(s, 2));
     let other = b.change(|s| change(s, 3));
     for delta in [first, second, other] {
         a.join(&delta).expect("identities are unique");
@@ -417,7 +420,8 @@ fn map_of_counters() -> MapOf<String, GCounter> {
 
 /// What a receiver answers that has missed a packet.
 fn gap() -> Gap {
-    let (expected, first) = (3, 300);
+    let expected = 3;
+    let first = 300;
     Gap { expected, first }
 }
 

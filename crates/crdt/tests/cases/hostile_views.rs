@@ -91,7 +91,8 @@ fn views_and_promises_with_entries_out_of_order_or_twice_are_refused() {
     };
     accepted::<Promises>(&by_replica(&[(1, 5), (2, 3)]));
     refused::<Promises>(&by_replica(&[(1, 5), (1, 6)]), "ascending");
-    let (view, promises) = (of(&[(1, &[5]), (0, &[1])]), by_replica(&[(2, 3), (1, 5)]));
+    let view = of(&[(1, &[5]), (0, &[1])]);
+    let promises = by_replica(&[(2, 3), (1, 5)]);
     assert!(postcard::from_bytes::<OwnerView>(&bytes(&view)).is_err());
     assert!(postcard::from_bytes::<Promises>(&bytes(&promises)).is_err());
     let text = serde_json::to_string(&promises).expect("shapes encode");

@@ -30,7 +30,8 @@ fn list_written(replica: &Replica, key: u8, dot: Dot) -> Listing<u8, Mv> {
 
 /// All that a replica holds and knows.
 fn whole<C: Cell>(replica: &MapReplica<u8, C>) -> Vec<Listing<u8, C>> {
-    let (events, bytes) = (usize::MAX, usize::MAX);
+    let events = usize::MAX;
+    let bytes = usize::MAX;
     let chunk = replica.transfer_chunk(&Cut::BelowAll, Budget { events, bytes }, |_, _| 1);
     assert_eq!(chunk.next, None);
     chunk.listings
@@ -59,7 +60,8 @@ fn reused(minted: u64, counter: u64) -> IdentityReused {
 /// The failing case of a replica that has lost its data and goes on under its identity, for maps.
 #[test]
 fn an_identity_of_a_map_that_lost_its_data_is_noticed() -> Result<(), IdentityReused> {
-    let (mut a, mut b) = (Replica::new(A), Replica::new(B));
+    let mut a = Replica::new(A);
+    let mut b = Replica::new(B);
     for (key, value) in [(1, 10), (2, 20)] {
         b.join(&set(&mut a, key, value))?;
     }
@@ -229,7 +231,9 @@ fn no_listing_tells_of_an_event_whose_effect_it_lacks() -> Result<(), IdentityRe
         let written = a.edit(key, None, |cell| cell.write(Timestamp(time), Some(7)));
         written.expect("the later write wins")
     };
-    let (first, second, other) = (put(10, 1), put(10, 2), put(20, 3));
+    let first = put(10, 1);
+    let second = put(10, 2);
+    let other = put(20, 3);
     let mut b = MapReplica::<u8, Lww>::new(B);
     b.join(&first.listing)?;
     b.join(&other.listing)?;
@@ -244,7 +248,8 @@ fn no_listing_tells_of_an_event_whose_effect_it_lacks() -> Result<(), IdentityRe
 /// What was minted for a change that is given up is minted again for the next, so nothing of the first may stay.
 #[test]
 fn a_change_that_is_given_up_leaves_a_map_as_it_was() -> Result<(), IdentityReused> {
-    let (mut a, mut b) = (Replica::new(A), Replica::new(B));
+    let mut a = Replica::new(A);
+    let mut b = Replica::new(B);
     b.join(&set(&mut a, 10, 1))?;
     let before = a.snapshot();
     for key in [10, 20] {

@@ -29,7 +29,8 @@ mod clocks {
     /// what its key holds. A node-wide clock in its place would dominate writes that were never seen.
     #[test]
     fn system_d_a_later_write_to_another_key_hides_nothing() {
-        let (mut x, mut y) = (MvRegister::default(), MvRegister::default());
+        let mut x = MvRegister::default();
+        let mut y = MvRegister::default();
         let _delta = y.write_at(clock([0, 2, 0]), "y of node 1");
         // Node 0 writes x, its first update. It has seen no version of x.
         let mut seen = x.clock();
@@ -57,7 +58,8 @@ mod timestamps {
 
     #[test]
     fn equal_timestamps_with_different_values_end_the_same_everywhere() {
-        let (mut left, mut right) = (LwwRegister::default(), LwwRegister::default());
+        let mut left = LwwRegister::default();
+        let mut right = LwwRegister::default();
         let a = left.write(Timestamp(5), "a");
         let b = right.write(Timestamp(5), "b");
         left.join(&b);
@@ -81,7 +83,8 @@ mod timestamps {
 
     /// What the horizon is of replica 2 in the case below, if replicas 0 and 1 promised as given.
     fn horizon_of_2(promised: &[(u64, u64)], clock: u64) -> Option<Horizon> {
-        let (mut view, mut promises) = (OwnerView::default(), Promises::default());
+        let mut view = OwnerView::default();
+        let mut promises = Promises::default();
         (0..3).for_each(|position| {
             view.record(position, ReplicaId(position.into()));
         });

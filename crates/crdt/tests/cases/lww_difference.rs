@@ -41,7 +41,8 @@ fn all(writers: &[u64]) -> Vec<Object> {
 
 fn without(delta: &Object, left_out: DotRange) -> Object {
     let left_out: CausalContext = [left_out].into_iter().collect();
-    let (store, context) = (delta.store(), delta.context().difference(&left_out));
+    let store = delta.store();
+    let context = delta.context().difference(&left_out);
     serde_json::from_value(json!({"store": store, "context": context})).expect("a delta")
 }
 
@@ -53,7 +54,8 @@ fn a_difference_names_no_dot_that_could_be_left_out() {
         .iter()
         .flat_map(|a| states.iter().map(move |b| (a, b)))
     {
-        let (difference, both) = (a.difference(b), a.clone().joined(b));
+        let difference = a.difference(b);
+        let both = a.clone().joined(b);
         assert_eq!(b.clone().joined(&difference), both, "{a:?} {b:?}");
         assert_eq!(
             difference.clone().joined(a),
@@ -70,12 +72,14 @@ fn a_difference_names_no_dot_that_could_be_left_out() {
 
 #[test]
 fn the_loser_is_not_named_where_the_winner_is_sent() {
-    let (a, b) = (object(Some(2), &[1, 2]), object(Some(1), &[1]));
+    let a = object(Some(2), &[1, 2]);
+    let b = object(Some(1), &[1]);
     assert_eq!(a.difference(&b), object(Some(2), &[2]));
     // From the digest alone nobody can tell whether the winner wins over what the peer holds.
     assert_eq!(a.delta_since(&b.digest()), a);
     // It loses: then the event that it replaced must be named.
-    let (a, b) = (object(Some(1), &[1, 2]), object(Some(2), &[2]));
+    let a = object(Some(1), &[1, 2]);
+    let b = object(Some(2), &[2]);
     assert_eq!(a.difference(&b), a);
     assert_eq!(b.joined(&a.difference(&object(Some(2), &[2]))), a);
 }
@@ -112,11 +116,13 @@ fn the_loser_is_not_named_in_either_part_of_a_record() {
 /// nothing below both will do.
 #[test]
 fn no_least_difference_exists() {
-    let (a, b) = (object(Some(3), &[1, 2, 3]), object(Some(3), &[3]));
+    let a = object(Some(3), &[1, 2, 3]);
+    let b = object(Some(3), &[3]);
     let both = a.clone().joined(&b);
     let difference = a.difference(&b);
     assert_eq!(difference, object(None, &[1, 2]));
-    let (first, second) = (object(Some(1), &[1, 2]), object(Some(2), &[1, 2]));
+    let first = object(Some(1), &[1, 2]);
+    let second = object(Some(2), &[1, 2]);
     for smaller in [&first, &second] {
         assert!(*smaller < difference);
         assert_eq!(b.clone().joined(smaller), both);
@@ -141,7 +147,8 @@ fn no_least_difference_exists() {
 /// beaten one; who hears of it last shows it.
 #[test]
 fn a_winner_that_is_removed_would_show_what_it_had_beaten_on_some_replicas_only() {
-    let (beaten, winner) = (object(Some(1), &[1]), object(Some(2), &[2]));
+    let beaten = object(Some(1), &[1]);
+    let winner = object(Some(2), &[2]);
     let removal = object(None, &[2]);
     let early = beaten.clone().joined(&winner).joined(&removal);
     let late = winner.joined(&removal).joined(&beaten);

@@ -49,7 +49,8 @@ fn allocated<L: Difference>(state: &mut L, delta: &L) -> u64 {
 /// Joins one `write` of each writer, and then a `write` and an `undo` of one more writer.
 fn check<S: DotStore>(write: fn(&mut Edit<'_, S>, u64), undo: fn(&mut Edit<'_, S>, u64)) {
     let replica = |writer| CausalReplica::<S>::new(ObjectId(1), id(writer));
-    let (mut state, mut written) = (Causal::<S>::default(), 0);
+    let mut state = Causal::<S>::default();
+    let mut written = 0;
     let mut bytes = 0;
     let [few, many] = WRITERS.map(|writers| {
         for writer in written..writers {
@@ -57,7 +58,8 @@ fn check<S: DotStore>(write: fn(&mut Edit<'_, S>, u64), undo: fn(&mut Edit<'_, S
             bytes += allocated(&mut state, &delta);
         }
         written = writers + 1;
-        let (mut last, before) = (replica(writers), state.store().clone());
+        let mut last = replica(writers);
+        let before = state.store().clone();
         let deltas = [write, undo].map(|change| last.change(|store| change(store, writers)));
         let questions = deltas.map(|delta| {
             let theirs = Counting(delta.context(), Cell::new(0));

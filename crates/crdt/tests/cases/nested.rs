@@ -26,7 +26,8 @@ fn removed_while<S: DotStore + Debug>(
         "nothing is left of what the author had seen"
     );
     let updated = b.change(|map| map.update(7, &update));
-    let (mut by_state, mut by_delta) = (a.state().clone(), a.state().clone());
+    let mut by_state = a.state().clone();
+    let mut by_delta = a.state().clone();
     crdt::Lattice::join(&mut by_state, b.state());
     crdt::Lattice::join(&mut by_delta, &updated);
     b.join(&removed)?;

@@ -105,7 +105,8 @@ fn agree<C: Cell>(replicas: &[&MapReplica<Key, C>]) {
 
 /// Forgets tombstones at A by promises of B and C, who have written as often as said.
 fn purge_at_a(a: &mut Lww, b_counter: u64, c_counter: u64) {
-    let (mut promises, mut view) = (Promises::default(), OwnerView::default());
+    let mut promises = Promises::default();
+    let mut view = OwnerView::default();
     for (position, id) in [A, B, C].into_iter().enumerate() {
         view.record(position as u32, id);
     }
@@ -218,7 +219,9 @@ fn a_hole_in_the_answer() {
     assert!(c.knowledge().base().is_empty() && c.knowledge().exception_count() == 1);
     for order in [[0, 1], [1, 0]] {
         // A has lost its data.
-        let (mut new_a, mut b, c) = (Mv::new(ReplicaId(11)), copy_of(&b), copy_of(&c));
+        let mut new_a = Mv::new(ReplicaId(11));
+        let mut b = copy_of(&b);
+        let c = copy_of(&c);
         for from in order {
             pull_all(&mut new_a, [&b, &c][from]);
         }
@@ -500,7 +503,8 @@ fn deletes_are_not_forgotten_by_age() {
 fn the_promise_of_the_dead_does_not_stand_for_the_newcomer() {
     let [mut x, _, _] = lww();
     let new_b = ReplicaId(12);
-    let (mut view, mut promises) = (OwnerView::default(), Promises::default());
+    let mut view = OwnerView::default();
+    let mut promises = Promises::default();
     view.record(0, A);
     view.record(1, B);
     let high = Promise {

@@ -51,7 +51,8 @@ fn context(dots: &[(u64, u64)]) -> CausalContext {
 fn put(key: Key, time: u64, value: u8) -> (MapReplica<Key, Cell>, Listing<Key, Cell>) {
     let mut replica = MapReplica::new(ReplicaId(1));
     let written = replica.write(key, |cell: &mut Cell, dot| {
-        let (timestamp, value) = (Timestamp(time), Some(value));
+        let timestamp = Timestamp(time);
+        let value = Some(value);
         cell.write(LwwEntry {
             dot,
             timestamp,
@@ -378,7 +379,8 @@ fn golden_bytes_of_contexts_listings_and_maps() {
     let chunk: Vec<String> = chunk.listings.iter().map(hex).collect();
     assert_eq!(chunk, ["01010a020a010a010202020102010001"]);
     let view_and_promises = {
-        let (mut view, mut promises) = (OwnerView::default(), Promises::default());
+        let mut view = OwnerView::default();
+        let mut promises = Promises::default();
         view.record(0, ReplicaId(1));
         view.record(0, ReplicaId(11));
         promises.record(

@@ -32,7 +32,8 @@ fn lost() -> impl Strategy<Value = u8> {
 }
 
 fn op() -> impl Strategy<Value = Op> {
-    let (at, key) = (0_u8..4, 0_u8..3);
+    let at = 0_u8..4;
+    let key = 0_u8..3;
     let value = prop_oneof![1 => Just(None), 2 => (0_u8..2).prop_map(Some)];
     let write = (at.clone(), key.clone(), value, 0_u8..3, lost()).prop_map(
         |(at, key, value, leap, lost)| Op::Write {

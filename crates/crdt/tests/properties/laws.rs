@@ -164,11 +164,13 @@ fn map_differences<K: Kind>(r: &Reached<K>, picks: &[[usize; 3]]) -> Result<(), 
     differences_by(check, &r.maps, picks)?;
     for pick in picks {
         let [a, b, _] = pick.map(|i| &r.maps[i % r.maps.len()]);
-        let (difference, joined) = (a.difference(b), b.clone().joined(a));
+        let difference = a.difference(b);
+        let joined = b.clone().joined(a);
         for key in 0..=40 {
             let cell = |map: &CausalMap<Key, K::Cell>| map.get(&key).cloned().unwrap_or_default();
             let known = |map: &CausalMap<Key, K::Cell>| map.knowledge().of_key(&key).to_context();
-            let (there, told) = (known(b), known(&difference));
+            let there = known(b);
+            let told = known(&difference);
             let [new, held, kept] = [&difference, b, &joined].map(cell);
             assert!(new.dots().all(|dot| !there.contains(dot)), "{difference:?}");
             let again = told.intersection(&there);
@@ -250,7 +252,8 @@ fn context_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawVi
 
 fn view_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawViolation> {
     for before in &r.views {
-        let (mut after, mut delta) = (before.clone(), OwnerView::default());
+        let mut after = before.clone();
+        let mut delta = OwnerView::default();
         after.record(1, ReplicaId(22));
         delta.record(1, ReplicaId(22));
         check_delta(before, &after, &delta)?;
@@ -262,7 +265,8 @@ fn promise_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawVi
     for before in &r.promises {
         for time in [0, 5, 1_000].map(Timestamp) {
             let promise = Promise { time, counter: 3 };
-            let (mut after, mut delta) = (before.clone(), Promises::default());
+            let mut after = before.clone();
+            let mut delta = Promises::default();
             after.record(ReplicaId(1), promise);
             delta.record(ReplicaId(1), promise);
             check_delta(before, &after, &delta)?;
@@ -275,7 +279,8 @@ fn promise_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawVi
 fn closed_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawViolation> {
     let told = r.closed();
     for (replica, before) in r.replicas.iter().zip(&told) {
-        let (mut alone, mut with_others) = (copy_of(replica), copy_of(replica));
+        let mut alone = copy_of(replica);
+        let mut with_others = copy_of(replica);
         with_others.note_closed(before);
         for writer in [2, 99].map(ReplicaId) {
             assert_eq!(alone.close(writer), with_others.close(writer));
@@ -292,7 +297,8 @@ fn map_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawViolat
         if replica.knowledge().exception_count() > 0 {
             continue;
         }
-        let (mut writer, before) = (copy_of(replica), replica.map());
+        let mut writer = copy_of(replica);
+        let before = replica.map();
         for (key, value) in [(10, Some(1)), (15, None), (20, None)] {
             let before = writer.map().clone();
             let written = K::write(&mut writer, key, Timestamp(9), value);
@@ -372,7 +378,8 @@ proptest! {
     /// The same with sets and with counters.
     #[test]
     fn the_laws_hold_on_reachable_states_of_maps_of_sets_and_counters(bytes in bytes(), picks in picks()) {
-        let (sets, counters) = (Reached::<Sets>::by(&bytes), Reached::<Counters>::by(&bytes));
+        let sets = Reached::<Sets>::by(&bytes);
+        let counters = Reached::<Counters>::by(&bytes);
         for ((name, of_sets), (_, of_counters)) in table::<Sets>().into_iter().zip(table::<Counters>()) {
             let result = of_sets(&sets, &picks).and_then(|()| of_counters(&counters, &picks));
             prop_assert!(result.is_ok(), "{name}: {result:?}");
@@ -414,7 +421,8 @@ mod by_quickcheck {
             if let Err(violation) = check_lattice(&a, &b, &c) {
                 return TestResult::error(violation.to_string());
             }
-            let (both, only_a) = (a.intersection(&b), a.difference(&b));
+            let both = a.intersection(&b);
+            let only_a = a.difference(&b);
             let disjoint = !both.intersects(&only_a) && a.intersects(&b) != both.is_empty();
             let sum = only_a.event_count() + b.event_count();
             TestResult::from_bool(

@@ -70,7 +70,8 @@ fn reset(replica: &mut Replica) -> Listing<u8, ResettableCounter> {
 
 #[test]
 fn a_map_answers_and_joins_by_runs() -> Result<(), IdentityReused> {
-    let (mut a, mut b) = (counted(WRITER), counted(ReplicaId(2)));
+    let mut a = counted(WRITER);
+    let mut b = counted(ReplicaId(2));
     let before = b.knowledge().clone();
     let more = add(&mut a, 1);
     assert_eq!(value(&a), Some(i128::from(FAR) + 1));
@@ -83,10 +84,8 @@ fn a_map_answers_and_joins_by_runs() -> Result<(), IdentityReused> {
     assert!(!b.join(&more)?.knowledge_grew);
     assert_eq!(a.map(), b.map());
     // A reset that has seen all but the last increment, and one that has seen that too.
-    let (early, all) = (
-        reset(&mut counted(ReplicaId(3))),
-        reset(&mut counted(ReplicaId(4))),
-    );
+    let early = reset(&mut counted(ReplicaId(3)));
+    let all = reset(&mut counted(ReplicaId(4)));
     a.join(&early)?;
     assert_eq!(value(&a), Some(1));
     a.join(&all)?;
@@ -99,7 +98,8 @@ fn a_map_answers_and_joins_by_runs() -> Result<(), IdentityReused> {
 
 #[test]
 fn a_full_transfer_lists_the_run() -> Result<(), IdentityReused> {
-    let (from, mut to) = (counted(WRITER), Replica::new(ReplicaId(2)));
+    let from = counted(WRITER);
+    let mut to = Replica::new(ReplicaId(2));
     assert!(from.delta_since(to.knowledge(), BUDGET, |_, _| 1).is_err());
     let mut next = Some(Cut::BelowAll);
     while let Some(cut) = next {
@@ -117,9 +117,11 @@ fn a_full_transfer_lists_the_run() -> Result<(), IdentityReused> {
 
 #[test]
 fn maps_compare_and_tell_differences_by_runs() {
-    let (full, mut late) = (counted(WRITER), counted(WRITER));
+    let full = counted(WRITER);
+    let mut late = counted(WRITER);
     let _reset = reset(&mut late);
-    let (full, late) = (full.map().clone(), late.map().clone());
+    let full = full.map().clone();
+    let late = late.map().clone();
     assert!(full < late && late.difference(&full) <= late);
     let mut joined = full.clone();
     joined.join(&late.difference(&full));
@@ -285,7 +287,8 @@ fn the_news_of_small_deltas_do_not_go_through_the_state() -> Result<(), Identity
         record.second().update(key, |cell| cell.set(value));
     };
     b.join(&a.change(|record| (0..KEYS).for_each(|key| write(record, key, 1))))?;
-    let (mut c, mut d) = (LwwMap::default(), LwwMap::default());
+    let mut c = LwwMap::default();
+    let mut d = LwwMap::default();
     c.extend((0..KEYS).map(|key| (key, 1, Timestamp(1))));
     d.join(&c);
     for key in 0..KEYS {
@@ -309,7 +312,8 @@ fn a_closer_look_at_a_listing_goes_through_the_map_once() -> Result<(), JoinErro
     for key in 0..KEYS {
         let _written = a.write(key, |cell, dot| cell.write(dot, 1));
     }
-    let (events, bytes) = (usize::MAX, usize::MAX);
+    let events = usize::MAX;
+    let bytes = usize::MAX;
     let all = a.transfer_chunk(&Cut::BelowAll, Budget { events, bytes }, |_, _| 1);
     for listing in &all.listings {
         b.join(listing)?;

@@ -19,7 +19,8 @@ fn join<S: Cell>(to: &mut Replica<S>, from: &Causal<Map<S>>) -> Result<(), TestC
     let report = to.join_report(from).expect("identities are unique");
     let keys = |which: fn(Option<&S>, Option<&S>) -> bool| -> Vec<u8> {
         let which = |key: &u8| {
-            let (old, new) = (before.get(key), to.get(key));
+            let old = before.get(key);
+            let new = to.get(key);
             old != new && which(old, new)
         };
         (0..=u8::MAX).filter(which).collect()

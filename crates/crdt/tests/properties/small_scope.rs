@@ -107,7 +107,8 @@ impl<K: Kind> State<K> {
 
     /// All that one replica can say to another in one message.
     fn sayings(&self, talk: Talk, from: usize, to: usize) -> Vec<Listing<Key, K::Cell>> {
-        let (from, to) = (&self.replicas[from], &self.replicas[to]);
+        let from = &self.replicas[from];
+        let to = &self.replicas[to];
         match talk {
             Talk::RepairsAndAnswers => {
                 let delta = from.delta_since(to.knowledge(), ONE, |_, _| 1);

@@ -33,7 +33,8 @@ fn change(map: &mut Edit<'_, Flags>, op: Op) {
 }
 
 fn copy(replica: &Replica) -> Replica {
-    let (state, frontier) = (replica.state().clone(), replica.frontier().clone());
+    let state = replica.state().clone();
+    let frontier = replica.frontier().clone();
     Replica::restore_with_frontier(OBJECT, replica.id(), state, frontier).expect("few events")
 }
 
@@ -103,7 +104,8 @@ impl State {
             }
             for from in (0..3).filter(|from| *from != at) {
                 let mut next = self.copy();
-                let (state, twin) = (self.replicas[from].state(), self.twins[from].state());
+                let state = self.replicas[from].state();
+                let twin = self.twins[from].state();
                 assert!(next.replicas[at].join(state).is_ok() && next.twins[at].join(twin).is_ok());
                 all.push(next);
             }
@@ -117,10 +119,8 @@ impl State {
         }
         for at in 0..self.stability.len() {
             let mut next = self.copy();
-            let (before, own) = (
-                next.replicas[at].state().clone(),
-                next.replicas[at].report(),
-            );
+            let before = next.replicas[at].state().clone();
+            let own = next.replicas[at].report();
             next.stability[at].report(&own);
             if let Ok(delta) = next.replicas[at].purge(&next.stability[at])
                 && !delta.context().is_empty()
@@ -149,7 +149,8 @@ impl State {
                     sum.joined(all[i])
                 })
             };
-            let (purged, twin) = (join(states), join(twins));
+            let purged = join(states);
+            let twin = join(twins);
             if shows(&purged) != shows(&twin) {
                 return Err(format!("subset {subset:03b}: {purged} is not {twin}"));
             }
@@ -303,7 +304,8 @@ fn a_clear_after_a_purge_is_the_clear_without_one() -> Result<(), IdentityReused
     type Set = RemoveWinsSet<u8>;
     let shown_after = |purges: bool| {
         let [mut a, mut b] = [1, 2].map(|id| CausalReplica::<Set>::new(OBJECT, ReplicaId(id)));
-        let (beaten, beats) = (b.change(|set| set.add(1)), a.change(|set| set.remove(1)));
+        let beaten = b.change(|set| set.add(1));
+        let beats = a.change(|set| set.remove(1));
         let kept = a.change(|set| set.add(2));
         a.join(&beaten)?;
         b.join(&beats)?;
@@ -350,7 +352,8 @@ fn a_peer_that_lacks_what_was_stable_is_told_to_start_again() -> Result<(), Iden
         a.answer(&newcomer.state().digest()),
         Err(BehindFrontier { missing })
     );
-    let (state, frontier) = (a.state().clone(), a.frontier().clone());
+    let state = a.state().clone();
+    let frontier = a.frontier().clone();
     let a =
         CausalReplica::restore_with_frontier(OBJECT, a.id(), state, frontier).expect("few events");
     assert!(a.answer(&newcomer.state().digest()).is_err(), "remembered");
@@ -418,7 +421,8 @@ fn the_state_of_a_peer_behind_the_frontier_is_refused() -> Result<(), JoinError>
 fn reports_about_another_object_count_for_nothing() -> Result<(), IdentityReused> {
     type Set = RemoveWinsSet<u8>;
     let of = |object| [1, 2].map(|id| CausalReplica::<Set>::new(object, ReplicaId(id)));
-    let ([mut a, mut b], [mut p, mut q]) = (of(OBJECT), of(ObjectId(2)));
+    let [mut a, mut b] = of(OBJECT);
+    let [mut p, mut q] = of(ObjectId(2));
     // Everyone has seen the remove of the other object, and nobody that of this one.
     q.join(&p.change(|set| set.remove(1)))?;
     let removed = a.change(|set| set.remove(1));

@@ -147,7 +147,8 @@ fn same<T: PartialEq + fmt::Display>(
     if ours == theirs {
         return Ok(());
     }
-    let (ours, theirs) = (ours.to_string(), theirs.to_string());
+    let ours = ours.to_string();
+    let theirs = theirs.to_string();
     Err(TermsDifference { name, ours, theirs })
 }
 

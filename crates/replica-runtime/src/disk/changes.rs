@@ -99,7 +99,8 @@ impl Encoded {
 impl Changes {
     /// Indexes encoded changes, or returns `None` if they are malformed.
     pub(super) fn new(bytes: Vec<u8>) -> Option<Self> {
-        let (mut tables, mut rest) = (BTreeMap::<Place, Vec<Row>>::new(), &bytes[..]);
+        let mut tables = BTreeMap::<Place, Vec<Row>>::new();
+        let mut rest = &bytes[..];
         while !rest.is_empty() {
             let header: Header;
             (header, rest) = postcard::take_from_bytes(rest).ok()?;
@@ -162,7 +163,8 @@ impl Serialize for Raw<'_> {
 }
 
 fn prefix(key: &[u8]) -> [u64; 3] {
-    let (mut padded, length) = ([0; PREFIX_BYTES + 1], key.len().min(PREFIX_BYTES));
+    let mut padded = [0; PREFIX_BYTES + 1];
+    let length = key.len().min(PREFIX_BYTES);
     padded[..length].copy_from_slice(&key[..length]);
     padded[PREFIX_BYTES] = key.len().min(PREFIX_BYTES + 1) as u8;
     std::array::from_fn(|at| u64::from_be_bytes(padded.as_chunks().0[at]))
@@ -198,18 +200,22 @@ mod tests {
         fn index_has_the_last_change_of_each_row_in_key_order(
             rows in prop::collection::vec((0..2_u32, 0..3_usize, 0..28_usize, 0..2_u8, any::<Option<u8>>()), 0..200),
         ) {
-            let (mut encoded, mut expected) = (Encoded::default(), BTreeMap::new());
+            let mut encoded = Encoded::default();
+            let mut expected = BTreeMap::new();
             for group in rows.chunk_by(|a, b| a.0 == b.0) {
-                let (mut batch, partition) = (WriteBatch::default(), PartitionId(group[0].0));
+                let mut batch = WriteBatch::default();
+                let partition = PartitionId(group[0].0);
                 for &(_, table, zeros, last, value) in group {
                     let key = [vec![0; zeros], vec![last]].concat();
-                    let (table, value) = (Table::ALL[table], value.map(|byte| vec![byte]));
+                    let table = Table::ALL[table];
+                    let value = value.map(|byte| vec![byte]);
                     expected.insert(((Space::Types, partition, table), key.clone()), value.clone());
                     batch.changes.push((table, key, value));
                 }
                 encoded.add(Space::Types, partition, &batch);
             }
-            let (changes, mut found) = (Changes::from(encoded), Vec::new());
+            let changes = Changes::from(encoded);
+            let mut found = Vec::new();
             for (place, rows) in changes.tables() {
                 found.extend(rows.map(|(key, value)| ((place, key.to_vec()), value.map(<[u8]>::to_vec))));
             }

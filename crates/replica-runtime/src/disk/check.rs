@@ -72,7 +72,8 @@ pub(super) struct Gap(Option<String>, Option<String>);
 
 impl Gap {
     pub(super) fn covers(&self, name: &TableName) -> bool {
-        let (Self(after, until), name) = (self, name.as_str());
+        let Self(after, until) = self;
+        let name = name.as_str();
         after.as_deref().is_none_or(|after| after < name)
             && until.as_deref().is_none_or(|until| name <= until)
     }

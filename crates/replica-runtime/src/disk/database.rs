@@ -69,7 +69,8 @@ impl Database {
         let length = medium.len().map_err(|e| StoreError::io(path, e))?;
         // redb closes the medium when it refuses the file.
         let version = other_version(&*medium);
-        let (syncs, hold) = (Arc::new(AtomicBool::new(true)), Hold::new(length));
+        let syncs = Arc::new(AtomicBool::new(true));
+        let hold = Hold::new(length);
         let backend = SwitchedBackend {
             medium: Arc::clone(&medium),
             syncs: Arc::clone(&syncs),
@@ -150,7 +151,8 @@ impl Database {
     }
 
     pub(super) fn compact(&mut self) -> Result<(), StoreError> {
-        let (path, redb) = (&self.path, &mut self.redb);
+        let path = &self.path;
+        let redb = &mut self.redb;
         guarded_open(path, || {
             let compacted = redb.compact().map(drop);
             compacted.map_err(|e| StoreError::engine(path, e.into()))
@@ -209,7 +211,8 @@ impl Writer<'_> {
             .peekable();
         let mut done = 0;
         while rows.peek().is_some() {
-            let (last, mut bytes) = (done + STEP_ROWS, 0);
+            let last = done + STEP_ROWS;
+            let mut bytes = 0;
             self.transact(Durability::Synced, |transaction| {
                 while let Some(&(place, _)) =
                     rows.peek().filter(|_| done < last && bytes < STEP_BYTES)
@@ -217,8 +220,8 @@ impl Writer<'_> {
                     let step = std::iter::from_fn(|| {
                         let has_room = done < last && bytes < STEP_BYTES;
                         let (_, (key, value)) = rows.next_if(|row| has_room && row.0 == place)?;
-                        (done, bytes) =
-                            (done + 1, bytes + key.len() + value.map_or(0, <[u8]>::len));
+                        done = done + 1;
+                        bytes = bytes + key.len() + value.map_or(0, <[u8]>::len);
                         Some((key, value))
                     });
                     put_rows(transaction, place, step)?;

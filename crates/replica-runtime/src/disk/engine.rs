@@ -164,7 +164,8 @@ impl Engine {
         if progress.writing.is_some() {
             return self.settle_if_full(&mut progress);
         }
-        let (engine, waiting) = (Arc::clone(self), std::mem::take(&mut progress.waiting));
+        let engine = Arc::clone(self);
+        let waiting = std::mem::take(&mut progress.waiting);
         // The next interval will probably be as busy as this one.
         progress
             .waiting
@@ -260,7 +261,8 @@ impl Engine {
         syncs: bool,
         commit: impl FnOnce(Encoded) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let (begun, rows) = (Instant::now(), changes.rows);
+        let begun = Instant::now();
+        let rows = changes.rows;
         let written = commit(changes);
         match written {
             Ok(()) => self.metrics().count_commit(begun.elapsed(), rows, syncs),
@@ -297,7 +299,8 @@ impl Engine {
         drop(progress);
         self.database.checked(|| {
             let writer = self.database.writer();
-            let (transaction, found) = (writer.begin_read()?, look(&writer)?);
+            let transaction = writer.begin_read()?;
+            let found = look(&writer)?;
             let later = match self.front() {
                 Front::LeftOver(changes, _) => changes,
                 Front::Journal(_) => Arc::new(log::decode(journal::read(&transaction)?)?),

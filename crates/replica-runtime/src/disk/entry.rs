@@ -165,7 +165,8 @@ mod tests {
         let name = TableName::new(Space::Strings, PartitionId(3), Table::Cells);
         assert_eq!(name.as_str(), "strings/3/cells");
         for (key, value) in [("", ""), ("key", ""), ("", "value"), ("key", "value")] {
-            let (key, value) = (key.as_bytes(), value.as_bytes());
+            let key = key.as_bytes();
+            let value = value.as_bytes();
             let stored = name.seal(key, value);
             assert_eq!(name.open(key, &stored), Some(value));
             assert_eq!(name.open(b"another", &stored), None);

@@ -137,7 +137,8 @@ impl Hold {
 /// Intersects the `length` bytes at `offset` with `start..end`. The result is relative to `offset`.
 fn within(offset: u64, length: usize, start: u64, end: u64) -> std::ops::Range<usize> {
     let place = |at: u64| usize::try_from(at.saturating_sub(offset)).unwrap_or(length);
-    let (start, end) = (place(start).min(length), place(end).min(length));
+    let start = place(start).min(length);
+    let end = place(end).min(length);
     start..end.max(start)
 }
 

@@ -132,7 +132,8 @@ impl Log {
             has_separate_slots: separates.map_err(io::Error::other)?,
         };
         let (initial, end) = earlier.map_or((empty, 0), |it| (it.state, it.end));
-        let (ring, applied) = (Arc::new(Ring::new(medium, initial)), initial.applied);
+        let ring = Arc::new(Ring::new(medium, initial));
+        let applied = initial.applied;
         let may_have_gaps = earlier.is_some_and(|it| it.may_have_gaps);
         let appender = Appender::open(&ring, Arc::clone(reserve), applied..end, may_have_gaps)?;
         Ok(Some(Self {
@@ -242,7 +243,8 @@ impl Log {
     /// Starts the background thread unless it is running.
     fn start_checkpoints(self: &Arc<Self>, positions: &mut Positions) -> Result<(), StorageError> {
         if !positions.is_checkpointing {
-            let (log, thread) = (Arc::clone(self), thread::Builder::new());
+            let log = Arc::clone(self);
+            let thread = thread::Builder::new();
             let thread = thread
                 .name("store".into())
                 .spawn(move || log.run_checkpoints());

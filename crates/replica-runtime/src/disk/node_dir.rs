@@ -321,7 +321,8 @@ impl NodeDir {
     /// # Errors
     /// Fails if there is no store, or if the store cannot be opened or compacted.
     pub fn compact_store(&self) -> Result<(u64, u64), NodeDirError> {
-        let (path, owner) = (self.path.join(STORE), self.known()?.owner);
+        let path = self.path.join(STORE);
+        let owner = self.known()?.owner;
         let bytes = || {
             fs::metadata(&path)
                 .map(|found| found.len())

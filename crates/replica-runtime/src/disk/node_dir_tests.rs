@@ -140,7 +140,8 @@ fn a_damaged_store_is_put_aside_and_the_node_has_nothing() {
 #[test]
 fn a_store_of_another_node_is_refused_and_not_put_aside() {
     let temporary = tempfile::tempdir().expect("a directory");
-    let (first, second) = (temporary.path().join("1"), temporary.path().join("2"));
+    let first = temporary.path().join("1");
+    let second = temporary.path().join("2");
     let mut one = open(&first);
     one.join(CLUSTER).expect("it is free");
     drop(store(&one));

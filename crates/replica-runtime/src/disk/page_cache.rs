@@ -43,7 +43,8 @@ impl PageCache {
 #[cfg(target_os = "linux")]
 fn prefetch(file: &File) {
     use std::os::unix::fs::FileExt as _;
-    let (mut buffer, mut offset) = (vec![0; 1 << 20], 0);
+    let mut buffer = vec![0; 1 << 20];
+    let mut offset = 0;
     while let Ok(bytes @ 1..) = file.read_at(&mut buffer, offset) {
         offset += bytes as u64;
     }

@@ -101,7 +101,8 @@ pub fn restore_snapshot(
     // The previous holder of the lock may have filled the directory.
     check_empty(data_dir)?;
     // Stage the copy inside the directory, which may be a mount point and cannot be replaced.
-    let (partial, store) = (data_dir.join(PARTIAL), data_dir.join(STORE));
+    let partial = data_dir.join(PARTIAL);
+    let store = data_dir.join(STORE);
     let restored = copy_store(&partial, snapshot, &manifest, owner).and_then(|()| {
         rename(&partial, &store).map_err(|e| StoreError::io(&store, e))?;
         Ok(node_dir::write_restored(

@@ -80,7 +80,9 @@ impl<'p> Salvage<'p> {
         if gaps.is_empty() && entries.len() as u64 != root.entries {
             return Ok(None);
         }
-        let (mut tables, mut record, mut journal) = (BTreeMap::<_, Vec<_>>::new(), None, None);
+        let mut tables = BTreeMap::<_, Vec<_>>::new();
+        let mut record = None;
+        let mut journal = None;
         for (name, table) in entries {
             let name = TableName::of(String::from_utf8_lossy(&name).into_owned());
             match (table_of(&table), name.place()) {
@@ -231,7 +233,8 @@ fn read_changes(
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.
 fn read_journal(pages: &Pages, tree: Option<Tree>) -> io::Result<Option<Vec<u8>>> {
-    let (name, mut changes) = (TableName::of(JOURNAL_TABLE.to_owned()), Vec::new());
+    let name = TableName::of(JOURNAL_TABLE.to_owned());
+    let mut changes = Vec::new();
     let read = read_table(pages, &name, tree, |key, stored| {
         changes.extend_from_slice(changes_of(key, stored).ok_or(Stop::Damaged)?);
         Ok(())

@@ -104,7 +104,8 @@ impl Store {
         media: (Arc<dyn StorageBackend>, Location),
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
-        let (cache, reserve) = (PageCache::default(), Reserve::default());
+        let cache = PageCache::default();
+        let reserve = Reserve::default();
         let engine = Arc::new(Engine::open(path, media, cache, reserve, options)?);
         Ok(Self { engine })
     }

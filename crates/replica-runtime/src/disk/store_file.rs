@@ -143,13 +143,15 @@ impl StoreFile {
     fn save(&self, to: &Path) -> Result<Option<BTreeSet<Place>>, StoreError> {
         let damaged = File::open(&self.path).map_err(|e| StoreError::io(&self.path, e))?;
         let damaged = FileBackend::new(damaged).map_err(|e| StoreError::opening(&self.path, e))?;
-        let (log, owner) = (Location::File(log_path(&self.path)), self.options.owner);
+        let log = Location::File(log_path(&self.path));
+        let owner = self.options.owner;
         let Some(salvage) = Salvage::of(Arc::new(damaged), &log, &self.path, owner)? else {
             return Ok(None);
         };
         let file = create_file(to).map_err(|e| StoreError::io(to, e))?;
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(to, e))?;
-        let (standing, had_layout) = (salvage.life.standing(), salvage.has_layout);
+        let standing = salvage.life.standing();
+        let had_layout = salvage.has_layout;
         let saved = salvage.save(medium, to)?;
         if matches!(standing, Standing::HeadStart(_)) || (had_layout && !saved.contains(&LAYOUT)) {
             // The renames that follow sync the directory.

@@ -82,7 +82,8 @@ fn scan(
     let mut visited = 0;
     for entry in table.iter()? {
         let (key, stored) = entry?;
-        let (key, stored) = (key.value(), stored.value());
+        let key = key.value();
+        let stored = stored.value();
         if last.as_deref().is_some_and(|last| last >= key) {
             return Err(damaged("an entry is out of order"));
         }

@@ -210,7 +210,8 @@ impl<M: Machine> Actor<M> {
             let first = self.wait(alarm.as_mut()).await;
             self.run_batch(first);
         }
-        let (node, disk) = (self.node, self.disk);
+        let node = self.node;
+        let disk = self.disk;
         if let Err(error) = blocking(|| disk.close()) {
             tracing::error!(%node, %error, "the store was not closed properly");
         }
@@ -284,7 +285,9 @@ impl<M: Machine> Actor<M> {
         let mut next = first.or_else(|| self.next_input());
         // A signal that was sent before the first input takes effect before it.
         self.take_commands();
-        let (began, mut inputs, mut bytes) = (Instant::now(), 0, 0);
+        let began = Instant::now();
+        let mut inputs = 0;
+        let mut bytes = 0;
         loop {
             let now = now(self.started);
             let mut machine = shared.write();
@@ -292,7 +295,8 @@ impl<M: Machine> Actor<M> {
                 let Some((input, weight)) = next.take() else {
                     break;
                 };
-                (inputs, bytes) = (inputs + 1, bytes + weight);
+                inputs = inputs + 1;
+                bytes = bytes + weight;
                 shared.dequeue(weight);
                 self.saving.add_bytes(weight);
                 self.handle(&mut machine, *input, now);
@@ -352,7 +356,8 @@ impl<M: Machine> Actor<M> {
         if self.batch.commands.is_empty() {
             return;
         }
-        let (now, shared) = (now(self.started), Arc::clone(&self.shared));
+        let now = now(self.started);
+        let shared = Arc::clone(&self.shared);
         let mut machine = shared.write();
         // A command can change the machine. The end of the batch sets the flag again.
         shared.set_durable(false);
@@ -417,7 +422,8 @@ impl<M: Machine> Actor<M> {
         if self.batch.changes.is_empty() && !saves {
             return Ok(());
         }
-        let (waits, disk) = (self.disk.waits(), &mut self.disk);
+        let waits = self.disk.waits();
+        let disk = &mut self.disk;
         let changes = mem::take(&mut self.batch.changes);
         self.space.note_commit(&changes);
         let commit = || {

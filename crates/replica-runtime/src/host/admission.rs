@@ -289,7 +289,8 @@ mod tests {
         let file = Arc::new(tempfile::tempfile().expect("a file"));
         let logger = tracing_subscriber::fmt().with_writer(Arc::clone(&file));
         tracing::subscriber::with_default(logger.finish(), || low(10));
-        let (mut file, mut log) = (&*file, String::new());
+        let mut file = &*file;
+        let mut log = String::new();
         file.rewind().expect("a file can seek");
         file.read_to_string(&mut log).expect("text");
         assert!(log.contains("the disk is nearly full"), "{log}");
@@ -297,7 +298,8 @@ mod tests {
 
     #[test]
     fn full_disk_rejects_an_operation_only_if_it_adds_data() {
-        let (config, now) = (replica::Config::new(NodeId(1), 3), Now::default());
+        let config = replica::Config::new(NodeId(1), 3);
+        let now = Now::default();
         let mut node = Node::<Register>::bootstrap(config, 1, now).expect("valid");
         node.handle_upgraded();
         let steps = [Step::Get, Step::delete(), Step::increment(1)];
@@ -315,9 +317,11 @@ mod tests {
     /// Lets two nodes exchange messages for some seconds.
     fn exchange(nodes: &mut [Node<Register>; 2], space: &FreeSpace, now: &mut Now) {
         for (from, to) in [(0, 1), (1, 0)].repeat(200) {
-            (now.elapsed_ms, now.unix_ms) = (now.elapsed_ms + 50, now.unix_ms + 50);
+            now.elapsed_ms = now.elapsed_ms + 50;
+            now.unix_ms = now.unix_ms + 50;
             nodes[from].handle_timeout(*now);
-            let (sender, receiver) = (nodes[from].config().node, nodes[to].config().node);
+            let sender = nodes[from].config().node;
+            let receiver = nodes[to].config().node;
             for output in nodes[from].take_ready().outputs {
                 match output {
                     NodeOutput::Send { to: id, message } if id == receiver => {
@@ -343,7 +347,8 @@ mod tests {
             node.handle_request(RequestId(1), Request::new(put, replica::Level::One), now);
             node
         });
-        let (fresh, mut spent) = (low(10), low(10));
+        let fresh = low(10);
+        let mut spent = low(10);
         let changes = vec![(Table::Cells, vec![1], Some(vec![2]))];
         let space = crate::disk::Space::Strings;
         spent.note_commit(&vec![(space, PartitionId(0), WriteBatch { changes })]);

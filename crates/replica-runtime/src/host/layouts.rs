@@ -206,7 +206,8 @@ impl Host {
     pub(super) fn follow_layouts(self: &Arc<Self>, control: Control) {
         let mut followed = self.layout();
         followed.iter().for_each(|layout| self.follow(layout));
-        let (host, invited_at) = (Arc::downgrade(self), self.membership.invited_at);
+        let host = Arc::downgrade(self);
+        let invited_at = self.membership.invited_at;
         tokio::spawn(async move {
             while let Ok(layout) = control
                 .layout_when(|it| it.version() >= invited_at && followed.as_deref() != Some(it))

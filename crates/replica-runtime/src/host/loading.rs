@@ -80,7 +80,8 @@ impl<'a> Source<'a> {
     pub fn node<P: Policy>(&self, space: Space, config: &Config) -> Result<Node<P>, StorageError> {
         let stores = self.stores(space, config);
         let stored = |id| stores.get(&id).map(|store| &**store);
-        let (start, mut config) = (self.start(config), config.clone());
+        let start = self.start(config);
+        let mut config = config.clone();
         if self.needs_operator {
             config.restart_patience_ms = u64::MAX;
         }
@@ -174,7 +175,8 @@ pub fn open_file(
     build: &mut Build<'_>,
 ) -> Result<Box<dyn Disk>, OpenError> {
     let node = keyspaces.first().map_or(0, |(_, config)| config.node.0);
-    let (mut lost, mut aside) = (0, None);
+    let mut lost = 0;
+    let mut aside = None;
     loop {
         let opened = file.open()?;
         let mut store = opened.store;

@@ -54,7 +54,9 @@ impl Saving {
 
     pub(super) fn end_batch(&mut self, saves: bool) {
         if saves {
-            (self.saved, self.is_requested, self.unsaved_bytes) = (Instant::now(), false, 0);
+            self.saved = Instant::now();
+            self.is_requested = false;
+            self.unsaved_bytes = 0;
         }
         self.is_unsaved = !saves;
     }

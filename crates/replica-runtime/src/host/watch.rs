@@ -41,7 +41,8 @@ impl Watch {
     /// Logs the findings that are new.
     pub(super) fn check(&mut self, keyspaces: &mut dyn Iterator<Item = &dyn Keyspace>) {
         self.checked = Instant::now();
-        let (mut counters, mut ahead) = (Counters::default(), BTreeMap::new());
+        let mut counters = Counters::default();
+        let mut ahead = BTreeMap::new();
         for keyspace in keyspaces {
             counters = counters.plus(keyspace.counters());
             ahead.extend(keyspace.clocks_ahead());

@@ -57,7 +57,8 @@ pub fn encode(message: &impl WireFormat) -> Frame {
 
 /// Encodes a message without copying its values of at least `min_bytes`.
 pub fn encode_pieces(message: &impl WireFormat, min_bytes: usize) -> Frame {
-    let (weight, mut large) = (message.weight(), Vec::new());
+    let weight = message.weight();
+    let mut large = Vec::new();
     if weight >= min_bytes {
         message.visit_values(min_bytes, &mut |value| large.push(value.clone()));
     }

@@ -241,7 +241,8 @@ pub fn client_facing(
     key: &Path,
     trust: Option<Trust<'_>>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let (chain, key) = (certificates(certificate)?, private_key(key, certificate)?);
+    let chain = certificates(certificate)?;
+    let key = private_key(key, certificate)?;
     if !inspect::is_for_servers(&chain) {
         let certificate = certificate.to_owned();
         return Err(TlsError::NotForServers { certificate });

@@ -252,7 +252,8 @@ impl<P: Policy> Context<'_, P> {
         command: Command<P::Write>,
         floor: &Floor,
     ) -> Result<Outcome<P::Cell>, Error> {
-        let (engine, deadline) = (Arc::clone(&self.engine), self.deadline);
+        let engine = Arc::clone(&self.engine);
+        let deadline = self.deadline;
         self.execute_with(command, floor, |request| async move {
             engine.execute(&request, deadline).await
         })
@@ -266,7 +267,8 @@ impl<P: Policy> Context<'_, P> {
         floor: &Floor,
         execute: impl FnOnce(Request<P::Write>) -> F,
     ) -> Result<Outcome<P::Cell>, Error> {
-        let (key, is_write) = (command.key().clone(), command.is_write());
+        let key = command.key().clone();
+        let is_write = command.is_write();
         let mut request = match &mut self.options.session {
             Some(session) => {
                 self.engine.joined(self.deadline).await?;

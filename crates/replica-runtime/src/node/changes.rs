@@ -83,7 +83,8 @@ impl Changes {
         if let Some(layout) = layout {
             let (mut log, now_ns) = (lock(&self.log), elapsed_ns(self.started));
             for key in keys {
-                let (time_ns, layout) = (log.tick(now_ns), Arc::clone(layout));
+                let time_ns = log.tick(now_ns);
+                let layout = Arc::clone(layout);
                 log.push(Entry {
                     time_ns,
                     key,
@@ -108,7 +109,8 @@ impl Changes {
         let first = log
             .entries
             .partition_point(|it| it.time_ns <= after.time_ns);
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
         for entry in log.entries.range(first..) {
             let owners = entry.layout.owners(placement.partition_of(&entry.key));
             if !owners.contains(&reader) {
@@ -162,7 +164,8 @@ mod tests {
     #[test]
     fn pages_have_each_key_once_until_the_log_overflows() {
         let config = replica::Config::new(NodeId(1), 1);
-        let (changes, layout) = (Changes::new(config.node), Arc::new(Layout::first(&config)));
+        let changes = Changes::new(config.node);
+        let layout = Arc::new(Layout::first(&config));
         let page = |after| changes.page(after, NodeId(2), config.placement());
         let keys: Vec<Bytes> = (0..7).map(|i| vec![i; PAGE_BYTES].into()).collect();
         let start = page(None).next;

@@ -147,7 +147,8 @@ impl<P: Policy> Engine<P> {
                 next => next,
             };
         }
-        let (node, command) = (self.config.node.0, &request.command);
+        let node = self.config.node.0;
+        let command = &request.command;
         tracing::debug!(
             node,
             key = %command.key()[..command.key().len().min(32)].escape_ascii(),
@@ -193,7 +194,8 @@ impl<P: Policy> Engine<P> {
     }
 
     pub(super) fn spawn_stop(&self) -> JoinHandle<()> {
-        let (host, changes) = (Arc::clone(&self.host), Arc::clone(&self.service.changes));
+        let host = Arc::clone(&self.host);
+        let changes = Arc::clone(&self.service.changes);
         let snapshots = Arc::clone(&self.snapshots);
         self.runtime.spawn(async move {
             // A running snapshot keeps the store open.

@@ -83,7 +83,8 @@ impl Identity {
         if self.value_type == theirs.value_type {
             return Ok(());
         }
-        let (ours, theirs) = (self.value_type.clone(), theirs.value_type.clone());
+        let ours = self.value_type.clone();
+        let theirs = theirs.value_type.clone();
         Err(Mismatch::ValueType { ours, theirs })
     }
 }

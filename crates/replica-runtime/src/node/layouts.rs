@@ -112,7 +112,8 @@ impl<V: Value> Node<V> {
     }
 
     pub(crate) async fn layout_control(&self) -> Result<&Control, LayoutError> {
-        let (host, started) = (&self.engine.host, Instant::now());
+        let host = &self.engine.host;
+        let started = Instant::now();
         while host.current_layout() == Err(LayoutError::NotRunning) && self.may_wait(started) {
             time::sleep(PAUSE).await;
         }

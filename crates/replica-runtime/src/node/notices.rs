@@ -267,13 +267,11 @@ mod tests {
 
     #[test]
     fn notices_keep_their_bytes() {
-        let (node, next) = (
-            NodeId(7),
-            Cursor {
-                boot_id: 8,
-                time_ns: 9,
-            },
-        );
+        let node = NodeId(7);
+        let next = Cursor {
+            boot_id: 8,
+            time_ns: 9,
+        };
         let keys = Some(vec!["k".into()]);
         let notices: [(_, &[u8]); 8] = [
             (Notice::Probe, b"\0"),

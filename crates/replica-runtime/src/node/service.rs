@@ -115,7 +115,8 @@ impl<P: Policy> NodeService<P> {
 
     /// Compares a peer's identity with this node's, and takes a member's number of partitions.
     fn check_identity(&self, host: &Host, hello: &Hello) -> Result<(), Mismatch> {
-        let (theirs, partitions) = (&hello.identity, hello.identity.terms.partitions);
+        let theirs = &hello.identity;
+        let partitions = hello.identity.terms.partitions;
         let is_valid = (1..=replica::MAX_PARTITIONS).contains(&partitions);
         if is_valid && *theirs == self.identity.with_partitions(partitions) {
             let is_member = matches!(hello.standing, ClusterStanding::Member(_));
@@ -175,9 +176,11 @@ impl<P: Policy> Service for NodeService<P> {
             Ok(Single::new(node, Arc::clone(&self.changes)))
         };
         let (machine, disk) = host::load(|build| home.open(build), build)?;
-        let (store, stamp) = (disk.reader(), self.identity().stamp(cluster));
+        let store = disk.reader();
+        let stamp = self.identity().stamp(cluster);
         // A strong reference would keep the mailbox open, and the actor would never end by itself.
-        let (weak, mut last) = (Arc::downgrade(host), LastFrame::default());
+        let weak = Arc::downgrade(host);
+        let mut last = LastFrame::default();
         let router = move |to, message| {
             if let Some(host) = weak.upgrade() {
                 let packet = Packet::<P> {
@@ -198,7 +201,8 @@ impl<P: Policy> Service for NodeService<P> {
             .map_err(|error| BeginError::Interrupted(error.to_string()))?;
         let control = mailbox.control().clone();
         self.running.get_or_init(|| (stamp, mailbox));
-        let (host, changes) = (Arc::downgrade(host), Arc::clone(&self.changes));
+        let host = Arc::downgrade(host);
+        let changes = Arc::clone(&self.changes);
         self.notices
             .start(host, control.clone(), stamp, &config, changes);
         Ok((control, store))

@@ -55,7 +55,8 @@ impl<V: Value> Node<V> {
         let engine = &self.engine;
         self.signal(Signal::Save).await?;
         engine.host.store().ok_or(SnapshotError::NoDirectory)?;
-        let (host, snapshots) = (Arc::clone(&engine.host), Arc::clone(&engine.snapshots));
+        let host = Arc::clone(&engine.host);
+        let snapshots = Arc::clone(&engine.snapshots);
         let value_type = engine.service.identity().value_type;
         let copy = engine.runtime.spawn_blocking(move || {
             let _turn = snapshots.blocking_lock();

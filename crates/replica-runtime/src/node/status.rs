@@ -90,7 +90,8 @@ pub struct PeerStatus {
 
 impl Status {
     pub(super) fn of<P: Policy>(engine: &Engine<P>) -> Self {
-        let (host, service) = (&engine.host, &engine.service);
+        let host = &engine.host;
+        let service = &engine.service;
         let partitions: Vec<replica::Status> = service.mailbox().map_or_else(Vec::new, |mailbox| {
             mailbox
                 .read()
@@ -164,7 +165,9 @@ fn key_count<P: Policy>(engine: &Engine<P>, holds_documents: bool) -> usize {
     let Some(mailbox) = engine.service.mailbox() else {
         return 0;
     };
-    let (mut count, mut snapshots, unix_ms) = (0, Vec::new(), unix_ms());
+    let mut count = 0;
+    let mut snapshots = Vec::new();
+    let unix_ms = unix_ms();
     for (_, partition) in mailbox.read().node.partitions() {
         let replica = partition.replica();
         if holds_documents || partition.expiring_count() + partition.remains_count() > 0 {

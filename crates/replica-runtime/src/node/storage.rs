@@ -200,7 +200,8 @@ impl Disk for StorageDisk {
 
 /// Returns the record, or `None` if the storage is empty.
 fn read_record(storage: &dyn Storage, node: NodeId) -> Result<Option<Record>, StorageError> {
-    let (mut record, mut is_empty) = (None::<Record>, true);
+    let mut record = None::<Record>;
+    let mut is_empty = true;
     storage.scan(Table::Meta, &mut |key, value| {
         is_empty = false;
         if key == RECORD_KEY {

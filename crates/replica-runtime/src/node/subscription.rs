@@ -138,7 +138,8 @@ impl Subscribers {
     }
 
     pub(super) fn add_matching(self: &Arc<Self>, prefix: Bytes, is_exact: bool) -> Subscription {
-        let ((sender, keys), missed) = (mpsc::channel(CAPACITY), Arc::default());
+        let (sender, keys) = mpsc::channel(CAPACITY);
+        let missed = Arc::default();
         let subscriber = Subscriber {
             keys: sender,
             is_exact,
@@ -242,7 +243,8 @@ mod tests {
 
     #[tokio::test]
     async fn slow_subscriber_is_told_once_and_then_gets_later_changes() {
-        let (node, limit) = (NodeId(1), CAPACITY);
+        let node = NodeId(1);
+        let limit = CAPACITY;
         let subscribers = Arc::new(Subscribers::new(node));
         let mut subscription = subscribers.add("a".into());
         subscribers.notify(&vec!["a1".into(); CAPACITY + 2]);

@@ -101,7 +101,8 @@ pub(crate) async fn update<D: Draft, R>(
 ) -> Result<R, Error> {
     let queue = call.engine.writers.queue(&key);
     let (invitations, mut invited) = mpsc::unbounded_channel();
-    let (level, deadline) = (call.shared_level().filter(|_| may_share), call.deadline);
+    let level = call.shared_level().filter(|_| may_share);
+    let deadline = call.deadline;
     let place = Place::new(
         &queue,
         Waiter {
@@ -137,7 +138,8 @@ pub(crate) async fn update<D: Draft, R>(
     });
     let mut draft = D::read(&mut call, key).await?;
     loop {
-        let (result, turn) = (change(&mut draft)?, Arc::clone(&turn));
+        let result = change(&mut draft)?;
+        let turn = Arc::clone(&turn);
         let again = match turn.follower(0, level) {
             None => draft.write(&mut call, turn).await?,
             // The followers depend on the write even if the leader's caller drops this future.
@@ -178,7 +180,9 @@ async fn write_shared<D: Draft>(
     let now = Instant::now();
     let until = now + call.deadline.saturating_duration_since(now) / 4;
     let draft = Arc::new(sync::Mutex::new(Some(draft)));
-    let (mut followers, mut next, mut late) = (Vec::new(), 0, None);
+    let mut followers = Vec::new();
+    let mut next = 0;
+    let mut late = None;
     while late.is_none()
         && Instant::now() < until
         && draft.lock().await.as_ref().is_some_and(D::is_open)
@@ -219,7 +223,8 @@ impl Invitation {
         let Some(Some(draft)) = held.as_mut().and_then(|it| it.downcast_mut::<Option<D>>()) else {
             return Ok(None);
         };
-        let (result, (sender, stored)) = (change(draft)?, oneshot::channel());
+        let result = change(draft)?;
+        let (sender, stored) = oneshot::channel();
         // The draft is still locked, so the leader cannot miss this answer.
         drop(self.accepted.send(sender));
         Ok(Some((result, stored)))

@@ -39,7 +39,8 @@ pub async fn check<T: Transport>(
     start: impl Fn(NodeId, &[NodeId], Arc<dyn Handler>) -> io::Result<T> + Clone + Send + 'static,
 ) {
     let endpoint = |node: u32, peers: &[u32]| {
-        let (node, events) = (NodeId(node), Arc::<Events>::default());
+        let node = NodeId(node);
+        let events = Arc::<Events>::default();
         let transport = start(node, &others(node, peers), events.clone());
         Endpoint {
             transport: Box::new(transport.expect("the transport starts")),
@@ -70,7 +71,8 @@ async fn check_frames(endpoint: &impl Fn(u32, &[u32]) -> Endpoint) {
     }
     for node in [&first, &second, &third] {
         for (from, frame) in lock(&node.events.frames).iter() {
-            let (size, to) = (frame.len(), node.node);
+            let size = frame.len();
+            let to = node.node;
             let is_intact = SIZES.contains(&size) && *frame == pattern(*from, to, size);
             assert!(is_intact, "{from} has not sent these {size} bytes to {to}");
         }
@@ -101,7 +103,8 @@ async fn check_restart(endpoint: &impl Fn(u32, &[u32]) -> Endpoint) {
 
 /// A node that is not in its peer's list exchanges frames with that peer.
 async fn check_unlisted_node(endpoint: &impl Fn(u32, &[u32]) -> Endpoint) {
-    let (member, guest) = (endpoint(1, &[1]), endpoint(4, &[1]));
+    let member = endpoint(1, &[1]);
+    let guest = endpoint(4, &[1]);
     member.until_reachable(guest.node, true).await;
     guest.deliver(&member, 100).await;
     member.deliver(&guest, 100).await;
@@ -123,7 +126,8 @@ async fn check_cluster(builder: impl Fn(u32) -> Builder) {
         until("a node reaches all of its peers", is_connected).await;
     };
     let first = start(builder(1)).await;
-    let (second, third) = (start(builder(2)).await, start(builder(3)).await);
+    let second = start(builder(2)).await;
+    let third = start(builder(3)).await;
     for node in [&first, &second, &third] {
         ready(node).await;
     }
@@ -173,7 +177,8 @@ impl Endpoint {
         let mut frame = Frame::from(bytes.slice(..size / 3));
         frame.push(bytes.slice(size / 3..));
         let what = format!("{size} bytes from {} reach {}", self.node, to.node);
-        let (expected, mut looks) = ((self.node, bytes), 0);
+        let expected = (self.node, bytes);
+        let mut looks = 0;
         until(&what, || {
             if looks % 20 == 0 {
                 self.transport.send(to.node, frame.clone());

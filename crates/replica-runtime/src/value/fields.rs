@@ -22,7 +22,8 @@ pub(super) fn check_kept(stored: &Bytes, kept: &Bytes) -> Result<(), Error> {
     if kept == stored {
         return Ok(());
     }
-    let (stored, kept) = (decode(stored)?, decode(kept)?);
+    let stored = decode(stored)?;
+    let kept = decode(kept)?;
     let mut surplus = Surplus::new();
     count_fields(&stored, 0, 1, &mut surplus);
     count_fields(&kept, 0, -1, &mut surplus);

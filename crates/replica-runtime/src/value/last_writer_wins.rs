@@ -50,7 +50,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
 
     /// Writes the value of a key, and removes its deadline.
     pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: &T) -> Call<'a, ()> {
-        let (key, value) = (to_key(key), encode_checked(value).map(|(bytes, _)| bytes));
+        let key = to_key(key);
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
         Call::new(&self.engine, true, |call| async {
             write(call, key, Some(value?), None).await.map(drop)
         })
@@ -64,7 +65,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
         value: &T,
         ttl: Duration,
     ) -> Call<'a, ()> {
-        let (key, value) = (to_key(key), encode_checked(value).map(|(bytes, _)| bytes));
+        let key = to_key(key);
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
         Call::new(&self.engine, true, move |mut call| async move {
             // A plain write has no reply, and therefore takes an idempotency key.
             let put = Command::write(key, RegisterWrite::put_with_ttl(value?, ttl_ms(ttl)));
@@ -111,7 +113,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
 
     /// Writes the value of a key with your own timestamp. Returns `false` if a newer write has won.
     pub fn put_at<'a>(&self, key: impl AsRef<[u8]>, value: &T, timestamp: u64) -> Call<'a, bool> {
-        let (key, value) = (to_key(key), encode_checked(value).map(|(bytes, _)| bytes));
+        let key = to_key(key);
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
         Call::new(&self.engine, true, move |call| async move {
             write(call, key, Some(value?), Some(timestamp)).await
         })

@@ -104,7 +104,8 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
         may_share: bool,
         change: impl FnOnce(&mut Read) -> Result<R, Error> + Send + 'a,
     ) -> Call<'a, R> {
-        let (key, mut change) = (to_key(key), Some(change));
+        let key = to_key(key);
+        let mut change = Some(change);
         let change = move |draft: &mut LatticeDraft| {
             change.take().expect("a lattice's write never starts again")(&mut draft.read)
         };
@@ -220,8 +221,10 @@ impl Draft for LatticeDraft {
         call: &mut Context<'_, LatticePolicy>,
         turn: Arc<Turn>,
     ) -> Result<Option<Self>, Error> {
-        let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
-        let (key, remote) = (self.read.key.clone(), self.remote);
+        let engine = Arc::clone(&call.engine);
+        let deadline = call.deadline;
+        let key = self.read.key.clone();
+        let remote = self.remote;
         let Plan { command, floor } = self.read.into_plan();
         let runtime = engine.runtime.clone();
         // The task holds the lock until the write has ended, even if the caller drops this future.

@@ -122,7 +122,8 @@ impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Node<Table<K, T>> {
 
     /// Applies a batch atomically: a read sees all of its changes or none.
     pub fn write<'a>(&self, key: impl AsRef<[u8]>, batch: &Batch<K, T>) -> Call<'a, ()> {
-        let (key, steps) = (to_key(key), batch.steps());
+        let key = to_key(key);
+        let steps = batch.steps();
         Call::new(&self.engine, true, |call| async {
             call.write_after_read(key, steps?).await
         })

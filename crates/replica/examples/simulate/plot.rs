@@ -12,7 +12,8 @@ const MARGIN: f64 = 56.0;
 pub(crate) fn svg(reports: &[Report]) -> String {
     let behind = medians(reports, |round| round.behind as f64);
     let bytes = medians(reports, |round| round.bytes as f64);
-    let (full_width, full_height) = (WIDTH + 2.0 * MARGIN, 2.0 * (HEIGHT + 2.0 * MARGIN));
+    let full_width = WIDTH + 2.0 * MARGIN;
+    let full_height = 2.0 * (HEIGHT + 2.0 * MARGIN);
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{full_width}\" height=\"{full_height}\" \
          font-family=\"sans-serif\" font-size=\"12\">\n\
@@ -57,7 +58,8 @@ fn panel(out: &mut String, title: &str, values: &[f64], top: f64) {
     let points: Vec<String> = points
         .map(|(at, value)| format!("{:.1},{:.1}", x(at), y(*value)))
         .collect();
-    let (left, bottom) = (MARGIN, top + MARGIN + HEIGHT);
+    let left = MARGIN;
+    let bottom = top + MARGIN + HEIGHT;
     // Writing into a string does not fail.
     let _ = write!(
         out,

@@ -323,7 +323,9 @@ impl Config {
     /// # Errors
     /// Returns the first problem found.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let (node, owners, nodes) = (self.node, self.replication_factor, self.nodes);
+        let node = self.node;
+        let owners = self.replication_factor;
+        let nodes = self.nodes;
         if !(1..=MAX_NODES).contains(&nodes) {
             return Err(ConfigError::Nodes { nodes });
         }
@@ -445,7 +447,8 @@ impl Config {
     ///
     /// The list is empty if `R + W > K`, `2W > K` and `W > 1`.
     pub fn gives_up(&self) -> Vec<GivenUp> {
-        let (k, w) = (self.replication_factor, self.write_quorum);
+        let k = self.replication_factor;
+        let w = self.write_quorum;
         let mut given_up = Vec::new();
         if !self.reads_meet_writes() {
             given_up.push(GivenUp::ReadsSeeWrites);
@@ -470,7 +473,8 @@ impl Config {
     /// - The number never exceeds the `K - 1` other replicas. With `W = 1` all of them are
     ///   required, and a write that only this node stored is lost.
     pub const fn sources_needed(&self) -> usize {
-        let (k, w) = (self.replication_factor, self.write_quorum);
+        let k = self.replication_factor;
+        let w = self.write_quorum;
         let others = k - 1;
         let meet_all = if 2 * w < k + 3 { k - w + 1 } else { k / 2 + 1 };
         (if meet_all < others { meet_all } else { others }) as usize
@@ -483,8 +487,10 @@ impl Config {
     /// that size includes, for each quorum write that this node acknowledged, another replica that
     /// stored the write. See [`restart_patience_ms`](Self::restart_patience_ms).
     pub const fn confirmations_needed(&self) -> usize {
-        let (k, w) = (self.replication_factor, self.write_quorum);
-        let (meet_all, others) = (k - w + 1, k - 1);
+        let k = self.replication_factor;
+        let w = self.write_quorum;
+        let meet_all = k - w + 1;
+        let others = k - 1;
         (if meet_all < others { meet_all } else { others }) as usize
     }
 
@@ -548,7 +554,8 @@ mod tests {
         assert_eq!(Config::new(NodeId(1), 3).sources_needed(), 2);
         assert_eq!(Config::new(NodeId(1), 5).sources_needed(), 3);
         let mut all = Config::new(NodeId(1), 3);
-        (all.write_quorum, all.read_quorum) = (3, 1);
+        all.write_quorum = 3;
+        all.read_quorum = 1;
         assert_eq!(
             all.sources_needed(),
             2,
@@ -561,7 +568,8 @@ mod tests {
         let mut config = Config::new(NodeId(1), 5).with_owners(2);
         assert_eq!((config.write_quorum, config.read_quorum), (2, 1));
         assert_eq!(config.gives_up(), []);
-        (config.write_quorum, config.read_quorum) = (1, 2);
+        config.write_quorum = 1;
+        config.read_quorum = 2;
         let given_up = [GivenUp::LaterWritesWin, GivenUp::SurvivesLossOfANode];
         assert_eq!(config.gives_up(), given_up);
         config.read_quorum = 1;
@@ -596,7 +604,8 @@ mod tests {
             config.validate(),
             Err(ConfigError::Quorum { owners: 3, .. })
         ));
-        let (owners, nodes) = (6, 5);
+        let owners = 6;
+        let nodes = 5;
         assert_eq!(
             Config::new(NodeId(1), nodes).with_owners(owners).validate(),
             Err(ConfigError::ReplicationFactor { owners, nodes })
@@ -657,7 +666,8 @@ mod tests {
         assert_eq!(changed(|config| config.gossip = gossip(1, &[5])), Ok(()));
         let no_fanout = changed(|config| config.gossip = gossip(0, &[]));
         assert_eq!(no_fanout, Err(ConfigError::Zero("fanout")));
-        let (node, nodes) = (NodeId(6), 5);
+        let node = NodeId(6);
+        let nodes = 5;
         let unknown = changed(|config| config.gossip = gossip(1, &[5, 6]));
         assert_eq!(unknown, Err(ConfigError::UnknownNode { node, nodes }));
         let partial = Err(ConfigError::GossipIsPartial);
@@ -696,7 +706,8 @@ mod tests {
         ];
         for (k, w, r, sources, given_up) in expected {
             let mut config = Config::new(NodeId(1), 9).with_owners(k);
-            (config.write_quorum, config.read_quorum) = (w, r);
+            config.write_quorum = w;
+            config.read_quorum = r;
             assert_eq!(config.gives_up(), given_up, "K = {k}, W = {w}, R = {r}");
             assert_eq!(config.sources_needed(), sources, "K = {k}, W = {w}");
         }

@@ -106,10 +106,8 @@ mod tests {
 
     #[test]
     fn a_later_incarnation_is_larger_whatever_its_random_bits() {
-        let (old, new) = (
-            incarnation(NodeId(7), 3, 0xffff),
-            incarnation(NodeId(7), 4, 0),
-        );
+        let old = incarnation(NodeId(7), 3, 0xffff);
+        let new = incarnation(NodeId(7), 4, 0);
         assert!(old < new);
         assert_eq!((node_of(old), incarnation_number(old)), (NodeId(7), 3));
     }

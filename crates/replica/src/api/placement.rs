@@ -96,7 +96,8 @@ impl Placement {
     #[doc(alias = "replicas", alias = "replica set", alias = "preference list")]
     pub fn owners(&self, partition: PartitionId) -> Vec<NodeId> {
         let score = |node: &NodeId| {
-            let (p, n) = (partition.0.to_le_bytes(), node.0.to_le_bytes());
+            let p = partition.0.to_le_bytes();
+            let n = node.0.to_le_bytes();
             XxHash3_64::oneshot(&[p, n].concat())
         };
         let mut nodes: Vec<NodeId> = (1..=self.nodes).map(NodeId).collect();
@@ -142,9 +143,11 @@ mod tests {
 
     #[test]
     fn a_node_more_takes_only_what_becomes_its_own() {
-        let (few, more) = (Placement::new(9, 3, 256), Placement::new(10, 3, 256));
+        let few = Placement::new(9, 3, 256);
+        let more = Placement::new(10, 3, 256);
         for partition in few.partitions() {
-            let (before, after) = (few.owners(partition), more.owners(partition));
+            let before = few.owners(partition);
+            let after = more.owners(partition);
             let gone = before.iter().filter(|owner| !after.contains(owner)).count();
             assert_eq!(gone, usize::from(after.contains(&NodeId(10))));
         }

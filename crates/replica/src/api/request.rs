@@ -146,14 +146,16 @@ pub enum Command<W = LwwWrite> {
 impl Command {
     /// Creates a command that writes `value` to `key` in a last-writer-wins store.
     pub fn put(key: Bytes, value: Bytes) -> Self {
-        let (value, timestamp) = (Some(value), None);
+        let value = Some(value);
+        let timestamp = None;
         Self::write(key, LwwWrite { value, timestamp })
     }
 
     /// Creates a command that deletes `key` in a last-writer-wins store. Deleting an absent key
     /// still counts as a write.
     pub fn delete(key: Bytes) -> Self {
-        let (value, timestamp) = (None, None);
+        let value = None;
+        let timestamp = None;
         Self::write(key, LwwWrite { value, timestamp })
     }
 
@@ -238,7 +240,9 @@ pub struct Request<W = LwwWrite> {
 impl<W> Request<W> {
     /// Creates a request with the default timeout, no session dependencies and no idempotency key.
     pub fn new(command: Command<W>, level: Level) -> Self {
-        let (floor, timeout_ms, operation) = (Floor::default(), None, None);
+        let floor = Floor::default();
+        let timeout_ms = None;
+        let operation = None;
         Self {
             command,
             level,
@@ -389,7 +393,8 @@ mod tests {
 
     #[test]
     fn commands_say_what_they_touch_and_whether_they_change_it() {
-        let (key, value) = (Bytes::from_static(b"k"), Bytes::from_static(b"v"));
+        let key = Bytes::from_static(b"k");
+        let value = Bytes::from_static(b"v");
         let put = Command::put(key.clone(), value);
         let commands = [put, Command::delete(key.clone()), Command::get(key.clone())];
         assert_eq!(

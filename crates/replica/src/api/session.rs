@@ -138,7 +138,8 @@ impl Token {
     /// Fails if `bytes` is larger than [`MAX_BYTES`](Self::MAX_BYTES) or is not a valid token.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidToken> {
         if bytes.len() > Self::MAX_BYTES {
-            let (bytes, limit) = (bytes.len(), Self::MAX_BYTES);
+            let bytes = bytes.len();
+            let limit = Self::MAX_BYTES;
             return Err(InvalidToken::TooLarge { bytes, limit });
         }
         let malformed = |error: &dyn std::fmt::Display| InvalidToken::Malformed(error.to_string());
@@ -319,7 +320,8 @@ impl Session {
     /// The dots come from the key's partition only. The timestamp is the maximum over all
     /// partitions, so timestamps also respect causal order across partitions.
     pub fn floor_of_writes(&self, key: &[u8]) -> Floor {
-        let (chosen, token) = (self.guarantees, &self.token);
+        let chosen = self.guarantees;
+        let token = &self.token;
         let times = [
             (chosen.writes_follow_reads, token.read),
             (chosen.monotonic_writes, token.written),
@@ -399,7 +401,8 @@ impl Session {
     /// # Errors
     /// Fails if the token has more ranges of dots than the limit allows.
     pub fn check_size(&self) -> Result<(), TokenTooLarge> {
-        let (ranges, limit) = (self.token.range_count(), self.max_ranges);
+        let ranges = self.token.range_count();
+        let limit = self.max_ranges;
         if ranges > limit {
             Err(TokenTooLarge { ranges, limit })
         } else {
@@ -453,10 +456,8 @@ mod tests {
             session.note(b"k", &written(5)).expect("small");
             session.request(command, Level::One).floor
         };
-        let (get, put) = (
-            || Command::get(Bytes::from_static(b"k")),
-            || Command::put(Bytes::from_static(b"k"), Bytes::new()),
-        );
+        let get = || Command::get(Bytes::from_static(b"k"));
+        let put = || Command::put(Bytes::from_static(b"k"), Bytes::new());
         let none = Guarantees::NONE;
         assert!(floor(none, get()).is_bottom() && floor(none, put()).is_bottom());
         let only = |set: fn(&mut Guarantees)| {
@@ -464,14 +465,10 @@ mod tests {
             set(&mut guarantees);
             guarantees
         };
-        let (ryw, mr) = (
-            only(|g| g.read_your_writes = true),
-            only(|g| g.monotonic_reads = true),
-        );
-        let (mw, wfr) = (
-            only(|g| g.monotonic_writes = true),
-            only(|g| g.writes_follow_reads = true),
-        );
+        let ryw = only(|g| g.read_your_writes = true);
+        let mr = only(|g| g.monotonic_reads = true);
+        let mw = only(|g| g.monotonic_writes = true);
+        let wfr = only(|g| g.writes_follow_reads = true);
         // A read asks for events and for no time.
         let events = |counter| Floor {
             context: seen(counter).context,
@@ -529,7 +526,8 @@ mod tests {
         let mut session = Session::new(placement, Guarantees::default()).with_max_ranges(2);
         assert_eq!(session.note(b"k", &written(1)), Ok(()));
         assert_eq!(session.note(b"k", &written(3)), Ok(()));
-        let (ranges, limit) = (3, 2);
+        let ranges = 3;
+        let limit = 2;
         let too_large = Err(TokenTooLarge { ranges, limit });
         assert_eq!(session.note(b"k", &written(5)), too_large);
         let bytes = session.token().to_bytes();

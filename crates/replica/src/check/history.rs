@@ -239,7 +239,8 @@ impl History {
     /// # Panics
     /// Panics if the operation's completion time is earlier than its invocation time.
     pub fn push(&mut self, operation: Operation) -> OperationId {
-        let (invoked, completed) = (operation.invoked, operation.completed);
+        let invoked = operation.invoked;
+        let completed = operation.completed;
         assert!(
             completed.is_none_or(|at| at >= invoked),
             "invoked at {invoked} and completed at {completed:?}"
@@ -285,7 +286,8 @@ impl History {
             invoked <= at,
             "{id}: invoked at {invoked} and completed at {at}"
         );
-        (operation.completed, operation.call) = (Some(at), call);
+        operation.completed = Some(at);
+        operation.call = call;
     }
 
     /// Removes the operation `id` from the history. Use this only if the operation has had no
@@ -482,7 +484,8 @@ impl fmt::Display for Operation {
                     (Some(_), true) => "changed",
                     (Some(_), false) => "failed to change",
                 };
-                let (expected, value) = (shown(expected.as_ref()), shown(value.as_ref()));
+                let expected = shown(expected.as_ref());
+                let value = shown(value.as_ref());
                 write!(f, " {verb} {key} from {expected} to {value}")?;
             }
             Call::Increment { by, sum } => {

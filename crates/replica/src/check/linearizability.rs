@@ -242,7 +242,8 @@ impl<'a> Search<'a> {
             events.extend(step.completed.map(|at| (at, true, i)));
         }
         events.sort_unstable();
-        let (mut invocation, mut completion) = (vec![0; steps.len()], vec![None; steps.len()]);
+        let mut invocation = vec![0; steps.len()];
+        let mut completion = vec![None; steps.len()];
         for (place, (_, is_completion, step)) in (1..).zip(&events) {
             if is_completion {
                 completion[*step] = Some(place);
@@ -272,7 +273,8 @@ impl<'a> Search<'a> {
         let mut order: Vec<(usize, u32)> = Vec::new();
         let mut looked_at = BTreeSet::new();
         let mut best = (Vec::new(), usize::MAX);
-        let (mut value, mut place) = (0, self.next[0]);
+        let mut value = 0;
+        let mut place = self.next[0];
         while open > 0 {
             let (step, is_completion) = self.events[place];
             if !is_completion {
@@ -286,7 +288,8 @@ impl<'a> Search<'a> {
                     taken.toggle(step);
                     self.lift(step);
                     open -= usize::from(self.completion[step].is_some());
-                    (value, place) = (after, self.next[0]);
+                    value = after;
+                    place = self.next[0];
                 } else {
                     place = self.next[place];
                 }
@@ -316,16 +319,20 @@ impl<'a> Search<'a> {
 
     fn lift(&mut self, step: usize) {
         for place in self.places(step) {
-            let (previous, next) = (self.previous[place], self.next[place]);
-            (self.next[previous], self.previous[next]) = (next, previous);
+            let previous = self.previous[place];
+            let next = self.next[place];
+            self.next[previous] = next;
+            self.previous[next] = previous;
         }
     }
 
     /// Undoes the last [`lift`](Self::lift) that was not undone.
     fn put_back(&mut self, step: usize) {
         for place in self.places(step).rev() {
-            let (previous, next) = (self.previous[place], self.next[place]);
-            (self.next[previous], self.previous[next]) = (place, place);
+            let previous = self.previous[place];
+            let next = self.next[place];
+            self.next[previous] = place;
+            self.previous[next] = place;
         }
     }
 

@@ -297,7 +297,8 @@ impl<'a> Checker<'a> {
                 continue;
             };
             if let Some(first) = seen.insert((entry.timestamp, entry.dot), *id) {
-                let (first, second) = (self.witness(first), self.witness(*id));
+                let first = self.witness(first);
+                let second = self.witness(*id);
                 self.found.push(Violation::SameVersion { first, second });
             }
         }
@@ -461,7 +462,8 @@ impl<'a> Checker<'a> {
             .collect();
         for (source, shown_by) in broken {
             let guarantee = source.binds(operation);
-            let (earlier, later) = (self.witness(shown_by), self.witness(id));
+            let earlier = self.witness(shown_by);
+            let later = self.witness(id);
             self.found.push(Violation::Broken {
                 guarantee,
                 earlier,

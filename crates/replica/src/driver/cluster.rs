@@ -427,7 +427,8 @@ impl<P: Policy> NodeHandle<P> {
     pub fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, RequestError> {
         let prefix = Bytes::copy_from_slice(prefix.as_ref());
         let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
-        let (mut keys, unix_ms) = (Vec::new(), self.inner.engine.now().unix_ms);
+        let mut keys = Vec::new();
+        let unix_ms = self.inner.engine.now().unix_ms;
         for map in self.snapshot()? {
             let entries = rest.iter().flat_map(|rest| map.within(rest));
             let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
@@ -547,7 +548,8 @@ impl<P: Policy> Clone for Cluster<P> {
 
 impl<P: Policy> Clone for NodeHandle<P> {
     fn clone(&self) -> Self {
-        let (inner, node) = (Arc::clone(&self.inner), self.node);
+        let inner = Arc::clone(&self.inner);
+        let node = self.node;
         Self { inner, node }
     }
 }

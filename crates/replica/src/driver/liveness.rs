@@ -285,7 +285,8 @@ impl Beats {
         if let Some(interval) = interval.filter(|_| was_available) {
             self.count(config, interval);
         }
-        (self.last_ms, self.counted_ms) = (now_ms, now_ms);
+        self.last_ms = now_ms;
+        self.counted_ms = now_ms;
     }
 
     fn count(&mut self, config: &PhiConfig, interval: u64) {
@@ -342,7 +343,8 @@ mod tests {
 
     /// A detector that has heard a beat at the end of each interval, and the moment of the last one.
     fn after(intervals: impl IntoIterator<Item = u64>) -> (PhiAccrual, u64) {
-        let (mut detector, mut now_ms) = (detector(), 1_000);
+        let mut detector = detector();
+        let mut now_ms = 1_000;
         detector.heard_from(NODE, now_ms);
         for interval in intervals {
             now_ms += interval;
@@ -376,10 +378,8 @@ mod tests {
     fn jitter_makes_it_patient() {
         let regular = after([500; 100]);
         let jittery = after(jitter(1, 100, 10..990));
-        let (regular, jittery) = (
-            patience(&regular.0, regular.1),
-            patience(&jittery.0, jittery.1),
-        );
+        let regular = patience(&regular.0, regular.1);
+        let jittery = patience(&jittery.0, jittery.1);
         assert!(jittery > regular + 500, "{jittery} against {regular}");
     }
 
@@ -428,7 +428,8 @@ mod tests {
         let tails = [0.5, 0.158_655, 0.022_750, 0.001_350, 0.000_031_7];
         for (deviations, tail) in (0..).zip(tails) {
             let phi = detector.phi(NODE, 49_000 + 1_000 + 100 * deviations);
-            let (phi, exact) = (phi.expect("heard from"), -f64::log10(tail));
+            let phi = phi.expect("heard from");
+            let exact = -f64::log10(tail);
             assert!(
                 (phi / exact - 1.0).abs() < 0.06,
                 "{deviations}: {phi} instead of {exact}"
@@ -462,7 +463,8 @@ mod tests {
         let burst = [vec![480], vec![1; 19]].concat();
         let (detector, last_ms) = after(burst.repeat(50));
         let (regular, regular_ms) = after([500; 50]);
-        let (burst, regular) = (patience(&detector, last_ms), patience(&regular, regular_ms));
+        let burst = patience(&detector, last_ms);
+        let regular = patience(&regular, regular_ms);
         assert!(burst.abs_diff(regular) < 50, "{burst} against {regular}");
     }
 

@@ -108,7 +108,8 @@ impl Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let copied = self.moves.iter().filter(|step| step.to.is_some()).count();
-        let (from, copies) = (self.planned_from(), self.copies());
+        let from = self.planned_from();
+        let copies = self.copies();
         write!(f, "from layout {from}: {copied} of {copies} copies move")?;
         if copied < self.moves.len() {
             write!(f, ", and {} are deleted", self.moves.len() - copied)?;

@@ -36,9 +36,11 @@ impl Layout {
         let mut next = self.successor(change)?;
         let is_running = next.is_changing();
         next.change_members(change)?;
-        let (mut moves, mut minimum_moves) = (Vec::new(), 0);
+        let mut moves = Vec::new();
+        let mut minimum_moves = 0;
         if !is_running {
-            (next.affected, next.accepts_loss) = (0, false);
+            next.affected = 0;
+            next.accepts_loss = false;
         }
         if !is_running && (!change.is_amendment() || !change.dead.is_empty()) {
             if next.version > MAX_VERSION {
@@ -113,7 +115,8 @@ impl Layout {
         if !self.is_copying() {
             return Err(PlanError::NothingToCancel);
         }
-        let (mut cancelled, mut seated) = (0, BTreeSet::new());
+        let mut cancelled = 0;
+        let mut seated = BTreeSet::new();
         for (_, assignment) in self.assignments_mut() {
             if assignment.next().is_some() {
                 assignment.phase = Phase::Settled;
@@ -221,7 +224,8 @@ impl Layout {
     fn moves(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for (partition, assignment) in self.partitions().zip(&self.partitions) {
-            let (old, new) = (&assignment.set, assignment.target());
+            let old = &assignment.set;
+            let new = assignment.target();
             let mut leavers = old.nodes().filter(|node| !new.contains(*node));
             let mut newcomers = new.nodes().filter(|node| !old.contains(*node));
             let pairs = std::iter::repeat_with(|| (leavers.next(), newcomers.next()));
@@ -261,7 +265,8 @@ impl Layout {
         };
         for (partition, assignment) in self.assignments_mut() {
             remaining.extend(assignment.target().nodes().filter(|n| dead.contains(n)));
-            let (serving, quorums) = (live(&assignment.set), assignment.set.quorums());
+            let serving = live(&assignment.set);
+            let quorums = assignment.set.quorums();
             if let Phase::Switched { former, seals } = &mut assignment.phase {
                 *seals = sealing(former, *seals);
             }

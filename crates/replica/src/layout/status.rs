@@ -67,7 +67,9 @@ impl fmt::Display for LayoutStatus {
             self.version, self.settled
         )?;
         if self.is_changing {
-            let (copying, switched, percent) = (self.copying, self.switched, self.percent);
+            let copying = self.copying;
+            let switched = self.switched;
+            let percent = self.percent;
             write!(
                 f,
                 ", {copying} copying, {switched} switched ({percent} % done)"

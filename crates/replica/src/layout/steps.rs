@@ -139,7 +139,9 @@ impl Layout {
                 .filter(|a| a.stage() == stage)
                 .count() as u32
         };
-        let (mut waits, mut changing, mut missing) = (Vec::new(), 0, 0);
+        let mut waits = Vec::new();
+        let mut changing = 0;
+        let mut missing = 0;
         for progress in self.progress(reports) {
             let partition = progress.partition;
             let awaited = progress.step().err().into_iter().flatten();
@@ -185,10 +187,12 @@ impl<R: Reports> Progress<'_, R> {
 
     /// Switches once every newcomer has its copy, and enough nodes of both replica sets report.
     fn switch(&self, next: &ReplicaSet) -> Step {
-        let (current, mut set) = (&self.assignment.set, next.clone());
+        let current = &self.assignment.set;
+        let mut set = next.clone();
         let seals = current.quorums().sealing_among(self.live(current));
         let seals = self.attainable(current, seals);
-        let (mut waits, mut ready) = (Vec::new(), 0);
+        let mut waits = Vec::new();
+        let mut ready = 0;
         for seat in &mut set.seats {
             match self.state(seat) {
                 _ if current.contains(seat.node) => ready += usize::from(self.is_serving(seat)),

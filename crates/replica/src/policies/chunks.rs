@@ -190,10 +190,8 @@ fn encode(reply: &Reply) -> Bytes {
 /// a logarithmic number of times, and keystrokes do not rewrite a large document.
 fn to_compact(chunks: &DotFun<Bytes>, rank: usize) -> Vec<(Dot, Bytes)> {
     let sizes = || chunks.values().map(Bytes::len);
-    let (mut total, base) = (
-        sizes().sum::<usize>(),
-        sizes().fold(MIN_BASE_BYTES, usize::max),
-    );
+    let mut total = sizes().sum::<usize>();
+    let base = sizes().fold(MIN_BASE_BYTES, usize::max);
     if chunks.len() < MAX_CHUNKS / 2 * (2 + rank) && total <= 2 * base + base / 4 * rank {
         return Vec::new();
     }

@@ -211,8 +211,10 @@ mod tests {
             .expect("within the bound");
         assert!(above > near);
         assert_eq!(clock.observe(near, at(START_MS)), Ok(()));
-        let (far, before) = (of_another(START_MS + MINUTE_MS + 1), clock.clone());
-        let (ahead_ms, bound_ms) = (MINUTE_MS + 1, MINUTE_MS);
+        let far = of_another(START_MS + MINUTE_MS + 1);
+        let before = clock.clone();
+        let ahead_ms = MINUTE_MS + 1;
+        let bound_ms = MINUTE_MS;
         let refused = ClockError::Ahead { ahead_ms, bound_ms };
         assert_eq!(clock.observe(far, at(START_MS)), Err(refused));
         assert_eq!(clock.tick_above(far, at(START_MS)), Err(refused));
@@ -227,11 +229,10 @@ mod tests {
 
     #[test]
     fn a_key_from_beyond_the_drift_bound_goes_on_from_there_and_the_clock_does_not() {
-        let (mut clock, now) = (hybrid(), at(START_MS));
-        let (near, far) = (
-            of_another(START_MS),
-            of_another(START_MS + 1_000 * MINUTE_MS),
-        );
+        let mut clock = hybrid();
+        let now = at(START_MS);
+        let near = of_another(START_MS);
+        let far = of_another(START_MS + 1_000 * MINUTE_MS);
         let first = clock.tick_for_key(far, near, now).expect("a time");
         let second = clock.tick_for_key(first, first, now).expect("a time");
         assert!(far < first && first < second);

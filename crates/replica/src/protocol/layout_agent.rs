@@ -120,7 +120,8 @@ impl LayoutAgent {
             .map(|s| read_layout(s, config))
             .transpose()?
             .unwrap_or_default();
-        let (is_upgraded, is_lost) = (stored.is_some(), stored.is_none() || is_marked);
+        let is_upgraded = stored.is_some();
+        let is_lost = stored.is_none() || is_marked;
         let is_doubted = match start {
             Start::Bootstrap => false,
             Start::Restore | Start::Copied => is_lost,
@@ -269,7 +270,8 @@ impl LayoutAgent {
 
     /// Stops the agent, because the driver could not commit its last batch.
     pub(crate) fn handle_storage_failure(&mut self, error: &StorageError) {
-        (self.has_failed, self.is_unsaved) = (true, false);
+        self.has_failed = true;
+        self.is_unsaved = false;
         self.outputs.clear();
         self.store.handle_storage_failure(error);
     }
@@ -383,7 +385,8 @@ fn read_layout(
     storage: &dyn Storage,
     config: &Config,
 ) -> Result<(Option<Layout>, bool), StorageError> {
-    let (mut stored, mut is_marked) = (None, false);
+    let mut stored = None;
+    let mut is_marked = false;
     storage.scan(Table::Meta, &mut |name, bytes| {
         is_marked |= name == UNCONFIRMED;
         if name == KNOWN {

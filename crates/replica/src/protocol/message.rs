@@ -507,7 +507,8 @@ mod tests {
             *cell = StoredCell::entry(dot, Timestamp(1), None);
         });
         let one = Arc::new(written.listing);
-        let (dot, read) = (written.dot, 1);
+        let dot = written.dot;
+        let read = 1;
         let listing = || Arc::clone(&one);
         let count = |mut message: Message| {
             let listings = message.listings().to_vec();

@@ -205,7 +205,8 @@ impl<P: Policy> Node<P> {
     /// changes durable before it sends the outputs. If the layout's batch fails, the driver MUST
     /// NOT commit the other batches; see [`open`](Self::open).
     pub fn take_ready(&mut self) -> NodeReady<P> {
-        let (mut persist, mut outputs) = (Vec::new(), Vec::new());
+        let mut persist = Vec::new();
+        let mut outputs = Vec::new();
         self.take_batches(&mut persist);
         self.take_outputs(&mut outputs);
         NodeReady { persist, outputs }

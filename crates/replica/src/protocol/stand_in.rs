@@ -212,7 +212,8 @@ impl<P: Policy> StandIn<P> {
 
     fn hand_off(&mut self, to: NodeId, key: &Bytes) {
         if let Some(hint) = self.hints.get(key) {
-            let (number, listing) = (hint.number, Arc::clone(&hint.listing));
+            let number = hint.number;
+            let listing = Arc::clone(&hint.listing);
             self.send(to, key, HintMessage::HandOff { number, listing });
         }
     }

@@ -94,7 +94,8 @@ pub(super) fn record(
 ) -> (Report, Option<Schedule>) {
     if campaign.system == System::Gossip && campaign.spread {
         let mode = if is_shipped { "shipped, " } else { "" };
-        let (nodes, fanout) = (campaign.nodes.unwrap_or(GOSSIPING), campaign.fanout);
+        let nodes = campaign.nodes.unwrap_or(GOSSIPING);
+        let fanout = campaign.fanout;
         let setting = format!("{mode}{nodes} nodes, fanout {fanout}, one write");
         let run = || spread(seed, campaign, &setting, is_shipped);
         return (Report::of_run(seed, campaign.system, &setting, run), None);
@@ -126,9 +127,11 @@ fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Re
     // The write arrives at a random point of the nodes' gossip intervals.
     let pause_ms = simulation.rng().random_range(500..1_000);
     simulation.run_for(pause_ms);
-    let (bytes, messages) = (simulation.bytes(), simulation.messages());
+    let bytes = simulation.bytes();
+    let messages = simulation.messages();
     let writer = NodeId(simulation.rng().random_range(1..=nodes));
-    let (key, value) = (Bytes::from_static(b"a"), Operation::Put("v".into()));
+    let key = Bytes::from_static(b"a");
+    let value = Operation::Put("v".into());
     let put = Task::new(writer, key.clone(), value, Kind::Plain);
     workload.start(&mut simulation, put);
     let (rounds, converged) = simulation.run_rounds(campaign.settle_ms);

@@ -113,7 +113,8 @@ impl Feature {
         config.sync_interval_ms = config.sync_interval_ms.min(300);
         if seed.is_multiple_of(11) && campaign.loss.is_none() {
             config.request_timeout_ms = 2_000;
-            (schedule.network, faults) = (Network::default(), Faults::only_contention());
+            schedule.network = Network::default();
+            faults = Faults::only_contention();
         }
         (schedule, faults)
     }

@@ -71,7 +71,8 @@ impl History {
     /// Records the final value of `key` at `node`, as a read that follows all earlier operations.
     /// Call this after the cluster has converged.
     pub fn push_final_read(&mut self, node: NodeId, key: Bytes, value: Option<Bytes>) {
-        let (invoked, completed) = (self.tick(), Some(self.tick()));
+        let invoked = self.tick();
+        let completed = Some(self.tick());
         self.push(Operation {
             node,
             key,
@@ -159,7 +160,8 @@ mod tests {
     use super::*;
 
     fn operation(action: Action, invoked: u64, completed: Option<u64>) -> Operation {
-        let (node, key) = (NodeId(1), Bytes::from_static(b"k"));
+        let node = NodeId(1);
+        let key = Bytes::from_static(b"k");
         Operation {
             node,
             key,

@@ -115,7 +115,8 @@ fn with_layouts(
     config.sync_interval_ms = config.sync_interval_ms.min(300);
     if schedule.seed.is_multiple_of(11) && campaign.loss.is_none() {
         config.request_timeout_ms = 2_000;
-        (schedule.network, faults) = (Network::default(), Faults::default());
+        schedule.network = Network::default();
+        faults = Faults::default();
     }
     schedule.layouts = true;
     (schedule, faults)
@@ -152,10 +153,12 @@ pub(super) fn operate<P: Simulated>(player: &mut Player<P>, faults: &Faults) {
     let Some(layout) = player.simulation.layout().cloned() else {
         return;
     };
-    let (machines, plans): (Vec<_>, _) = (player.simulation.node_ids().collect(), player.plans());
+    let machines: Vec<_> = player.simulation.node_ids().collect();
+    let plans = player.plans();
     let interval_ms = player.simulation.config().sync_interval_ms;
     let rng = player.simulation.rng();
-    let (node, is_changing) = (pick(rng, &machines), layout.is_changing());
+    let node = pick(rng, &machines);
+    let is_changing = layout.is_changing();
     let is_member = layout.member(node).is_some();
     match rng.random_range(0..400) {
         0..32 if !is_changing => change(player, faults, node),
@@ -229,7 +232,8 @@ fn ambush<P: Simulated>(
         player.take(Step::Heal);
     }
     let rng = player.simulation.rng();
-    let (victim, ms) = (pick(rng, &seated), rng.random_range(0..ms));
+    let victim = pick(rng, &seated);
+    let ms = rng.random_range(0..ms);
     let (one, other) = machines
         .iter()
         .partition(|node| **node == victim || rng.random_bool(0.2));
@@ -362,7 +366,8 @@ fn exile<P: Simulated>(player: &mut Player<P>, victim: NodeId, mut other: Vec<No
 /// Declares a destroyed member dead, or sometimes a member that is only down.
 fn bury<P: Simulated>(player: &mut Player<P>, layout: &Layout, node: NodeId) {
     let is_hasty = player.simulation.rng().random_bool(0.1);
-    let (mut members, down) = (layout.members().map(|(member, _)| member), player.down());
+    let mut members = layout.members().map(|(member, _)| member);
+    let down = player.down();
     let is_gone = |n: &NodeId| player.simulation.is_destroyed(*n) || (is_hasty && down.contains(n));
     if let Some(victim) = members.find(|member| is_gone(member) && !layout.is_dead(*member)) {
         declare_dead(player, node, victim);

@@ -166,7 +166,8 @@ impl Oracle<Lww> for LwwOracle {
     /// Checks that each key holds the winner among the writes that the replica has seen. If the
     /// winner is a tombstone, the key may be absent.
     fn check_node(&self, partition: &Partition) -> Result<(), String> {
-        let (node, replica) = (partition.config().node, partition.replica());
+        let node = partition.config().node;
+        let replica = partition.replica();
         replica
             .check_invariants()
             .map_err(|violation| format!("{node}: {violation}"))?;
@@ -310,15 +311,16 @@ impl<P: Policy> Oracle<P> for CausalOracle {
     }
 
     fn check_node(&self, partition: &Partition<P>) -> Result<(), String> {
-        let (node, replica) = (partition.config().node, partition.replica());
+        let node = partition.config().node;
+        let replica = partition.replica();
         replica
             .check_invariants()
             .map_err(|violation| format!("{node}: {violation}"))?;
         for (key, events) in &self.by_key {
             let known = replica.events_of_key(key);
             let seen: Vec<_> = events.iter().filter(|(e, _)| known.knows(**e)).collect();
-            let (mut obsolete, mut undecided) =
-                (CausalContext::default(), CausalContext::default());
+            let mut obsolete = CausalContext::default();
+            let mut undecided = CausalContext::default();
             for (dot, minting) in &seen {
                 if known.knows(minting.last) {
                     obsolete.join(&minting.obsolete);
@@ -363,12 +365,14 @@ fn is_doubtful<P: Policy>(partition: &Partition<P>, key: &Bytes, dot: Dot) -> bo
 /// Checks I3 between two owners, and what I2 adds to it: equal knowledge, exceptions included, means
 /// equal visible entries.
 pub(super) fn check_pair<P: Policy>(a: &Partition<P>, b: &Partition<P>) -> Result<(), String> {
-    let (left, right) = (a.replica().knowledge(), b.replica().knowledge());
+    let left = a.replica().knowledge();
+    let right = b.replica().knowledge();
     if left != right {
         return Ok(());
     }
     if !a.replica().map().visible().eq(b.replica().map().visible()) {
-        let (a, b) = (a.config().node, b.config().node);
+        let a = a.config().node;
+        let b = b.config().node;
         return Err(format!(
             "I3: {a} and {b} know the same and show different entries"
         ));

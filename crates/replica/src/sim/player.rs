@@ -124,7 +124,8 @@ impl<P: Simulated> Player<P> {
         setting: &str,
         steps: impl FnOnce(&mut Self),
     ) -> (Report, Schedule) {
-        let (seed, system) = (self.schedule.seed, self.schedule.system);
+        let seed = self.schedule.seed;
+        let system = self.schedule.system;
         let report = Report::of_run(seed, system, setting, || {
             steps(&mut self);
             self.finish(setting)
@@ -207,7 +208,8 @@ impl<P: Simulated> Player<P> {
     }
 
     fn carry_out(&mut self, step: &Step) {
-        let (simulation, workload) = (&mut self.simulation, &mut self.workload);
+        let simulation = &mut self.simulation;
+        let workload = &mut self.workload;
         match step {
             Step::Write { node, key, value } => self.write(*node, key, value, Kind::Plain),
             Step::WriteOne { node, key, value } => self.write(*node, key, value, Kind::One),

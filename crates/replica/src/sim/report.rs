@@ -189,7 +189,8 @@ impl Course {
     /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
-        let (mut documents, mut path) = (self.documents, 0);
+        let mut documents = self.documents;
+        let mut path = 0;
         while path < documents.len() {
             documents[path] += other.documents[path];
             path += 1;

@@ -73,7 +73,8 @@ pub(super) fn play<P: Simulated>(
     steps: Steps,
     workload: impl Workload<P> + 'static,
 ) -> (Report, Schedule) {
-    let (recorded, setting) = (std::mem::take(&mut schedule.steps), schedule.setting());
+    let recorded = std::mem::take(&mut schedule.steps);
+    let setting = schedule.setting();
     let player = Player::new(schedule, Box::new(workload));
     match steps {
         Steps::Recorded => player.play(&setting, |player| {
@@ -101,9 +102,11 @@ pub(super) fn play<P: Simulated>(
 /// Takes random actions on nodes that are upgraded at the start or during the run.
 fn act_and_upgrade<P: Simulated>(player: &mut Player<P>, faults: &Faults, actions: usize) {
     let schedule = player.schedule();
-    let (nodes, interval_ms) = (schedule.node.nodes, schedule.node.sync_interval_ms);
+    let nodes = schedule.node.nodes;
+    let interval_ms = schedule.node.sync_interval_ms;
     let has_leases = schedule.feature == Some(Feature::Expiry) && faults.partitions;
-    let (has_layouts, is_shipped) = (schedule.layouts, schedule.shipped);
+    let has_layouts = schedule.layouts;
+    let is_shipped = schedule.shipped;
     let rng = player.simulation.rng();
     let is_gradual = rng.random_ratio(1, 3) && !is_shipped;
     // Bursts provoke races. Pauses order the operations, so that the history proves more.
@@ -122,11 +125,10 @@ fn act_and_upgrade<P: Simulated>(player: &mut Player<P>, faults: &Faults, action
             layouts::operate(player, faults);
         }
         let rng = player.simulation.rng();
-        let (node, ms) = (
-            rng.random_range(1..=nodes),
-            rng.random_range(1..interval_ms),
-        );
-        let (upgrades, waits) = (is_gradual && rng.random_bool(0.05), rng.random_bool(pauses));
+        let node = rng.random_range(1..=nodes);
+        let ms = rng.random_range(1..interval_ms);
+        let upgrades = is_gradual && rng.random_bool(0.05);
+        let waits = rng.random_bool(pauses);
         if upgrades {
             player.take(Step::Upgrade(NodeId(node)));
         }
@@ -151,7 +153,8 @@ fn isolate_lease<P: Simulated>(player: &mut Player<P>, action: usize) {
     let rng = player.simulation.rng();
     let one = vec![other.remove(rng.random_range(0..other.len()))];
     let node = other[rng.random_range(0..other.len())];
-    let (isolated, deletes) = (one[0], rng.random_bool(0.4));
+    let isolated = one[0];
+    let deletes = rng.random_bool(0.4);
     let write = |node, value: Option<&'static [u8]>| Step::Write {
         node,
         key: format!("lease {action}").into(),

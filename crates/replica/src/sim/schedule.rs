@@ -356,7 +356,8 @@ impl Schedule {
 
     /// Describes the cluster and its network in one line.
     pub(super) fn setting(&self) -> String {
-        let (config, network) = (&self.node, &self.network);
+        let config = &self.node;
+        let network = &self.network;
         let feature = self.feature.map(|feature| format!("{feature}, "));
         format!(
             "{}{}{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",

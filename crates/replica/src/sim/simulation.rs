@@ -177,7 +177,8 @@ impl<P: Simulated> Simulation<P> {
 
     /// Creates a cluster whose nodes have a fixed layout, or manage one.
     pub(super) fn create(config: SimConfig, has_layouts: bool) -> Self {
-        let (nodes, placement) = (config.node.nodes, config.node.placement());
+        let nodes = config.node.nodes;
+        let placement = config.node.placement();
         let owners = placement.partitions().map(|p| (p, placement.owners(p)));
         let mut simulation = Self {
             owners: owners.collect(),
@@ -215,7 +216,8 @@ impl<P: Simulated> Simulation<P> {
             config,
         };
         for node in (1..=nodes).map(NodeId) {
-            let (config, random) = (simulation.node_config(node), simulation.rng.random());
+            let config = simulation.node_config(node);
+            let random = simulation.rng.random();
             let now = simulation.now_at(0);
             let started = if has_layouts {
                 open((config, Start::Bootstrap), &Disk::new(), random, now)

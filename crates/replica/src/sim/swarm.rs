@@ -94,7 +94,8 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     };
     // New draws go last, so that the recorded seeds keep their settings.
     faults.disks = faults.durable && rng.random_bool(0.5);
-    let (names_writes, remembers_few) = (rng.random_bool(0.4), rng.random_bool(0.25));
+    let names_writes = rng.random_bool(0.4);
+    let remembers_few = rng.random_bool(0.25);
     let few = *[2, 4, 16].choose(rng).unwrap_or(&2);
     // A gossip store refuses names.
     faults.retries = campaign.retries.unwrap_or(names_writes) && config.gossip.is_none();
@@ -102,7 +103,8 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     if faults.retries && remembers_few && campaign.system != System::Linearizable {
         config.operation_memory = few;
     }
-    let (stalls, mixes) = (rng.random_bool(0.4), rng.random_bool(0.75));
+    let stalls = rng.random_bool(0.4);
+    let mixes = rng.random_bool(0.75);
     faults.stalls = campaign.stalls.unwrap_or(stalls);
     // If disks can be rolled back, a restarted node must wait for its peers' confirmation.
     let patience_ms = *[100, 1_000, u64::MAX].choose(rng).unwrap_or(&u64::MAX);
@@ -111,7 +113,8 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     faults.mishaps = campaign.mishaps.unwrap_or(rng.random_bool(0.2)) && config.gossip.is_none();
     let mut schedule = Schedule::new(campaign.system, seed, config);
     schedule.mixes = campaign.mixes.unwrap_or(mixes);
-    (schedule.network, schedule.settle_ms) = (network, campaign.settle_ms);
+    schedule.network = network;
+    schedule.settle_ms = campaign.settle_ms;
     (schedule, faults)
 }
 
@@ -137,7 +140,8 @@ pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
             *config = config.clone().with_owners(3);
         }
         System::Gossip => {
-            let (fanout, peers) = (campaign.fanout, Vec::new());
+            let fanout = campaign.fanout;
+            let peers = Vec::new();
             config.gossip = Some(Gossip { fanout, peers });
             // Without a log, every difference between peers needs a full state transfer.
             config.max_log_events = config.max_log_events.max(20);
@@ -181,7 +185,8 @@ fn draw_step<P: Simulated>(
     action: usize,
     nodes: Vec<NodeId>,
 ) -> Option<Step> {
-    let (down, imaged) = (player.down(), player.imaged());
+    let down = player.down();
+    let imaged = player.imaged();
     let is_large = nodes.len() > player::SMALL as usize;
     let keys = player::keys(nodes.len() as u32);
     let rng = player.simulation.rng();
@@ -295,7 +300,8 @@ fn race<P: Simulated>(
     };
     for node in writers {
         let rng = player.simulation.rng();
-        let (key, is_delete) = (key.clone(), rng.random_bool(0.3));
+        let key = key.clone();
+        let is_delete = rng.random_bool(0.3);
         let value = (!is_delete).then(|| value(rng, action));
         take(player, faults, Step::Write { node, key, value });
     }
@@ -346,7 +352,8 @@ fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<S
     if player.names() == 0 || !player.simulation.rng().random_bool(0.2) {
         return None;
     }
-    let (open, last) = (player.open_names(), player.names());
+    let open = player.open_names();
+    let last = player.names();
     let rng = player.simulation.rng();
     let any = rng.random_range(1..=last);
     let name = if rng.random_bool(0.8) {
@@ -360,7 +367,8 @@ fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<S
 
 /// Sometimes draws the start or the end of a pause or of a frozen clock.
 fn stall<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step> {
-    let (paused, frozen) = (player.paused(), player.frozen());
+    let paused = player.paused();
+    let frozen = player.frozen();
     let rng = player.simulation.rng();
     let node = *nodes.choose(rng)?;
     match rng.random_range(0..100) {
@@ -389,7 +397,8 @@ fn mishap<P: Simulated>(
         // The only disk that has a write is lost, and later restored.
         0 | 1 if faults.disks => {
             let value = rng.random_bool(0.7).then(|| value(rng, action));
-            let (one, other) = (vec![node], nodes);
+            let one = vec![node];
+            let other = nodes;
             vec![
                 Step::Part { one, other },
                 Step::WriteOne { node, key, value },
@@ -447,7 +456,8 @@ fn value(rng: &mut ChaCha8Rng, action: usize) -> Bytes {
 /// Cuts the network into two random sides, or only one way between two nodes.
 fn cut(rng: &mut ChaCha8Rng, nodes: &[NodeId]) -> Step {
     let one_way = rng.random_bool(0.3);
-    let (mut one, mut other) = (Vec::new(), Vec::new());
+    let mut one = Vec::new();
+    let mut other = Vec::new();
     for node in nodes {
         if rng.random_bool(0.5) {
             one.push(*node)

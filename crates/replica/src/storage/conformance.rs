@@ -133,7 +133,8 @@ pub fn check_failed_commit<S: Storage>(
                 "the commit succeeded although `fail` was called".into(),
             ));
         }
-        let (before, mut after) = (case.expected.clone(), case.expected.clone());
+        let before = case.expected.clone();
+        let mut after = case.expected.clone();
         after.apply(&second);
         case.name = "a scan after a failed commit";
         let shown = case.read()?;
@@ -150,7 +151,8 @@ pub fn check_failed_commit<S: Storage>(
             let differs = left.differs_from(&before);
             return Err(wrong(format!("only part of the batch survived: {differs}")));
         }
-        (case.name, case.expected) = ("a commit after reopening", left);
+        case.name = "a commit after reopening";
+        case.expected = left;
         case.commit(numbered(3).changes)?;
         case.expect(Rule::Durable)
     };
@@ -211,7 +213,8 @@ impl<S: Storage> Case<S> {
             });
             scanned.map_err(|error| self.breach(Rule::Scan, error.to_string()))?;
             if let Some(pair) = keys.windows(2).find(|pair| pair[0] >= pair[1]) {
-                let (first, second) = (shown(&pair[0]), shown(&pair[1]));
+                let first = shown(&pair[0]);
+                let second = shown(&pair[1]);
                 let detail =
                     format!("the scan of {table:?} is out of order: {first} before {second}");
                 return Err(self.breach(Rule::Scan, detail));

@@ -189,7 +189,8 @@ impl<S: Storage> FaultyStorage<S> {
     /// Turns off all scheduled commit faults, random faults and scan failures.
     pub fn heal(&mut self) {
         self.script.clear();
-        (self.chance, self.scans_fail_after) = (None, None);
+        self.chance = None;
+        self.scans_fail_after = None;
     }
 
     /// Writes all cached commits to the underlying storage, so that a crash cannot lose them.
@@ -248,10 +249,8 @@ impl<S: Storage> FaultyStorage<S> {
     }
 
     fn draw_crash(&mut self) -> CrashFault {
-        let (cached, changes) = (
-            self.cached.len(),
-            self.cached.back().map_or(0, |batch| batch.changes.len()),
-        );
+        let cached = self.cached.len();
+        let changes = self.cached.back().map_or(0, |batch| batch.changes.len());
         let Some((rng, rates)) = &mut self.chance else {
             return CrashFault::Clean;
         };

@@ -167,7 +167,8 @@ impl GossipNode {
     /// # Errors
     /// Fails if the node has failed, or the value is too large.
     pub fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), RequestError> {
-        let (value, timestamp) = (Some(value.into()), None);
+        let value = Some(value.into());
+        let timestamp = None;
         self.write(key, crate::api::LwwWrite { value, timestamp })
     }
 
@@ -176,7 +177,8 @@ impl GossipNode {
     /// # Errors
     /// Fails if the node has failed.
     pub fn delete(&self, key: &str) -> Result<(), RequestError> {
-        let (value, timestamp) = (None, None);
+        let value = None;
+        let timestamp = None;
         self.write(key, crate::api::LwwWrite { value, timestamp })
     }
 

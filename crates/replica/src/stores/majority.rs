@@ -182,7 +182,8 @@ impl MajorityNode {
     /// Fails if no majority replies, this node is not serving, or the key or value is too large.
     /// The [`MajorityError`] reports whether the write may still take effect.
     pub fn insert(&self, key: &str, value: &str) -> Result<(), MajorityError> {
-        let (key, value) = (bytes_of(key), bytes_of(value));
+        let key = bytes_of(key);
+        let value = bytes_of(value);
         self.execute(Command::put(key, value)).map(|_| ())
     }
 

@@ -303,7 +303,8 @@ impl<C: Codec<Update>> Node<C> {
     /// entry per node, is all zeros, or counts more writes by this node than this node has made.
     pub fn receive(&self, update: Update) -> Result<bool, UpdateError> {
         self.limits.check_content(&update.key, &update.value)?;
-        let (entries, nodes) = (update.vector_clock.len(), self.nodes);
+        let entries = update.vector_clock.len();
+        let nodes = self.nodes;
         if entries != nodes {
             return Err(UpdateError::Entries { entries, nodes });
         }
@@ -318,7 +319,8 @@ impl<C: Codec<Update>> Node<C> {
         }
         let mut state = self.state();
         let own = self.replica(self.id);
-        let (claimed, made) = (clock.counter(own), state.clock.counter(own));
+        let claimed = clock.counter(own);
+        let made = state.clock.counter(own);
         if claimed > made {
             return Err(UpdateError::OwnFuture { claimed, made });
         }
@@ -432,7 +434,8 @@ impl<C: Codec<Update>> Node<C> {
         let state = self.state();
         let after = key.map_or(Bound::Unbounded, Bound::Excluded);
         let mut rest = state.registers.range::<str, _>((after, Bound::Unbounded));
-        let (mut messages, mut bytes) = (Vec::new(), 0_usize);
+        let mut messages = Vec::new();
+        let mut bytes = 0_usize;
         while let Some((key, register)) = rest.next() {
             for version in register.versions() {
                 let message = C::encode(&Update {

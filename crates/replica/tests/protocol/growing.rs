@@ -67,11 +67,13 @@ fn eventually(is_so: impl Fn() -> bool) {
 fn cluster_goes_from_one_to_three_to_five_to_four_nodes_without_a_failed_request() -> Checked {
     let store = filled(builder(1, 1, 4))?;
     let cluster = store.cluster();
-    let (nodes, is_done) = (AtomicU32::new(1), AtomicBool::new(false));
+    let nodes = AtomicU32::new(1);
+    let is_done = AtomicBool::new(false);
     let write = |writer: u32| {
         for round in (0_u32..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
             let node = |offset| store.node((round + offset) % nodes.load(Ordering::Relaxed) + 1);
-            let (key, value) = (format!("{writer} {}", round % 7), round.to_string());
+            let key = format!("{writer} {}", round % 7);
+            let value = round.to_string();
             assert_eq!(node(0).insert(&key, &value), Ok(()));
             assert_eq!(node(1).get(&key), Ok(Some(value)));
             pause();
@@ -154,7 +156,8 @@ fn refused_plans_change_nothing_and_start_no_node() -> Checked {
 
 #[test]
 fn gossip_cluster_refuses_plans() -> Checked {
-    let (fanout, peers) = (1, Vec::new());
+    let fanout = 1;
+    let peers = Vec::new();
     let gossips = |config: &mut Config| config.gossip = Some(Gossip { fanout, peers });
     let cluster = Cluster::builder(3).configure(gossips).build()?;
     let plan = cluster.plan(&Change::new().add(4))?;
@@ -284,7 +287,8 @@ fn subscription_reports_the_keys_that_its_node_receives_and_then_its_failure() -
 #[test]
 fn session_reads_its_writes_while_all_replicas_are_replaced() -> Checked {
     let store = CausalStore::from(builder(3, 3, 2).build()?);
-    let (cluster, mut session) = (store.cluster(), store.session());
+    let cluster = store.cluster();
+    let mut session = store.session();
     session.put(&store.node(1), "k", "first")?;
     cluster.apply(&cluster.plan(&Change::new().replace(1, 4).replace(2, 5).replace(3, 6))?)?;
     let mut expected = Bytes::from("first");

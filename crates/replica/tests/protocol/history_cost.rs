@@ -120,7 +120,8 @@ fn requests<P: Writes>(
             }
             outcome.seen().clone()
         };
-        let (absent, key) = (key("absent", number), key(group, number));
+        let absent = key("absent", number);
+        let key = key(group, number);
         run("SET", set::<P>(key.clone()));
         let seen = run("GET", get(key.clone(), Level::Quorum));
         run("GET at level One", get(key.clone(), Level::One));

@@ -25,7 +25,8 @@ struct Both {
 impl Both {
     fn invoke(&mut self, thread: u64, operation: RegisterOp<Value>) {
         self.now += 1;
-        let (session, call) = (SessionId(thread), call(&operation, None));
+        let session = SessionId(thread);
+        let call = call(&operation, None);
         let id = self.ours.invoke(session, None, "k", call, self.now);
         let invoked = self.oracle.on_invoke(thread, operation.clone());
         assert!(invoked.is_ok(), "{thread} is idle");
@@ -72,7 +73,8 @@ fn history(seed: u64) -> Both {
         now: 0,
     };
     let mut threads: Vec<u64> = (0..rng.random_range(1..=4)).collect();
-    let (mut fresh, mut last) = (100, None);
+    let mut fresh = 100;
+    let mut last = None;
     for _ in 0..rng.random_range(4..=24) {
         let at = rng.random_range(0..threads.len());
         let any = |rng: &mut ChaCha8Rng| rng.random_range(0..4_u8).checked_sub(1);
@@ -85,7 +87,8 @@ fn history(seed: u64) -> Both {
             both.invoke(threads[at], operation);
         } else if rng.random_range(0..8) == 0 {
             // The client gives up; the operation may still take effect.
-            (threads[at], fresh) = (fresh, fresh + 1);
+            threads[at] = fresh;
+            fresh = fresh + 1;
         } else {
             if let RegisterOp::Write(value) = both.running[&threads[at]].1 {
                 last = value;
@@ -102,13 +105,12 @@ fn history(seed: u64) -> Both {
 
 #[test]
 fn our_search_and_that_of_stateright_agree() {
-    let (mut linearizable, mut others) = (0, 0);
+    let mut linearizable = 0;
+    let mut others = 0;
     for seed in 0..HISTORIES {
         let both = history(seed);
-        let (ours, oracle) = (
-            linearizability::check(&both.ours),
-            both.oracle.is_consistent(),
-        );
+        let ours = linearizability::check(&both.ours);
+        let oracle = both.oracle.is_consistent();
         assert_eq!(
             ours.is_ok(),
             oracle,

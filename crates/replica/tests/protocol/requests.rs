@@ -67,7 +67,9 @@ fn stores_are_made_of_clusters_that_fit_them() {
 fn small_quorums_offer_no_linearizable_level() {
     let store = cluster(|config| (config.write_quorum, config.read_quorum) = (1, 2));
     let request = Request::new(put(), Level::Linearizable);
-    let (k, w, r) = (3, 1, 2);
+    let k = 3;
+    let w = 1;
+    let r = 2;
     let expected = RequestError::LevelNotOffered { k, w, r };
     assert_eq!(refused(&store, request), Some(expected));
     assert_eq!(refused(&store, Request::new(put(), Level::Quorum)), None);
@@ -75,7 +77,8 @@ fn small_quorums_offer_no_linearizable_level() {
 
 #[test]
 fn only_failures_with_an_unknown_outcome_say_that_a_write_may_take_effect() {
-    let (size, limit) = (2, 1);
+    let size = 2;
+    let limit = 1;
     assert!(!RequestError::ValueTooLarge { size, limit }.may_take_effect());
     assert!(!RequestError::NodeFailed(NodeId(1)).may_take_effect());
     let store = cluster(|config| config.request_timeout_ms = 50);
@@ -93,7 +96,8 @@ fn only_failures_with_an_unknown_outcome_say_that_a_write_may_take_effect() {
 fn a_horizon_is_heeded_and_never_falls() {
     let store = cluster(|config| config.clock = ClockKind::Caller);
     store.raise_horizon(Timestamp(10));
-    let (timestamp, horizon) = (Timestamp(10), Timestamp(10));
+    let timestamp = Timestamp(10);
+    let horizon = Timestamp(10);
     let at_the_horizon = Request::new(put().at(timestamp), Level::Quorum);
     let expected = RequestError::TimestampBelowHorizon { timestamp, horizon };
     assert_eq!(refused(&store, at_the_horizon), Some(expected));

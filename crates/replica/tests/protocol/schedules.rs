@@ -325,7 +325,8 @@ fn the_promise_of_the_dead() {
 /// tombstone.
 #[test]
 fn an_event_of_the_dead_that_one_owner_still_takes() {
-    let (dead, x) = (D, E);
+    let dead = D;
+    let x = E;
     let others = [A, B, C];
     let mut bench = Bench::new(5, |_| ());
     // An event of D at a low time is under way to E alone.
@@ -793,7 +794,8 @@ fn copies_of_answers_do_not_multiply() {
     // Every message arrives twice, and the answer comes in 40 parts, or chunks.
     for max_log_events in [0, 1000] {
         let mut bench = Bench::new(3, |config| {
-            (config.chunk_keys, config.max_log_events) = (1, max_log_events);
+            config.chunk_keys = 1;
+            config.max_log_events = max_log_events;
         });
         let keys: Vec<&'static str> = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMN"
             .split("")

@@ -11,10 +11,8 @@ use std::time::Duration;
 const SOON: Duration = Duration::from_secs(20);
 
 fn put(node: &NodeHandle, key: &str, value: &str, level: Level) {
-    let (key, value) = (
-        Bytes::copy_from_slice(key.as_bytes()),
-        Bytes::copy_from_slice(value.as_bytes()),
-    );
+    let key = Bytes::copy_from_slice(key.as_bytes());
+    let value = Bytes::copy_from_slice(value.as_bytes());
     let done = node.execute(Request::new(Command::put(key, value), level));
     assert!(done.is_ok(), "{done:?}");
 }

@@ -68,7 +68,8 @@ impl<P: Policy> Bench<P> {
     /// A new cluster. Nothing is sent again by itself: only what a schedule delivers happens.
     pub(crate) fn in_mode(mode: Mode, nodes: u32, change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config::new(NodeId(1), nodes);
-        (config.resend_ms, config.request_timeout_ms) = (1 << 40, 1 << 40);
+        config.resend_ms = 1 << 40;
+        config.request_timeout_ms = 1 << 40;
         config.restart_patience_ms = 0;
         change(&mut config);
         Self::bootstrap(config, mode, MemoryStorage::default)

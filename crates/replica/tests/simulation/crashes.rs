@@ -151,7 +151,8 @@ fn lose_tail(world: &mut World, node: u32, commits: usize) {
     let restarted = world.restart(node, CrashFault::LoseTail(commits));
     restarted.expect("a prefix of the commits is a store that is read");
     let restored = world.node(node).expect("it has started");
-    let (id, own_counter) = (restored.incarnation(), restored.replica().own_counter());
+    let id = restored.incarnation();
+    let own_counter = restored.replica().own_counter();
     // Whether another node knows of events of this one that it does not know itself.
     let is_ahead = (1..=NODES).any(|other| {
         let knowledge = world.node(other).map(|p| p.replica().knowledge());
@@ -179,7 +180,8 @@ fn run(new_world: fn() -> World, tails: Tails) -> Tally {
         }
         world.settle(&KEYS);
         prop_assert_eq!(world.history.check(), Ok(()));
-        let (mut total, tally) = (total.borrow_mut(), world.tally);
+        let mut total = total.borrow_mut();
+        let tally = world.tally;
         total.acknowledged += tally.acknowledged;
         total.values_read += tally.values_read;
         total.restarts += tally.restarts;

@@ -21,7 +21,8 @@ fn cluster_with(bytes: usize) -> Cluster {
     let mut config = Config::new(NodeId(1), 3);
     config.sync_interval_ms = SYNC_INTERVAL_MS;
     let mut cluster = Cluster::shipped(SimConfig::new(config, 1));
-    let (text, mut server) = (noise(&mut cluster, bytes), Server::open(&mut cluster, 2));
+    let text = noise(&mut cluster, bytes);
+    let mut server = Server::open(&mut cluster, 2);
     server.append(&text).assert_stores(&mut cluster);
     cluster.run_for(100);
     cluster
@@ -68,7 +69,8 @@ fn wipe_node_1(cluster: &mut Cluster) {
 
 #[test]
 fn retry_of_a_timed_out_append_survives_the_loss_of_its_coordinator() {
-    let (cluster, copy) = (&mut cluster_with(4_000), typed("buy milk"));
+    let cluster = &mut cluster_with(4_000);
+    let copy = typed("buy milk");
     append_to_node_1_only(cluster, &copy);
     cluster.network.heal();
     let mut retry = Server::open(cluster, 1);
@@ -87,7 +89,8 @@ fn cache_with_a_lost_chunk_fails_until_the_device_resends() {
         (20 * SYNC_INTERVAL_MS, false),
         (20 * SYNC_INTERVAL_MS, true),
     ] {
-        let (cluster, copy) = (&mut cluster_with(4_000), typed("buy milk"));
+        let cluster = &mut cluster_with(4_000);
+        let copy = typed("buy milk");
         let mut stale = Server::open(cluster, 1);
         append_to_node_1_only(cluster, &copy);
         stale.cache.handle_key_changed();
@@ -173,7 +176,8 @@ fn two_compactions_during_appends_lose_nothing() {
 
 #[test]
 fn deletion_wins_over_an_append_and_chunks_beside_the_marker_are_removed() {
-    let (cluster, copy) = (&mut cluster_with(4_000), typed("buy milk"));
+    let cluster = &mut cluster_with(4_000);
+    let copy = typed("buy milk");
     let mut unaware = Server::open(cluster, 3);
     append_to_node_1_only(cluster, &copy);
     let deletion = Operation {
@@ -267,15 +271,20 @@ fn keystroke_into_500_kb_sends_at_most_twice_the_bytes_of_one_into_1_kb() {
 #[test]
 fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends() {
     for patience_ms in [1_000, u64::MAX] {
-        let (node, name) = (NodeId(1), 1);
+        let node = NodeId(1);
+        let name = 1;
         let mut config = Config::new(node, 4).with_owners(1);
-        (config.partitions, config.restart_patience_ms) = (4, patience_ms);
+        config.partitions = 4;
+        config.restart_patience_ms = patience_ms;
         config.durable = true;
         let mut schedule = Schedule::new(System::Siblings, 0, config);
         schedule.feature = Some(Feature::Documents);
-        (schedule.layouts, schedule.shipped) = (true, true);
-        let (edits, key) = (vec![Edit::ReplicationFactor(3)], "a".into());
-        let (one, other) = (vec![node], (2..=4).map(NodeId).collect());
+        schedule.layouts = true;
+        schedule.shipped = true;
+        let edits = vec![Edit::ReplicationFactor(3)];
+        let key = "a".into();
+        let one = vec![node];
+        let other = (2..=4).map(NodeId).collect();
         // No device edits during this wait.
         let wait = Step::AwaitLayout { ms: 3_000 };
         let mut steps = vec![
@@ -310,7 +319,8 @@ fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends
 
 #[test]
 fn random_runs_store_edits_through_fail_overs_and_compactions() {
-    let (mut shipped, mut probes) = (Shipped::new(Campaign::default()), Probes::default());
+    let mut shipped = Shipped::new(Campaign::default());
+    let mut probes = Probes::default();
     shipped.feature = Some(Feature::Documents);
     for (report, _) in (5..9).map(|seed| shipped.record_seed(seed)) {
         assert!(report.violations.is_empty(), "{report}");

@@ -11,13 +11,17 @@ fn run(feature: Feature, seed: u64) -> Report {
 
 /// Checks that the seeds break no guarantee and prove something, and returns their probes.
 fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
-    let (mut probes, mut succeeded, mut failed, mut unjudged) = (Probes::default(), 0, 0, 0);
+    let mut probes = Probes::default();
+    let mut succeeded = 0;
+    let mut failed = 0;
+    let mut unjudged = 0;
     let mut shipped = Shipped::new(Campaign::default());
     shipped.feature = Some(feature);
     for (report, _) in seeds.clone().map(|seed| shipped.record_seed(seed)) {
         assert!(report.violations.is_empty(), "{report}");
         probes.note(&report);
-        (succeeded, failed) = (succeeded + report.succeeded.0, failed + report.refused);
+        succeeded = succeeded + report.succeeded.0;
+        failed = failed + report.refused;
         unjudged += report.unjudged;
     }
     assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");

@@ -87,12 +87,16 @@ fn a_write_that_was_acknowledged_is_not_minted_again() {
 #[test]
 fn seed_487_of_sessions_finds_a_disk_that_was_given_up() {
     let mut node = Config::new(NodeId(1), 3);
-    (node.sync_interval_ms, node.audit_interval_ms) = (50, 1000);
-    (node.durable, node.restart_patience_ms) = (true, u64::MAX);
+    node.sync_interval_ms = 50;
+    node.audit_interval_ms = 1000;
+    node.durable = true;
+    node.restart_patience_ms = u64::MAX;
     let mut schedule = Schedule::new(System::Causal, 487, node);
     schedule.network.loss = 0.3;
-    let (from, to) = (NodeId(2), NodeId(1));
-    let (one, other) = (vec![to, from], vec![NodeId(3)]);
+    let from = NodeId(2);
+    let to = NodeId(1);
+    let one = vec![to, from];
+    let other = vec![NodeId(3)];
     schedule.steps = vec![
         (19, Step::Cut { from, to }),
         (145, Step::Part { one, other }),
@@ -114,10 +118,14 @@ fn seed_487_of_sessions_finds_a_disk_that_was_given_up() {
 #[test]
 fn seed_1458_of_sessions_damages_a_disk_only_when_nobody_asks_for_the_key() {
     let mut node = Config::new(NodeId(1), 5);
-    (node.replication_factor, node.partitions) = (3, 4);
-    (node.write_quorum, node.read_quorum) = (2, 2);
-    (node.audit_interval_ms, node.restart_patience_ms) = (1000, 1000);
-    (node.durable, node.chunk_keys) = (true, 1);
+    node.replication_factor = 3;
+    node.partitions = 4;
+    node.write_quorum = 2;
+    node.read_quorum = 2;
+    node.audit_interval_ms = 1000;
+    node.restart_patience_ms = 1000;
+    node.durable = true;
+    node.chunk_keys = 1;
     let mut schedule = Schedule::new(System::Causal, 1458, node);
     schedule.network.loss = 0.05;
     schedule.network.duplication = 0.2;
@@ -215,7 +223,8 @@ fn node_recovers_from_sources_that_have_sealed_different_incarnations() {
 
 #[test]
 fn replaced_node_that_all_peers_take_for_unreachable_notices_once_they_contact_it() {
-    let (replaced, peers) = (NodeId(1), [NodeId(2), NodeId(3)]);
+    let replaced = NodeId(1);
+    let peers = [NodeId(2), NodeId(3)];
     let mut config = Config::new(replaced, 3);
     config.clock = replica::ClockKind::Caller;
     let mut schedule = Schedule::new(System::Timestamped, 898, config);
@@ -239,12 +248,16 @@ fn replaced_node_that_all_peers_take_for_unreachable_notices_once_they_contact_i
 
 #[test]
 fn oracle_knows_the_keys_of_a_failed_commit_that_the_log_has_dropped() {
-    let (node, fault) = (NodeId(1), replica::storage::CommitFault::Whole);
+    let node = NodeId(1);
+    let fault = replica::storage::CommitFault::Whole;
     let mut config = Config::new(node, 3);
-    (config.max_log_events, config.durable) = (2, true);
-    (config.audit_interval_ms, config.restart_patience_ms) = (1_000, u64::MAX);
+    config.max_log_events = 2;
+    config.durable = true;
+    config.audit_interval_ms = 1_000;
+    config.restart_patience_ms = u64::MAX;
     let mut schedule = Schedule::new(System::Siblings, 763, config);
-    (schedule.feature, schedule.shipped) = (Some(replica::sim::Feature::Expiry), true);
+    schedule.feature = Some(replica::sim::Feature::Expiry);
+    schedule.shipped = true;
     schedule.steps = vec![
         (9_181, Step::FailCommit { node, fault }),
         (9_193, write(1, "a", Some("v1"))),
@@ -257,9 +270,11 @@ fn oracle_knows_the_keys_of_a_failed_commit_that_the_log_has_dropped() {
 fn no_machine_is_destroyed_while_a_node_without_a_disk_waits_for_it() {
     let node = NodeId(1);
     let mut config = Config::new(node, 3);
-    (config.audit_interval_ms, config.restart_patience_ms) = (1_000, u64::MAX);
+    config.audit_interval_ms = 1_000;
+    config.restart_patience_ms = u64::MAX;
     let mut schedule = Schedule::new(System::Majority, 974, config);
-    (schedule.layouts, schedule.shipped) = (true, true);
+    schedule.layouts = true;
+    schedule.shipped = true;
     schedule.steps = vec![
         (303, Step::StandIn { node, ms: 1_325 }),
         (7_485, Step::Destroy(NodeId(2))),

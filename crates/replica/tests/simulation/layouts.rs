@@ -36,7 +36,8 @@ fn run_shipped((system, feature): Workload, seed: u64, actions: usize) -> Report
         actions,
         ..Campaign::default()
     });
-    (shipped.feature, shipped.layouts) = (feature, true);
+    shipped.feature = feature;
+    shipped.layouts = true;
     let (report, _) = shipped.record_seed(seed);
     assert!(report.violations.is_empty(), "{report}");
     report
@@ -56,14 +57,17 @@ fn one_seed_of_every_workload_passes_and_partitions_switch_under_requests() {
 fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
     let seeds = std::env::var_os("LAYOUT_SEEDS").map(|n| n.to_string_lossy().parse());
     let seeds: u64 = seeds.unwrap_or(Ok(500)).expect("LAYOUT_SEEDS is a number");
-    let (mut probes, mut succeeded, mut failed) = (Probes::default(), 0, 0);
+    let mut probes = Probes::default();
+    let mut succeeded = 0;
+    let mut failed = 0;
     let workloads: Vec<Workload> = workloads().collect();
     let each = seeds / workloads.len() as u64;
     for (workload, first) in workloads.into_iter().zip((0..).map(|n| n * each)) {
         for seed in first..first + each {
             let report = run_shipped(workload, seed, Campaign::default().actions);
             probes.note(&report);
-            (succeeded, failed) = (succeeded + report.succeeded.0, failed + report.refused);
+            succeeded = succeeded + report.succeeded.0;
+            failed = failed + report.refused;
         }
     }
     assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");
@@ -167,7 +171,8 @@ fn sole_replica_of_the_layout_stores_no_partition_after_its_agreement_has_failed
     config.durable = true;
     let mut schedule = Schedule::new(System::Linearizable, 1596, config);
     schedule.feature = Some(Feature::Atomic);
-    (schedule.layouts, schedule.shipped) = (true, true);
+    schedule.layouts = true;
+    schedule.shipped = true;
     let plan = |node, edit, name| Step::Plan {
         node,
         edits: vec![edit],

@@ -134,7 +134,8 @@ fn run_fixed(system: System, seeds: std::ops::Range<u64>) {
     };
     say(&format!("system {}, seeds {seeds:?}", system.letter()));
     let mut probes = Probes::default();
-    let (mut succeeded, mut unjudged) = (0, 0);
+    let mut succeeded = 0;
+    let mut unjudged = 0;
     let mut hashes = Vec::new();
     for seed in seeds {
         let report = run_seed(seed, &campaign);
@@ -332,7 +333,8 @@ fn a_disk_that_is_rolled_back_keeps_no_other_from_failing() {
     let mut schedule = Schedule::new(System::Majority, 1, node);
     let fault = CommitFault::Gone;
     let node = NodeId(2);
-    let (key, value) = ("a".into(), Some("v".into()));
+    let key = "a".into();
+    let value = Some("v".into());
     schedule.steps = vec![
         (0, Step::Image(NodeId(1))),
         (64, Step::FailCommit { node, fault }),

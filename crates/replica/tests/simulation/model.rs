@@ -86,12 +86,14 @@ fn must_be_reached(model: &World, reached: &BTreeSet<&'static str>) {
 
 /// Nothing was found that must not be; returns what was reached.
 fn must_hold(checked: &impl Checker<World>) -> BTreeSet<&'static str> {
-    let (mut found, model) = (checked.discoveries(), checked.model());
+    let mut found = checked.discoveries();
+    let model = checked.model();
     let aims = aims(model);
     let reached = aims.filter(|aim| found.remove(aim).is_some()).collect();
     if let Some((name, path)) = found.into_iter().next() {
         let last = path.last_state().clone();
-        let (wrong, settled) = (last.wrong, model.settled(&last));
+        let wrong = last.wrong;
+        let settled = model.settled(&last);
         let actions = path.into_actions();
         let actions: Vec<String> = actions.iter().map(|a| model.format_action(a)).collect();
         let run = actions.join("\n");

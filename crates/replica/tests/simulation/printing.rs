@@ -17,7 +17,8 @@ mod printed {
 fn what_is_printed_is_a_test_that_compiles_and_does_what_the_schedule_does() {
     let mut node = Config::new(NodeId(1), 5);
     node.clock = ClockKind::Hybrid { drift_bound_ms: 50 };
-    (node.durable, node.sync_interval_ms) = (true, 50);
+    node.durable = true;
+    node.sync_interval_ms = 50;
     let mut schedule = Schedule::new(System::Majority, 7, node);
     schedule.network.loss = 0.05;
     schedule.mixes = true;
@@ -149,7 +150,8 @@ fn set(node: &mut Config, name: &str, value: &str) {
         }
         "gossip" => {
             let fanout = inner("Some(Gossip { fanout: ", ", peers: vec![] })");
-            let (fanout, peers) = (fanout.expect("a fanout") as u32, Vec::new());
+            let fanout = fanout.expect("a fanout") as u32;
+            let peers = Vec::new();
             node.gossip = Some(Gossip { fanout, peers });
         }
         _ => panic!("a seed draws {name} = {value}, which this test cannot read"),
@@ -196,9 +198,12 @@ fn every_field_of_a_configuration_is_printed() {
     let usual = Schedule::new(System::Majority, 1, node.clone()).to_string();
     let lines = |text: &str| text.lines().filter(|l| l.contains("node.")).count();
     assert_eq!(lines(&usual), 0, "{usual}");
-    (node.max_key_bytes, node.max_value_bytes) = (1, 2);
-    (node.max_token_lead, node.max_pending) = (3, 4);
-    (node.max_kept_answers, node.chunk_bytes) = (5, 6);
+    node.max_key_bytes = 1;
+    node.max_value_bytes = 2;
+    node.max_token_lead = 3;
+    node.max_pending = 4;
+    node.max_kept_answers = 5;
+    node.chunk_bytes = 6;
     let printed = Schedule::new(System::Majority, 1, node).to_string();
     assert_eq!(lines(&printed), 6, "{printed}");
 }
@@ -206,7 +211,8 @@ fn every_field_of_a_configuration_is_printed() {
 #[test]
 fn a_damage_is_printed_as_it_is_written() {
     let mut schedule = Schedule::new(System::Majority, 1, Config::new(NodeId(1), 3));
-    let (node, key) = (NodeId(2), "a".into());
+    let node = NodeId(2);
+    let key = "a".into();
     schedule.steps = vec![(0, Step::Damage { node, key })];
     let written = r#"Step::Damage { node: NodeId(2), key: "a".into() }"#;
     assert!(schedule.to_string().contains(written), "{schedule}");

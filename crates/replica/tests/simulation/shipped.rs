@@ -22,7 +22,9 @@ const TOO_RARE: [&str; 5] = [
 
 /// Checks that the seeds break no guarantee and prove something, and returns their probes.
 fn run_seeds(system: System, seeds: Range<u64>) -> Probes {
-    let (mut probes, mut succeeded, mut batched) = (Probes::default(), 0, 0);
+    let mut probes = Probes::default();
+    let mut succeeded = 0;
+    let mut batched = 0;
     for report in seeds.clone().map(|seed| run(system, seed)) {
         assert_eq!(report.unjudged, 0, "{report}");
         probes.note(&report);

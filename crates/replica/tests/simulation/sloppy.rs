@@ -26,7 +26,8 @@ impl World {
 
     fn with(change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config::new(NodeId(1), 5).with_owners(3);
-        (config.clock, config.durable) = (ClockKind::Caller, true);
+        config.clock = ClockKind::Caller;
+        config.durable = true;
         change(&mut config);
         let owners = config.placement().owners(PartitionId(0));
         let others = (1..=5).map(NodeId).filter(|node| !owners.contains(node));

@@ -60,7 +60,8 @@ pub struct LiveEvent {
 
 impl KeyExplanation {
     pub(crate) fn of<P: StorePolicy>(node: &Node<P>, key: &Bytes, unix_ms: u64) -> Self {
-        let (space, partition) = (P::SPACE, node.placement().partition_of(key));
+        let space = P::SPACE;
+        let partition = node.placement().partition_of(key);
         let owners = node.owners(partition);
         let explained = node.partition(partition).map(|held| held.explain(key));
         // The protocol takes the counts of a removed counter for a value.

@@ -157,7 +157,8 @@ impl Backend for Fake {
         let mut state = self.state();
         let share = std::mem::take(&mut request.share);
         let allowance = std::mem::take(&mut request.allowance);
-        let (failure, shape) = (state.next_failure(), request.steps.shape());
+        let failure = state.next_failure();
+        let shape = request.steps.shape();
         state.submitted_steps.push(request.clone());
         if request.steps.is_write() {
             state.written_keys.push(request.key.clone());

@@ -73,7 +73,8 @@ impl MemoryLimit {
         let is_stale = |taken| now.duration_since(taken) >= SAMPLE_INTERVAL;
         if latest.taken.is_none_or(is_stale) {
             let (used, keys) = measure();
-            let (was_over, mut keys_at_limit) = (latest.used > limit, latest.keys_at_limit);
+            let was_over = latest.used > limit;
+            let mut keys_at_limit = latest.keys_at_limit;
             if used > limit && !was_over {
                 keys_at_limit = keys_at_limit.max(keys);
                 tracing::error!(
@@ -107,7 +108,8 @@ mod tests {
 
     #[test]
     fn above_the_limit_only_deleted_keys_can_be_replaced_and_only_within_the_margin() {
-        let (memory, mut now) = (MemoryLimit::new(100), Instant::now());
+        let memory = MemoryLimit::new(100);
+        let mut now = Instant::now();
         for (used, keys, is_accepted) in [
             (100, 49, true),
             (101, 50, false),

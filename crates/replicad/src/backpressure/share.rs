@@ -242,9 +242,11 @@ mod tests {
     #[test]
     fn unread_limit_holds_back_only_connections_with_many_unread_bytes() {
         let node = Unread::new(4 * GRANTED_BYTES);
-        let (deaf, reader) = (node.of_connection(), node.of_connection());
+        let deaf = node.of_connection();
+        let reader = node.of_connection();
         let [of_deaf, of_reader] = [&deaf, &reader].map(|unread| Allowance::of(1 << 20, unread));
-        let (buffer, queued) = (deaf.count(0), of_deaf.share(5 * GRANTED_BYTES));
+        let buffer = deaf.count(0);
+        let queued = of_deaf.share(5 * GRANTED_BYTES);
         assert!(buffer.is_in_the_way(), "by what waits behind it");
         assert!(of_deaf.share(4_096).is_err());
         let taken: Vec<Share> = std::iter::from_fn(|| of_reader.share(4_096).ok()).collect();

@@ -108,7 +108,8 @@ impl Pauses {
         self.lag = self.lag - self.lag / WEIGHT + lag / WEIGHT;
         let lags = LAGS_PER_MIB * bytes as f64 / f64::from(1 << 20);
         let length = self.left(now) + self.lag.mul_f64(lags);
-        (self.began, self.length) = (now, length.min(self.longest));
+        self.began = now;
+        self.length = length.min(self.longest);
     }
 }
 
@@ -216,8 +217,8 @@ mod tests {
         let (mut client, server) = tokio::io::duplex(MIB);
         let shared = Arc::clone(shared);
         tokio::spawn(async move {
-            let ((reader, writer), (_stop, stop)) =
-                (tokio::io::split(server), watch::channel(false));
+            let (reader, writer) = tokio::io::split(server);
+            let (_stop, stop) = watch::channel(false);
             crate::server::connection::run(reader, writer, shared, Queue::default(), stop).await
         });
         client.write_all(command.as_bytes()).await.expect("sent");

@@ -109,7 +109,8 @@ fn make(what: &What) -> Result<Vec<(&'static str, PathBuf)>, CertificateError> {
             name,
             common,
         } => {
-            let (authority, out) = (Authority::load(ca)?, &common.out);
+            let authority = Authority::load(ca)?;
+            let out = &common.out;
             match id {
                 Some(id) => authority.make_node(out, &name.cluster, NodeId(*id), host, common.days),
                 None => authority.make_shared(out, &name.cluster, host, common.days),
@@ -156,7 +157,8 @@ mod tests {
     #[test]
     fn an_authority_signs_for_nodes_and_clients() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (ca, out) = (dir.path().join("ca"), dir.path().join("out"));
+        let ca = dir.path().join("ca");
+        let out = dir.path().join("out");
         let ca_text = ca.display().to_string();
         run(&["ca", "--cluster", "demo"], &ca).expect("an authority");
         let node = [

@@ -131,7 +131,8 @@ async fn stopped_node_without_an_address_is_skipped_unless_the_quorum_needs_it()
 async fn node_behind_two_addresses_counts_once_towards_the_quorum() {
     let mut status = status_with_stopped_peers().await;
     let port = scripted(&[]).await;
-    (status.read_quorum, status.nodes[1].address) = (2, format!("127.0.0.1:{port}"));
+    status.read_quorum = 2;
+    status.nodes[1].address = format!("127.0.0.1:{port}");
     let reply = format!("+{}", serde_json::to_string(&status).expect("JSON"));
     let target = Target::local(scripted(&[("REPLICAD STATUS", &reply)]).await);
     let listed = Keys::of_cluster(&target).await;
@@ -191,7 +192,8 @@ async fn pages_are_joined_up_to_the_old_limit_of_a_set_and_each_piece_has_the_de
     ])
     .await;
     let [a, b, c] = &members;
-    let (first, second) = (format!("SADD k {a} {b}"), format!("SADD k {c}"));
+    let first = format!("SADD k {a} {b}");
+    let second = format!("SADD k {c}");
     let expected = [&first, "PEXPIREAT k 7", &second, "PEXPIREAT k 7"];
     assert!(dumped.expect("dumped") == expected);
 }

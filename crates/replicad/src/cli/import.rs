@@ -177,7 +177,8 @@ impl Import {
     async fn copy(&mut self, keys: &[Bytes]) -> Result<Vec<Outcome>, ServerError> {
         let new = self.source.read(keys).await?;
         let old: Vec<Found> = self.cluster.read(keys).await?;
-        let (server, limits) = (&mut self.cluster.server, self.cluster.limits);
+        let server = &mut self.cluster.server;
+        let limits = self.cluster.limits;
         writing::write(server, keys, &new, &old, limits, self.replaces).await
     }
 
@@ -207,12 +208,15 @@ impl Import {
 
 /// Splits the keys into batches within [`BATCH_KEYS`] and [`BATCH_BYTES`].
 fn batches<'k>(keys: &'k [Bytes], sizes: &[u64]) -> Vec<&'k [Bytes]> {
-    let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0_u64);
+    let mut batches = Vec::new();
+    let mut start = 0;
+    let mut bytes = 0_u64;
     for (at, &size) in sizes.iter().enumerate() {
         bytes = bytes.saturating_add(size);
         if at > start && (bytes > BATCH_BYTES || at - start == BATCH_KEYS) {
             batches.push(&keys[start..at]);
-            (start, bytes) = (at, size);
+            start = at;
+            bytes = size;
         }
     }
     batches.extend((start < keys.len()).then(|| &keys[start..]));

@@ -66,7 +66,9 @@ pub(super) fn init(options: &InitOptions) -> Result<(), CliError> {
 }
 
 fn write_all(options: &InitOptions, places: &[Place]) -> Result<(), CliError> {
-    let (out, cluster, days) = (&options.out, &options.cluster, options.days);
+    let out = &options.out;
+    let cluster = &options.cluster;
+    let days = options.days;
     let ca = make_authority(&out.join("ca"), cluster, days).map_err(CliError::other)?;
     let revoked = make_revocation_list(&out.join("ca")).map_err(CliError::other)?;
     let authority = Authority::load(&out.join("ca")).map_err(CliError::other)?;
@@ -111,7 +113,8 @@ fn configuration(cluster: &str, id: Option<u32>, own: &Place, places: &[Place]) 
     };
     let mut nodes = String::new();
     for (id, place) in (1..).zip(places) {
-        let (address, client) = (place.peer_address(), place.client_address());
+        let address = place.peer_address();
+        let client = place.client_address();
         let _ = writeln!(
             nodes,
             "  {{ id = {id}, address = {address:?}, client = {client:?} }},"
@@ -175,8 +178,10 @@ fn instructions(options: &InitOptions, places: &[Place]) -> String {
                 place.host
             );
         }
-        let (host, port) = (&places[0].host, places[0].port);
-        let (config, ca) = (path("node-1/node.toml"), path("client/ca.pem"));
+        let host = &places[0].host;
+        let port = places[0].port;
+        let config = path("node-1/node.toml");
+        let ca = path("client/ca.pem");
         let _ = write!(
             text,
             "omit --bootstrap at later starts\n\n\
@@ -187,7 +192,8 @@ fn instructions(options: &InitOptions, places: &[Place]) -> String {
             places[0].listen_addresses()[2],
         );
     }
-    let (client, ca) = (path("client"), path("ca"));
+    let client = path("client");
+    let ca = path("ca");
     text + &format!(
         "\ngive {client} to applications, and keep {ca} off the nodes: it issues certificates"
     )

@@ -92,7 +92,9 @@ impl Keys {
         let asked = info(&mut client, "node").await?;
         let status = cluster_status(&mut client).await?;
         let (version, partitions) = read_quorums(&mut client, &status).await?;
-        let (mut scans, mut scanned, mut silent) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let mut scans = Vec::new();
+        let mut scanned = BTreeSet::new();
+        let mut silent = Vec::new();
         for node in &status.nodes {
             let begin = async {
                 // It may be known to this machine by another address than to others.

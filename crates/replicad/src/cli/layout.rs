@@ -109,7 +109,8 @@ pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
             json,
             connection,
         } => {
-            let (address, connection) = (change.client_address()?, connection.clone());
+            let address = change.client_address()?;
+            let connection = connection.clone();
             let target = Target {
                 address,
                 connection,

@@ -183,7 +183,8 @@ async fn read_rows(
     let wants_all = output.is_some();
     // A file, or a program at the other end of a pipe, may be slow; replies are received meanwhile.
     let reader = tokio::task::spawn_blocking(move || {
-        let (runtime, ahead) = (Handle::current(), Bound::new(BYTES_AHEAD));
+        let runtime = Handle::current();
+        let ahead = Bound::new(BYTES_AHEAD);
         rows.read(|row| {
             let bytes = match &row.content {
                 Content::Counter(words) => memory_of(words),

@@ -213,7 +213,8 @@ impl Rows {
     /// If the input cannot be read, is ambiguous or is incomplete, or if `sink` fails.
     pub(super) fn read(self, mut sink: impl FnMut(Row) -> io::Result<()>) -> io::Result<Decoded> {
         let sink: Sink<'_> = &mut |line, content| sink(Row { line, content });
-        let (Source { input, sample, .. }, options) = (self.source, &self.options);
+        let Source { input, sample, .. } = self.source;
+        let options = &self.options;
         if sample.is_empty() {
             sink(1, Content::Note("the input is empty".into()))?;
             return Ok(Decoded::default());

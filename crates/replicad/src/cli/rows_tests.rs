@@ -365,7 +365,8 @@ fn empty_rows_are_skipped_and_other_columns_are_reported() {
 #[test]
 fn quotes_and_base64_are_decoded_unless_literal() {
     let open = "a\t\"hello\nb\t2\nd\tbye\"\ne\t5\n";
-    let (json, title) = ("a\t\"x\"\nb\t{\"n\":\"v\"}\n", "a\t\"Heat\" (1995)\n");
+    let json = "a\t\"x\"\nb\t{\"n\":\"v\"}\n";
+    let title = "a\t\"Heat\" (1995)\n";
     check_all(&[
         (
             "a.tsv",
@@ -446,7 +447,8 @@ fn input_of_many_tiny_parts_is_refused_within_a_multiple_of_the_row_limit() {
         ("a.jsonl", format!(r#"{{{}"key":1}}"#, many(r#""":0,"#))),
     ] {
         let arguments = format!("{name} --max-line-bytes {LIMIT}");
-        let (input, mut results) = (Cursor::new(input), Vec::new());
+        let input = Cursor::new(input);
+        let mut results = Vec::new();
         let heap = allocation_counter::measure(|| results = read(&arguments, input));
         assert!(heap.bytes_max < 20 * LIMIT as u64, "{name}: {heap:?}");
         assert!(
@@ -474,7 +476,8 @@ fn lines_after_an_unclosed_quote_keep_their_order_and_numbers() {
 fn size_limits_bound_every_format() {
     let long = "x".repeat(100);
     let cause = "limit of 30 bytes (--max-line-bytes)";
-    let (bad, error) = (format!("bad 2: ... {cause}"), format!("error: ... {cause}"));
+    let bad = format!("bad 2: ... {cause}");
+    let error = format!("error: ... {cause}");
     let unclosed = format!("\"open\t0\n{}", "k\t123456789\n".repeat(3));
     let row = "k=123456789";
     check_all(&[
@@ -561,10 +564,8 @@ fn json_values_that_are_not_strings_keep_their_text() {
 
 #[test]
 fn json_documents_are_arrays_maps_or_sequences() {
-    let (a, b) = (
-        r#"{"key":"a","value":"1"}"#,
-        "{\n\"value\": 2,\n\"key\": \"b\"\n}",
-    );
+    let a = r#"{"key":"a","value":"1"}"#;
+    let b = "{\n\"value\": 2,\n\"key\": \"b\"\n}";
     let large = "x".repeat(70_000);
     let large_row = format!(r#"{{"key":"a","value":"{large}"}}"#);
     check_all(&[
@@ -708,7 +709,8 @@ fn only_one_database_and_only_committed_transactions_are_read() {
 #[test]
 fn dump_markers_must_pair_up_and_match_the_count() {
     let begin = "ECHO 'replicad dump begins'\n";
-    let (set, end) = ("SET a 1\n", "ECHO 'replicad dump ends; commands: 1'\n");
+    let set = "SET a 1\n";
+    let end = "ECHO 'replicad dump ends; commands: 1'\n";
     check_all(&[
         (
             "a.resp",

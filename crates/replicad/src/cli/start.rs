@@ -83,7 +83,8 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     }
     let own = (settings.node_id(), advertised.to_owned());
     options.transport.peers.push(own);
-    let (exits_on_failure, arguments) = (arguments.exit_on_failure, arguments.settings.clone());
+    let exits_on_failure = arguments.exit_on_failure;
+    let arguments = arguments.settings.clone();
     start::start_from(
         options,
         clients,

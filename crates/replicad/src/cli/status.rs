@@ -157,7 +157,8 @@ fn lack(lack: &Lack) -> String {
 
 /// Whether the nodes that are up hold the same, and which ones are not up.
 fn verdict(status: &ClusterStatus) -> String {
-    let (nodes, owners) = (&status.nodes, status.replication_factor as usize);
+    let nodes = &status.nodes;
+    let owners = status.replication_factor as usize;
     let up: Vec<_> = nodes
         .iter()
         .filter(|node| node.state == NodeState::Up)
@@ -205,7 +206,8 @@ mod tests {
 
     #[test]
     fn the_events_of_a_closed_incarnation_are_not_counted_as_missing() {
-        let (from, events) = (NodeId(2), u64::MAX - 7);
+        let from = NodeId(2);
+        let events = u64::MAX - 7;
         assert_eq!(lack(&Lack { from, events }), "some of node 2");
         assert_eq!(lack(&Lack { from, events: 7 }), "7 of node 2");
     }

@@ -241,7 +241,8 @@ async fn rows_leave_out_what_commands_carry_and_a_dump_says_so() {
     let commands = from.dump(Format::Commands).await;
     let summary = to.load("commands", commands).await;
     assert_eq!((summary.loaded, summary.refused), (6, 0));
-    let (from, to) = (from.fake.state(), to.fake.state());
+    let from = from.fake.state();
+    let to = to.fake.state();
     assert_eq!(
         (&from.values, &from.records, &from.times),
         (&to.values, &to.records, &to.times)
@@ -250,7 +251,8 @@ async fn rows_leave_out_what_commands_carry_and_a_dump_says_so() {
 
 #[tokio::test]
 async fn what_is_loaded_fits_the_conflict_policy_of_its_store() {
-    let (caller, hybrid) = (ConflictPolicy::Caller, ConflictPolicy::Hybrid);
+    let caller = ConflictPolicy::Caller;
+    let hybrid = ConflictPolicy::Hybrid;
     for (before, after, time) in [(caller, hybrid, None), (hybrid, caller, Some(Timestamp(7)))] {
         let from = mixed(before).await;
         let to = Served::new(Limits::default()).await;
@@ -258,7 +260,8 @@ async fn what_is_loaded_fits_the_conflict_policy_of_its_store() {
         let commands = from.dump(Format::Commands).await;
         let summary = to.load("commands", commands).await;
         assert_eq!(summary.refused, 0, "{after:?}");
-        let (from, to) = (from.fake.state(), to.fake.state());
+        let from = from.fake.state();
+        let to = to.fake.state();
         assert_eq!(from.values, to.values);
         assert_eq!(to.times.get(&b"a"[..]).copied(), time);
     }
@@ -356,7 +359,8 @@ async fn status_with_stopped_peers() -> ClusterStatus {
     let mut client = served.client().await;
     let mut status = status::cluster_status(&mut client).await.expect("a status");
     for node in &mut status.nodes[1..] {
-        (node.state, node.checksum) = (NodeState::Unreachable, None);
+        node.state = NodeState::Unreachable;
+        node.checksum = None;
         node.address.clear();
         node.incarnation.clear();
     }

@@ -69,7 +69,8 @@ impl Parser {
                 && !self.dialect.is_literal
                 && let [b'"', rest @ ..] = text
             {
-                (self.open, text) = (Some(Vec::new()), rest);
+                self.open = Some(Vec::new());
+                text = rest;
             }
             let is_quoted = self.open.is_some();
             let (bytes, rest) = match self.open.take() {

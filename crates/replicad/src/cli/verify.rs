@@ -37,7 +37,8 @@ pub(super) async fn verify(options: &VerifyOptions) -> Result<ExitCode, CliError
     if options.stores {
         words.push(b"STORES");
     }
-    let (begun, patience) = (Instant::now(), Duration::from_secs(options.timeout_seconds));
+    let begun = Instant::now();
+    let patience = Duration::from_secs(options.timeout_seconds);
     let verification: ClusterVerification = loop {
         let found: ClusterVerification = ask_json(&mut client, "REPLICAD VERIFY", &words).await?;
         if found.outcome != Verdict::Behind || begun.elapsed() >= patience {

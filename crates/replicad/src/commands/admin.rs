@@ -78,7 +78,8 @@ fn replicad(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     Ok(match (&*name, &arguments[1..]) {
         ("status", []) => answer(session, |it| it.status(), json),
         ("explain", [key]) => {
-            let (shared, key) = (Arc::clone(&session.shared), key.clone());
+            let shared = Arc::clone(&session.shared);
+            let key = key.clone();
             Started::try_held(async move {
                 let spaces = shared.backend.explain(key).await;
                 Ok(json(spaces.map_err(|error| request_error(&error))?).into())

@@ -147,7 +147,8 @@ impl Asker {
         }
         let number = self.shared.reads_here.fetch_add(1, Ordering::Relaxed);
         let node = self.shared.backend.info().node;
-        let (name, key) = (format!("{}/here/{number}", node.0), shown(&request.key));
+        let name = format!("{}/here/{number}", node.0);
+        let key = shown(&request.key);
         tracing::debug!(%node, request = name, %key, "a client is answered from the local replica");
     }
 

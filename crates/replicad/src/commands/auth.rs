@@ -63,7 +63,8 @@ fn checked(
     password: &Bytes,
     accepted: impl FnOnce(&mut Session) -> Reply + Send + 'static,
 ) -> Started {
-    let (is_user, password) = (user == USER.as_bytes(), password.clone());
+    let is_user = user == USER.as_bytes();
+    let password = password.clone();
     let expected = session.shared.password.clone();
     let queue = session.auth_queue.clone();
     Started::resumed(async move {

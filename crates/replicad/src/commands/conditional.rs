@@ -123,7 +123,9 @@ impl<'w> Deadline<'w> {
 
 /// Parses SET with any options.
 pub(super) fn set(arguments: &[Bytes]) -> Result<Plan, Reply> {
-    let (mut condition, mut deadline, mut returns_old) = (Condition::Always, None, false);
+    let mut condition = Condition::Always;
+    let mut deadline = None;
+    let mut returns_old = false;
     let mut options = arguments[2..].iter();
     while let Some(option) = options.next() {
         if let Some(unit) = Unit::of_option(option) {
@@ -182,7 +184,8 @@ fn set_expiring(arguments: &[Bytes], unit: Unit, command: &str) -> Result<Plan, 
 }
 
 fn getex(arguments: &[Bytes]) -> Result<Plan, Reply> {
-    let (mut deadline, mut options) = (None, arguments[1..].iter());
+    let mut deadline = None;
+    let mut options = arguments[1..].iter();
     while let Some(option) = options.next() {
         let new = match Unit::of_option(option) {
             Some(unit) => Deadline::timed(unit, options.next())?,

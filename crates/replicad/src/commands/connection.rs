@@ -103,7 +103,8 @@ fn client(session: &mut Session, arguments: &[Bytes]) -> Started {
     let reply = match (&*subcommand, &arguments[1..]) {
         ("id", []) => Reply::Integer(i64::try_from(session.id).unwrap_or(i64::MAX)),
         ("info", []) => {
-            let (id, name) = (session.id, String::from_utf8_lossy(&session.name));
+            let id = session.id;
+            let name = String::from_utf8_lossy(&session.name);
             let version = session.protocol.version();
             Reply::text(format!(
                 "id={id} name={name} db=0 user=default resp={version}\n"

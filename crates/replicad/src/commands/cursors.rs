@@ -68,7 +68,8 @@ impl Cursors {
     pub(super) fn resume(&self, cursor: u64) -> Option<Bytes> {
         let mut table = self.lock();
         let position = table.positions.get(&cursor)?;
-        let (after, previous) = (position.after.clone(), position.previous);
+        let after = position.after.clone();
+        let previous = position.previous;
         if let Some(removed) = table.positions.remove(&previous) {
             table.bytes -= removed.after.len();
         }

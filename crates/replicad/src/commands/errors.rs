@@ -205,7 +205,8 @@ impl Writes {
 
     /// Returns the error of a command that has made one write for each key, if any write failed.
     pub(super) fn first_error<T>(results: Vec<Result<T, Reply>>, verb: &str) -> Option<Reply> {
-        let (mut writes, total) = (Self::default(), results.len());
+        let mut writes = Self::default();
+        let total = results.len();
         let succeeded = results.into_iter().map(|result| writes.record(result));
         let done = succeeded.filter(|has_succeeded| *has_succeeded).count();
         writes.error(verb, done, total)

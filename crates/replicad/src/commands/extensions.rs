@@ -285,11 +285,10 @@ fn unmarked<'t>(session: &Session, token: &'t [u8]) -> Result<&'t [u8], Reply> {
 
 /// Takes over what another session has seen, and starts one if there is none.
 fn resume(session: &mut Session, text: &[u8]) -> Result<(), Reply> {
-    let (backend, text) = (session.backend(), unmarked(session, text)?);
-    let (strings, types) = (
-        backend.placement(Space::Strings),
-        backend.placement(Space::Types),
-    );
+    let backend = session.backend();
+    let text = unmarked(session, text)?;
+    let strings = backend.placement(Space::Strings);
+    let types = backend.placement(Space::Types);
     let mut theirs = StoreSession::resume(strings, types, text).map_err(Reply::error)?;
     if let Some(guarantees) = &session.guarantees {
         theirs.join(&lock(guarantees).session);

@@ -52,7 +52,8 @@ static COMMANDS: &[Spec] = &[
         "hash",
         "Writes a field that does not exist. Concurrent calls on different nodes may all succeed.",
         |_, arguments| {
-            let (field, value) = (stored(&arguments[1]), stored(&arguments[2]));
+            let field = stored(&arguments[1]);
+            let value = stored(&arguments[2]);
             on_key(arguments, RecordStep::HashSetIfAbsent { field, value })
         },
     )
@@ -121,7 +122,8 @@ static COMMANDS: &[Spec] = &[
         "hash",
         "Increments the integer in a field and returns the new value.",
         |_, arguments| {
-            let (field, by) = (stored(&arguments[1]), integer(&arguments[2])?);
+            let field = stored(&arguments[1]);
+            let by = integer(&arguments[2])?;
             on_key(arguments, RecordStep::HashAdd { field, by })
         },
     )

@@ -158,7 +158,8 @@ pub(super) fn reads(
     asker: &Asker,
     keys: Vec<Bytes>,
 ) -> Ahead<impl Iterator<Item = KeyRead> + use<>> {
-    let (asker, keys) = (asker.clone(), keys.into_iter());
+    let asker = asker.clone();
+    let keys = keys.into_iter();
     Ahead::new(keys.map(move |key| KeyRead::start(&asker, &key)))
 }
 
@@ -168,7 +169,8 @@ pub(super) fn reads(
 fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
     let copied = arguments.iter().map(|key| Bytes::copy_from_slice(key));
     let keys: BTreeSet<Bytes> = copied.collect();
-    let (total, deleting) = (keys.len(), read_and_delete(&session.asker(), keys));
+    let total = keys.len();
+    let deleting = read_and_delete(&session.asker(), keys);
     Started::try_held(async move { Ok(Started::Waiting(deleting.await?).of_keys(total)) })
 }
 
@@ -229,7 +231,8 @@ async fn deleted(
     total: usize,
     count: usize,
 ) -> Reply {
-    let (mut done, mut results) = (0, Writes::default());
+    let mut done = 0;
+    let mut results = Writes::default();
     while let Some(of_key) = deletes.next() {
         let mut is_deleted = true;
         for asked in of_key {

@@ -86,7 +86,8 @@ async fn page(asker: &Asker, after: Option<Bytes>, count: usize) -> Result<Page<
 
 /// Reads the keys on which the replicas disagree, and drops those that do not exist.
 async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
-    let (mut elements, next) = (page.keys, page.next);
+    let mut elements = page.keys;
+    let next = page.next;
     elements.retain(|(key, _)| !is_notice(key));
     let disputed = elements.iter_mut().filter(|(_, kinds)| kinds.is_empty());
     let (disputed, kinds): (_, Vec<_>) = disputed.map(|(key, kinds)| (key.clone(), kinds)).unzip();
@@ -99,7 +100,8 @@ async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
 
 /// Returns the next page of a scan, from the cluster or else from the local replica.
 async fn scan_page(asker: &Asker, scan: &Scan) -> Result<KeyPage, ScanError> {
-    let (backend, after) = (&asker.shared.backend, || scan.after.clone());
+    let backend = &asker.shared.backend;
+    let after = || scan.after.clone();
     if !scan.is_local {
         match backend.scan_cluster(after(), scan.count, asker.level).await {
             Err(ScanError::LocalOnly) => {}
@@ -147,10 +149,13 @@ fn alone(
 fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
     errors::check_upgraded(session.backend(), "KEYS")?;
     glob::check_length(std::slice::from_ref(pattern)).map_err(Reply::error)?;
-    let (asker, pattern) = (session.asker(), pattern.clone());
+    let asker = session.asker();
+    let pattern = pattern.clone();
     Ok(alone(session, async move {
         let max_bytes = asker.shared.backend.limits().max_reply_bytes;
-        let (mut keys, mut bytes, mut after) = (Vec::new(), 0, None);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
+        let mut after = None;
         loop {
             let mut page = page(&asker, after, MAX_COUNT).await?;
             page.keep_matching(&pattern).await;
@@ -194,7 +199,8 @@ fn flush(session: &Session, command: &'static str, arguments: &[Bytes]) -> Resul
 }
 
 async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
-    let (mut after, mut deleted) = (None, 0);
+    let mut after = None;
+    let mut deleted = 0;
     loop {
         let failed = |error| match deleted {
             0 => error,
@@ -207,7 +213,8 @@ async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
         if let error @ Reply::Error(_) = deleting.map_err(failed)?.await {
             return Err(failed(error));
         }
-        (deleted, after) = (deleted + count, page.next);
+        deleted = deleted + count;
+        after = page.next;
         if after.is_none() {
             return Ok(Reply::OK);
         }

@@ -70,7 +70,8 @@ impl Options {
 
 fn syntax(word: &[u8], kinds: &[Kind]) -> Reply {
     let names: Vec<_> = kinds.iter().map(|kind| kind.name()).collect();
-    let (word, names) = (quoted(word), names.join(", "));
+    let word = quoted(word);
+    let names = names.join(", ");
     Reply::error(format!(
         "syntax error at '{word}': the valid options are {names}, each followed by a value"
     ))

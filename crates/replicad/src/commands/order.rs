@@ -356,7 +356,8 @@ pub(super) fn turn(session: &Session, kind: Kind, keys: KeyList) -> Option<BoxFu
 
 /// Starts a command with plain requests, behind the commands that it must not overtake.
 pub(super) fn start_plain(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
-    let (kind, keys) = (Kind::of(spec), keys_of(spec, words));
+    let kind = Kind::of(spec);
+    let keys = keys_of(spec, words);
     let forwards = !session.backend().owns_everything();
     let is_alone = forwards && (keys.is_empty() || session.guarantees.is_some());
     // A command that lists the keys would overtake steps that are still reading.
@@ -376,7 +377,8 @@ pub(super) fn start_plain(session: &mut Session, spec: &'static Spec, words: &[B
     if is_free(&session.under_way, &keys) {
         return begin(session, words, keys);
     }
-    let (under_way, words) = (Arc::clone(&session.under_way), words.to_vec());
+    let under_way = Arc::clone(&session.under_way);
+    let words = words.to_vec();
     Started::resumed(async move {
         under_way.until(|under_way| is_free(under_way, &keys)).await;
         move |session: &mut Session| begin(session, &words, keys)
@@ -396,7 +398,8 @@ fn noted(session: &mut Session, spec: &'static Spec, words: &[Bytes], keys: KeyL
     }
     // Forwarded writes have no order across keys.
     if session.under_way.must_queue(kind) && session.backend().owns_everything() {
-        let (mut copy, arguments) = (session.for_later_write(), words[1..].to_vec());
+        let mut copy = session.for_later_write();
+        let arguments = words[1..].to_vec();
         let start = move || spec.start_plain(&mut copy, &arguments);
         return session
             .under_way

@@ -49,7 +49,8 @@ fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
     if !session.backend().impairments().is_empty() {
         return plans;
     }
-    let (limit, mut bytes) = (session.backend().limits().max_value_bytes, 0);
+    let limit = session.backend().limits().max_value_bytes;
+    let mut bytes = 0;
     for words in writes {
         bytes += size_of_command(words);
         if bytes > limit {

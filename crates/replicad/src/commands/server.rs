@@ -221,7 +221,8 @@ fn time(_: &mut Session, _: &[Bytes]) -> Started {
 /// `CONFIG GET pattern ...`: the settings that client libraries and tools look at. Nothing can be
 /// set.
 fn config(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let (subcommand, patterns) = (&arguments[0], &arguments[1..]);
+    let subcommand = &arguments[0];
+    let patterns = &arguments[1..];
     if !is(subcommand, "get") {
         return unknown_subcommand("CONFIG", subcommand).into();
     }

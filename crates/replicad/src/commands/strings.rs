@@ -227,7 +227,8 @@ fn length(found: Outcome) -> Reply {
 
 fn mget(session: &mut Session, arguments: &[Bytes]) -> Started {
     let limit = session.backend().limits().max_reply_bytes;
-    let (asker, keys) = (session.asker(), arguments.to_vec());
+    let asker = session.asker();
+    let keys = arguments.to_vec();
     let mut values = Vec::with_capacity(keys.len());
     let reads = keys.into_iter();
     let reads = Ahead::new(reads.map(move |key| TextRead::start(&asker, &key)));
@@ -298,7 +299,8 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
     // The commands behind it are to see all that it writes.
     let is_awaited = total > KEYS_AT_A_TIME || writes.asked().any(Put::replaces);
     let reply = Started::waiting(async move {
-        let (mut done, mut results) = (0, Writes::default());
+        let mut done = 0;
+        let mut results = Writes::default();
         while let Some(put) = writes.next() {
             if results.record(put.written().await) {
                 done += 1;
@@ -332,7 +334,8 @@ struct Replaced {
 impl Put {
     /// Submits `request`, which writes a string.
     pub(super) fn start(asker: &Asker, request: StoreRequest) -> Self {
-        let (backend, key) = (&asker.shared.backend, request.key.clone());
+        let backend = &asker.shared.backend;
+        let key = request.key.clone();
         let replaced = |key, read, age| {
             Box::new(Replaced {
                 asker: asker.clone(),

@@ -217,7 +217,8 @@ impl Spec {
     }
 
     const fn with_plan(mut self, planning: Planning, plan: Parse) -> Self {
-        (self.planning, self.plan) = (planning, Some(plan));
+        self.planning = planning;
+        self.plan = Some(plan);
         self
     }
 

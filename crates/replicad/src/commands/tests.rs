@@ -161,7 +161,8 @@ fn answers_without_room_are_asked_for_again_at_their_turn_and_never_go_back_in_t
         2_000,
         &Unread::new(usize::MAX).of_connection(),
     ));
-    let (old, new) = ("1".repeat(2_000), "2".repeat(2_000));
+    let old = "1".repeat(2_000);
+    let new = "2".repeat(2_000);
     c.put("k", old.clone());
     c.node.state().holding = true;
     let mut reads = ["GET k"; 3].map(|get| match c.start(get) {
@@ -202,7 +203,8 @@ fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
     for (asked, again) in levels {
         c.expect(&format!("R.LEVEL {asked}"), &Reply::OK);
         c.node.state().holding = true;
-        let (first, second) = (c.start("GET k"), c.start("GET k"));
+        let first = c.start("GET k");
+        let second = c.start("GET k");
         assert!(c.node.release() && c.node.release());
         c.node.state().holding = false;
         for started in [first, second] {
@@ -459,7 +461,8 @@ fn every_failure_has_a_code_of_its_own() {
 #[test]
 fn lost_session_error_advises_commands_that_a_client_can_send() {
     let mut c = Connection::new();
-    let (partition, lost) = (PartitionId(3), Box::default());
+    let partition = PartitionId(3);
+    let lost = Box::default();
     let error = RequestError::SessionLost { partition, lost };
     let text = error.to_string();
     let (cause, _advice) = text.split_once(';').expect("a cause and advice");

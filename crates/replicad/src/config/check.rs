@@ -122,7 +122,8 @@ impl Settings {
     }
 
     fn check_certificates(&self, errors: &mut Vec<SettingsError>) {
-        let (peers, clients) = (&self.tls.peers, &self.tls.clients);
+        let peers = &self.tls.peers;
+        let clients = &self.tls.clients;
         let nodes = [
             ("tls.peers.ca", peers.ca.is_some()),
             ("tls.peers.cert", peers.cert.is_some()),
@@ -163,7 +164,8 @@ impl Settings {
             }
         }
         let metrics = self.metrics.listen.as_deref();
-        let (clients, peers) = (&self.listen.clients[..], &self.listen.peers[..]);
+        let clients = &self.listen.clients[..];
+        let peers = &self.listen.peers[..];
         for (first, address, second, other) in [
             ("listen.clients", clients, "listen.peers", Some(peers)),
             ("listen.clients", clients, "metrics.listen", metrics),
@@ -182,7 +184,8 @@ impl Settings {
     /// Returns each port's setting, its address, whether it has TLS, and the settings that enable
     /// TLS.
     fn ports(&self) -> [(&'static str, &str, bool, &'static str); 2] {
-        let (listen, tls) = (&self.listen, &self.tls);
+        let listen = &self.listen;
+        let tls = &self.tls;
         let clients = tls.clients.cert.is_some();
         let peers = tls.peers.cert.is_some();
         [
@@ -202,7 +205,8 @@ impl Settings {
     }
 
     fn check_sizes(&self, errors: &mut Vec<SettingsError>) {
-        let (limits, times) = (&self.limits, &self.timeouts);
+        let limits = &self.limits;
+        let times = &self.timeouts;
         let one_of_each = limits.max_key_bytes + limits.max_value_bytes;
         let owners = self.strings().replication_factor as usize;
         let of_a_key = match self.store.conflict {
@@ -262,7 +266,8 @@ impl Settings {
     ///
     /// rustls ignores the expiry of a CA certificate, but most clients do not.
     pub(crate) fn certificate_expiries(&self) -> Vec<(&'static str, u64)> {
-        let (peers, clients) = (&self.tls.peers, &self.tls.clients);
+        let peers = &self.tls.peers;
+        let clients = &self.tls.clients;
         let files = [
             ("tls.peers.cert", &peers.cert),
             ("tls.peers.ca", &peers.ca),
@@ -284,11 +289,9 @@ impl Settings {
             .filter(|lost| !(caller && *lost == replica::GivenUp::LaterWritesWin))
             .map(|lost| format!("store: {lost}"))
             .collect();
-        let (k, w, r) = (
-            config.replication_factor,
-            config.write_quorum,
-            config.read_quorum,
-        );
+        let k = config.replication_factor;
+        let w = config.write_quorum;
+        let r = config.read_quorum;
         if w == k && k > 1 {
             said.push(format!(
                 "store: writes to a key fail while any of its {k} replicas is down (W = K)"

@@ -69,7 +69,9 @@ impl Settings {
     }
 
     fn config(&self, clock: ClockKind) -> Config {
-        let (store, limits, times) = (&self.store, &self.limits, &self.timeouts);
+        let store = &self.store;
+        let limits = &self.limits;
+        let times = &self.timeouts;
         let nodes = self.cluster.nodes.len() as u32;
         let owners = store.replication_factor.unwrap_or(nodes);
         let defaults = Config::new(self.node_id(), nodes).with_owners(owners);
@@ -117,7 +119,8 @@ impl Settings {
 
     /// Returns the limits on client connections and commands.
     pub fn front_end(&self) -> Limits {
-        let (limits, times) = (&self.limits, &self.timeouts);
+        let limits = &self.limits;
+        let times = &self.timeouts;
         let idle = Duration::from_millis(times.client_idle_ms);
         Limits {
             max_key_bytes: limits.max_key_bytes,
@@ -164,7 +167,8 @@ impl Settings {
     /// If a certificate cannot be used.
     pub fn client_tls(&self) -> Result<Option<Arc<ServerConfig>>, TlsError> {
         let files = &self.tls.clients;
-        let (authority, revoked) = (files.ca.as_deref(), files.revoked.as_deref());
+        let authority = files.ca.as_deref();
+        let revoked = files.revoked.as_deref();
         let trust = authority.map(|authority| Trust { authority, revoked });
         match (&files.cert, &files.key) {
             (Some(cert), Some(key)) => client_facing(cert, key, trust).map(Some),
@@ -193,7 +197,8 @@ impl Settings {
             _ => None,
         };
         let others = self.cluster.nodes.iter().filter(|peer| peer.id != node.0);
-        let (limits, times) = (&self.limits, &self.timeouts);
+        let limits = &self.limits;
+        let times = &self.timeouts;
         Ok(TransportOptions {
             node,
             cluster_name: self.cluster.name.clone(),

@@ -159,7 +159,8 @@ impl Reader {
 
     /// Derives `auth.password_hash` from `auth.password_file`, unless the hash is set.
     fn hash_password_file(&mut self) {
-        let (key, file) = ("auth.password_hash", self.take_password_file());
+        let key = "auth.password_hash";
+        let file = self.take_password_file();
         let Some(path) = file.filter(|_| !self.values.contains_key(key)) else {
             return;
         };

@@ -114,7 +114,8 @@ impl Password {
         if !known || hash.salt.is_none() || hash.hash.is_none() {
             return Err(PasswordError::NotAHash);
         }
-        let (memory_kib, passes) = (params.m_cost(), params.t_cost());
+        let memory_kib = params.m_cost();
+        let passes = params.t_cost();
         if memory_kib > MAX_MEMORY_KIB || passes > MAX_PASSES {
             return Err(PasswordError::TooCostly { memory_kib, passes });
         }
@@ -335,7 +336,8 @@ mod tests {
     fn a_hash_that_would_take_the_machine_is_refused() {
         let text = quick().replace("m=8,", "m=4000000,");
         let error = Password::from_hash(&text).expect_err("too costly");
-        let (memory_kib, passes) = (4_000_000, 1);
+        let memory_kib = 4_000_000;
+        let passes = 1;
         assert_eq!(error, PasswordError::TooCostly { memory_kib, passes });
     }
 

@@ -116,7 +116,8 @@ impl NodeBackend {
     /// Returns the inbox for a request on `key`, unless the request adds data to a key that is too
     /// long.
     fn inbox_for(&self, key: &[u8], adds_data: bool) -> Result<Arc<dyn Inbox>, RequestError> {
-        let (inbox, size) = (self.inbox()?, key.len());
+        let inbox = self.inbox()?;
+        let size = key.len();
         match self.max_new_key_bytes {
             Some(limit) if adds_data && size > limit => {
                 Err(RequestError::KeyTooLarge { size, limit })
@@ -145,7 +146,8 @@ impl NodeBackend {
     }
 
     fn not_serving(&self, state: NodeState) -> RequestError {
-        let (node, quorums) = (self.options.node(), self.layout_or_first().quorums());
+        let node = self.options.node();
+        let quorums = self.layout_or_first().quorums();
         let current = Config {
             replication_factor: quorums.replication_factor,
             write_quorum: quorums.write,
@@ -166,10 +168,12 @@ impl NodeBackend {
         &self,
         list: impl FnOnce(View<'_>) -> Result<T, RequestError> + Clone + Send + 'static,
     ) -> BoxFuture<Result<T, RequestError>> {
-        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
+        let inbox = self.inbox();
+        let stopped = RequestError::NodeFailed(self.options.node());
         let timeout = Duration::from_millis(self.config().request_timeout_ms);
         Box::pin(async move {
-            let (inbox, started) = (inbox?, Instant::now());
+            let inbox = inbox?;
+            let started = Instant::now();
             loop {
                 let page = inbox.inspect(list.clone());
                 // An actor whose disk hangs never replies.
@@ -259,7 +263,8 @@ impl Backend for NodeBackend {
     }
 
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
-        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
+        let inbox = self.inbox();
+        let stopped = RequestError::NodeFailed(self.options.node());
         Box::pin(async move {
             let inbox = inbox?;
             let explained = inbox.inspect(move |view| view.explain(&key)).await;

@@ -160,7 +160,8 @@ impl DataDir {
             cluster: Some(self.cluster),
         })
         .to_string();
-        let (manifest, mark) = (self.manifest(), self.starting());
+        let manifest = self.manifest();
+        let mark = self.starting();
         // The mark becomes the manifest in one step: there is no moment with neither or both.
         let write = || {
             let mut file = create_file(&mark)?;

@@ -58,7 +58,8 @@ pub(super) async fn log_changes(config: Config, control: Control, since: u32) {
         .layout_when(|it| it.version() >= since && summary(it) != logged)
         .await
     {
-        let (version, (membership, quorums)) = (layout.version(), summary(&layout));
+        let version = layout.version();
+        let (membership, quorums) = summary(&layout);
         if membership != logged.0 {
             tracing::info!(node = node.0, version, "{}", membership.explanation());
         }

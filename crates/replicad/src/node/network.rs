@@ -152,7 +152,8 @@ impl<S: StringPolicy> Service for Server<S> {
         spaces.max_forwarded_reply_bytes = self.max_reply_bytes;
         spaces.track_layout(Arc::clone(&network.owned), configs.clone());
         let store = disk.reader();
-        let (sender, mut last) = (Arc::clone(transport), LastFrame::default());
+        let sender = Arc::clone(transport);
+        let mut last = LastFrame::default();
         let router = move |to, (mut message, name): Traced<S>| {
             message.fit_to(|| sender.version(to));
             sender.send(

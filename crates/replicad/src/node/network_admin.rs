@@ -164,7 +164,8 @@ impl Cluster for Network {
     fn raise_horizon(self: Arc<Self>, horizon: Timestamp) -> Admin<HorizonReport> {
         Box::pin(async move {
             let asked = self.ask_peers(|peer| self.ask_for_horizon(peer, horizon));
-            let (mut raised, mut silent) = (Vec::new(), Vec::new());
+            let mut raised = Vec::new();
+            let mut silent = Vec::new();
             let mut note = |node, is_raised| {
                 if is_raised {
                     raised.push(node)

@@ -60,7 +60,8 @@ impl NetworkOptions {
 
     /// Checks that a peer message can hold one value per replica in `layout`, if siblings are kept.
     pub(super) fn check_value_size(&self, layout: &Layout) -> Result<(), AdminError> {
-        let (config, replicas) = (&self.configs.strings, layout.quorums().replication_factor);
+        let config = &self.configs.strings;
+        let replicas = layout.quorums().replication_factor;
         let limit = self.configs.under(layout).strings.max_cell_bytes;
         let limit = limit.saturating_sub(MultiValue::SIBLING_BYTES);
         let has_grown = replicas > config.replication_factor;
@@ -99,7 +100,8 @@ impl SpaceConfigs {
         let all = current.chain([layout.quorums()]);
         let replicas = all.map(|it| it.replication_factor).max().unwrap_or(1) as usize;
         let mut configs = self.clone();
-        let (first, limit) = (self.strings.replication_factor, self.strings.max_cell_bytes);
+        let first = self.strings.replication_factor;
+        let limit = self.strings.max_cell_bytes;
         if replicas > first as usize {
             configs.strings.max_cell_bytes = limit / replicas * first as usize;
         }

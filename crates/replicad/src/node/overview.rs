@@ -126,7 +126,8 @@ impl Report {
 
 impl Network {
     pub(super) async fn own_report(&self) -> Report {
-        let (inbox, store) = (self.own_inbox(), self.host.store());
+        let inbox = self.own_inbox();
+        let store = self.host.store();
         let mut report = report(inbox, store, &self.metrics, self.started).await;
         if self.state() == NodeState::Up && !self.host.reaches_quorum() {
             report.add_problem("it reaches too few nodes for a quorum");
@@ -196,7 +197,8 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
         }
     }
     let nodes = rows.into_iter().map(|row| {
-        let (node, report) = (row.node, row.report);
+        let node = row.node;
+        let report = row.report;
         let member = layout.as_ref().and_then(|layout| layout.member(node));
         let membership = layout.as_ref().map(|layout| Membership::of(node, layout));
         let (state, problems) = match &report {

@@ -305,7 +305,8 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
     }
 
     fn readiness(&self) -> Result<(), String> {
-        let (state, layout) = (self.state(), self.network.host.layout());
+        let state = self.state();
+        let layout = self.network.host.layout();
         let membership = layout.map(|layout| Membership::of(self.id(), &layout));
         match state {
             _ if self.network.is_draining.load(Relaxed) => Err("the node is stopping".into()),

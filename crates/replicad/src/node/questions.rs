@@ -222,7 +222,8 @@ impl Network {
         after: Option<Bytes>,
         limit: usize,
     ) {
-        let (network, config) = (Arc::clone(self), &self.options.configs.strings);
+        let network = Arc::clone(self);
+        let config = &self.options.configs.strings;
         let timeout = Duration::from_millis(config.request_timeout_ms);
         let chunk_bytes = config.chunk_bytes;
         tokio::spawn(time::timeout(timeout, async move {
@@ -252,10 +253,12 @@ mod tests {
 
     #[tokio::test]
     async fn peer_that_floods_its_query_queue_delays_no_other_peer() {
-        let (askers, hashing) = (Askers::default(), Arc::new(Semaphore::new(0)));
+        let askers = Askers::default();
+        let hashing = Arc::new(Semaphore::new(0));
         let (begun, mut all_begun) = mpsc::unbounded_channel();
         for number in 0..10 * WAITING_QUESTIONS {
-            let (begun, hashing) = (begun.clone(), Arc::clone(&hashing));
+            let begun = begun.clone();
+            let hashing = Arc::clone(&hashing);
             askers.answer(NodeId(3), async move {
                 begun.send(number).expect("the test listens");
                 let _closed = hashing.acquire().await;

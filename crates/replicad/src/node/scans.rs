@@ -232,7 +232,8 @@ mod tests {
         assert!(pages.check(Level::One).is_ok() && pages.check(Level::Quorum).is_err());
         assert!(pages.add(page(&replicas, "a b", Some("d"))));
         assert!(pages.check(Level::Quorum).is_ok() && pages.check(Level::All).is_err());
-        let (merged, disputed) = (pages.merge(10), Kinds::default());
+        let merged = pages.merge(10);
+        let disputed = Kinds::default();
         let expected = [("a", STRING), ("b", disputed), ("c", disputed)];
         assert_eq!(
             merged.keys,

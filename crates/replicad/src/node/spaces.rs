@@ -160,7 +160,8 @@ impl<S: StringPolicy> Spaces<S> {
         request: StoreRequest,
         admission: Admission,
     ) -> Result<(), RequestError> {
-        let (mut request, mut told) = (Records::request(request), None);
+        let mut request = Records::request(request);
+        let mut told = None;
         if let Command::Write { key, write, .. } = &mut request.command {
             if self.is_upgraded {
                 write.upgrade();
@@ -181,7 +182,9 @@ impl<S: StringPolicy> Spaces<S> {
         if !self.is_upgraded {
             return Err(RequestError::NotUpgraded);
         }
-        let (key, level, floor) = (request.key, request.level, request.floor);
+        let key = request.key;
+        let level = request.level;
+        let floor = request.floor;
         match request.steps {
             Steps::String(steps) => {
                 let command = S::execute_steps(key, steps).ok_or(RequestError::AtomicNotOffered)?;
@@ -362,7 +365,8 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     }
 
     fn handle_storage_failure(&mut self, error: &StorageError, unsent: Vec<(NodeId, Traced<S>)>) {
-        let (mut strings, mut types) = (Vec::new(), Vec::new());
+        let mut strings = Vec::new();
+        let mut types = Vec::new();
         for (to, (message, _)) in unsent {
             match message {
                 KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {

@@ -196,7 +196,8 @@ impl<S: StringPolicy> World<S> {
     fn submit(&mut self, job: Job, client: Client) {
         self.next_request += 1;
         self.move_clock(self.request_ms);
-        let (id, admission) = (RequestId(self.next_request), Admission::at(self.now));
+        let id = RequestId(self.next_request);
+        let admission = Admission::at(self.now);
         if let Err(error) = self.nodes[self.front].handle_request(id, job, admission) {
             client.send(Err(error));
             return;
@@ -230,7 +231,8 @@ impl<S: StringPolicy> World<S> {
     /// Passes the nodes' replies to the clients, and returns each message with its sender and its
     /// recipient.
     fn take_messages(&mut self) -> Vec<(NodeId, NodeId, Traced<S>)> {
-        let (mut messages, mut outputs) = (Vec::new(), Vec::new());
+        let mut messages = Vec::new();
+        let mut outputs = Vec::new();
         for spaces in &mut self.nodes {
             let from = spaces.strings.config().node;
             spaces.lead(self.now);

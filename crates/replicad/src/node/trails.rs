@@ -33,7 +33,8 @@ pub(super) fn asked(node: NodeId, id: RequestId, job: &Job) {
         Job::Operation(request, _) => (&request.key, request.operation.name(), request.level),
         Job::Steps(request) => (&request.key, "steps", request.level),
     };
-    let (key, request) = (shown(key), RequestName::new(node, id));
+    let key = shown(key);
+    let request = RequestName::new(node, id);
     tracing::debug!(%node, request = request.text(), %key, operation, ?consistency, "a client asks");
 }
 
@@ -79,7 +80,8 @@ impl Trails {
             }
             Part::Forward { key, .. } => {
                 let name = self.name(node, space, requester()?)?;
-                let (request, key) = (name.text(), shown(key));
+                let request = name.text();
+                let key = shown(key);
                 tracing::debug!(%node, request, %to, %key, "a request is forwarded");
                 Some(name)
             }
@@ -117,7 +119,8 @@ impl Trails {
             Part::Forward { number, key } => {
                 if let Some(name) = name {
                     self.keep((from, space, number), name);
-                    let (request, key) = (name.text(), shown(key));
+                    let request = name.text();
+                    let key = shown(key);
                     tracing::debug!(%node, request, %from, %key, "a forwarded request arrives");
                 }
             }

@@ -84,7 +84,8 @@ impl Network {
 
     /// Returns the nodes, including this one, that are not known to support [`VERSION`].
     fn holding_back(&self) -> NotUpgraded {
-        let (transport, own) = (self.transport.get(), self.host.node());
+        let transport = self.transport.get();
+        let own = self.host.node();
         let mut reason = NotUpgraded::default();
         for node in self.host.peers().iter().copied().chain([own]) {
             let offered = transport.and_then(|transport| {

@@ -186,7 +186,8 @@ impl View<'_> {
             listed.retain(|it| !matches!(it, Err(RequestError::Recovering { .. })));
             listed.into_iter().collect::<Result<Vec<_>, _>>()
         });
-        let (mut partitions, records) = (strings?, records?);
+        let mut partitions = strings?;
+        let records = records?;
         let page = self.page(after, limit);
         partitions.retain(|strings| records.binary_search(strings).is_ok());
         Ok(NodePage { page, partitions })

@@ -242,7 +242,8 @@ mod tests {
                 result: Err(error),
             })
         };
-        let (size, limit) = (2, 1);
+        let size = 2;
+        let limit = 1;
         let mut message = refusal(RequestError::CellTooLarge { size, limit });
         message.fit_to(|| 5);
         assert_eq!(message, refusal(RequestError::CellTooLarge { size, limit }));

@@ -84,7 +84,8 @@ impl Reloader {
             ..self.origin.settings.clone()
         };
         settings.check_joining()?;
-        let (peers, clients) = (settings.transport()?.tls, settings.client_tls()?);
+        let peers = settings.transport()?.tls;
+        let clients = settings.client_tls()?;
         if (peers.is_some(), clients.is_some()) != (self.peers.is_some(), self.clients.is_some()) {
             return Err("turning TLS on or off needs a restart".into());
         }

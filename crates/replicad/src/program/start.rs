@@ -160,7 +160,8 @@ async fn run(
         None => None,
     };
     network.port = clients.local_addr()?.port();
-    let (peers, peer_tls) = (transport.listen.clone(), transport.tls.clone());
+    let peers = transport.listen.clone();
+    let peer_tls = transport.tls.clone();
     let is_alone = network.configs.strings.nodes == 1;
     let delay = (bootstrap && is_alone && !is_member)
         .then(|| transport.timeouts.reconnect_max + transport.timeouts.heartbeat);

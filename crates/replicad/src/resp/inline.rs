@@ -11,7 +11,8 @@ pub(crate) fn split(line: &[u8]) -> Option<Vec<Bytes>> {
 
 /// Splits a line like [`split`], but stops after `count` arguments.
 pub(crate) fn split_first(line: &[u8], count: usize) -> Option<Vec<Bytes>> {
-    let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
+    let mut words = Vec::new();
+    let mut rest = line.trim_ascii_start();
     while !rest.is_empty() && words.len() < count {
         let ends_plain_part = |byte: &u8| byte.is_ascii_whitespace() || b"'\"".contains(byte);
         let plain = rest.iter().position(ends_plain_part).unwrap_or(rest.len());

@@ -350,7 +350,8 @@ async fn long_commands_of_all_connections_wait_for_each_other_and_short_ones_do_
         format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${bytes}\r\n{value}\r\n")
     };
     let long = set(&"v".repeat(100_000));
-    let (mut first, mut second) = (served.raw().await, served.raw().await);
+    let mut first = served.raw().await;
+    let mut second = served.raw().await;
     first.write_all(long.as_bytes()).await.unwrap();
     until(|| submitted() == 1).await;
     second.write_all(long.as_bytes()).await.unwrap();

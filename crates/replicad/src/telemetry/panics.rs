@@ -21,7 +21,8 @@ fn log(panic: &PanicHookInfo<'_>) {
     let thread = thread::current();
     let thread = thread.name().unwrap_or("unnamed");
     let place = panic.location().map(ToString::to_string);
-    let (place, cause) = (place.unwrap_or_default(), message(panic.payload()));
+    let place = place.unwrap_or_default();
+    let cause = message(panic.payload());
     // Taken only if RUST_BACKTRACE says so.
     let backtrace = Backtrace::capture();
     match backtrace.status() {

@@ -209,7 +209,8 @@ pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
     cluster.set_clock(1, 30);
     cluster.set_clock(2, -30);
     for n in 0..20 {
-        let (first, last) = (format!("first{n}"), format!("last{n}"));
+        let first = format!("first{n}");
+        let last = format!("last{n}");
         cluster
             .ask::<i64>(1, &put("k", &first, "QUORUM"))
             .expect("a quorum");
@@ -269,7 +270,8 @@ pub(crate) fn large_values_and_a_thousand_clients() {
         let mut clients = JoinSet::new();
         for (n, letter) in (0..CLIENTS).zip((b'a'..=b'z').cycle()) {
             clients.spawn(async move {
-                let (key, value) = (format!("k{n}"), vec![letter; MIB]);
+                let key = format!("k{n}");
+                let value = vec![letter; MIB];
                 let node = n as u32 % 3 + 1;
                 let mut writer = Raw::connect(node).await.expect("the node takes it");
                 let mut reader = Raw::connect(node % 3 + 1).await.expect("the node takes it");

@@ -68,7 +68,8 @@ pub(crate) fn busy_clients_get_all_answers() {
 
 /// Clients that keep a node waiting. They live as long as what is returned.
 async fn rogues() -> (Vec<Raw>, JoinSet<()>) {
-    let (mut rogues, mut slow) = (Vec::new(), JoinSet::new());
+    let mut rogues = Vec::new();
+    let mut slow = JoinSet::new();
     let value = vec![b'x'; 256 << 10];
     for n in 0..ROGUES {
         // One never reads what it has asked for.

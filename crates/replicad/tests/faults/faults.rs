@@ -180,7 +180,8 @@ fn flip(path: &Path, rng: &mut ChaCha8Rng) {
     for _ in 0..FLIPS {
         let page = used[rng.random_range(0..used.len())] * PAGE;
         let end = store.len().min(page + PAGE);
-        let (at, bit) = (rng.random_range(page..end), rng.random_range(0..8));
+        let at = rng.random_range(page..end);
+        let bit = rng.random_range(0..8);
         store[at] ^= 1 << bit;
     }
     std::fs::write(path, store).expect("the store is written");

@@ -55,7 +55,8 @@ impl Recorder {
     }
 
     fn invoke(&mut self, node: u32, key: &str, call: Call) -> replica::check::OperationId {
-        let (node, key) = (Some(NodeId(node)), key.to_owned());
+        let node = Some(NodeId(node));
+        let key = key.to_owned();
         let at = now(self.origin);
         self.history.invoke(self.session, node, key, call, at)
     }
@@ -67,7 +68,8 @@ impl Recorder {
     /// A request at the linearizable level.
     pub(crate) fn linearizable_step(&mut self, talk: &mut Talk) {
         let key = self.key(talk);
-        let (node, version) = (talk.node, None);
+        let node = talk.node;
+        let version = None;
         if talk.rng.random_bool(0.5) {
             let call = Call::Read {
                 value: None,
@@ -90,7 +92,8 @@ impl Recorder {
 
     /// Sends a linearizable `R.PUT`, or `R.DEL` if there is no value.
     pub(crate) fn write(&mut self, talk: &mut Talk, key: &str, value: Option<String>) {
-        let (node, version) = (talk.node, None);
+        let node = talk.node;
+        let version = None;
         let command = match &value {
             Some(value) => put(key, value, LINEARIZABLE),
             None => delete(key, LINEARIZABLE),
@@ -109,7 +112,8 @@ impl Recorder {
 
     /// Sends `DEL` and records its count. The connection needs the [`linearizable_greeting`].
     pub(crate) fn del(&mut self, talk: &mut Talk, key: &str) {
-        let (value, version) = (None, None);
+        let value = None;
+        let version = None;
         let call = Call::Write { value, version };
         let id = self.invoke(talk.node, key, call.clone());
         if let Ok(count) = talk.ask(cmd("DEL").arg(key)) {
@@ -210,7 +214,8 @@ pub(crate) fn linearizable_greeting() -> Vec<redis::Cmd> {
 
 /// Combines the records of several clients.
 pub(crate) fn combined(recorders: impl IntoIterator<Item = Recorder>) -> (History, DelCounts) {
-    let (mut history, mut del_counts) = (History::default(), DelCounts::new());
+    let mut history = History::default();
+    let mut del_counts = DelCounts::new();
     for recorder in recorders {
         history.extend(recorder.history);
         del_counts.extend(recorder.del_counts);

@@ -197,7 +197,8 @@ impl Ledger {
             .arg(format!("c{}", self.id))
             .query(&mut client)
             .expect("a quorum");
-        (self.counted, self.perhaps_counted) = (sum.unwrap_or(0), 0);
+        self.counted = sum.unwrap_or(0);
+        self.perhaps_counted = 0;
         self.members = cmd("SMEMBERS")
             .arg(format!("m{}", self.id))
             .query(&mut client)

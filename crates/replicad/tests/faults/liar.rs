@@ -208,7 +208,8 @@ pub(crate) fn invented_events_lose_nothing() {
     until("it is refused", || fenced() == [1, 1]);
     check_held(&cluster, 0..50);
     // Where nothing is yet, and the later keys will be.
-    let (from, to) = (Cut::Before("k100".into()), Cut::After("k109~".into()));
+    let from = Cut::Before("k100".into());
+    let to = Cut::After("k109~".into());
     let unused = Interval::new(from, to).expect("in order");
     liar.claim(unused, |asked| asked.from.expect("it has a name"));
     until("node 1 gives up its name", || {

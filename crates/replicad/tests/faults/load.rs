@@ -70,7 +70,8 @@ impl Load {
         ledgers: Vec<Ledger>,
     ) -> Self {
         let nodes = *cluster.nodes().end();
-        let (stop, origin) = (Arc::new(AtomicBool::new(false)), Instant::now());
+        let stop = Arc::new(AtomicBool::new(false));
+        let origin = Instant::now();
         let mut number = 0;
         let mut client = |greeting| {
             number += 1;
@@ -103,7 +104,8 @@ impl Load {
                 let (talk, session) = client(kind.greeting());
                 let prefix = format!("{}{}", load.prefix, kind.letter());
                 let recorder = Recorder::new(origin, prefix, session);
-                let (stop, kind) = (Arc::clone(&load.stop), *kind);
+                let stop = Arc::clone(&load.stop);
+                let kind = *kind;
                 let thread = std::thread::spawn(move || kind.run(recorder, talk, &stop));
                 match kind {
                     Kind::Linearizable => load.linearizable.push(thread),

@@ -85,7 +85,8 @@ pub(crate) fn lock_has_one_holder_and_gives_no_error() {
         Plan::patient()
     };
     let mut cluster = Cluster::begun(plan);
-    let (acquired, is_held) = (AtomicU64::new(0), AtomicBool::new(false));
+    let acquired = AtomicU64::new(0);
+    let is_held = AtomicBool::new(false);
     let compete = |client: u32| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let mut connection = connect(client % 3 + 1)?;
         while acquired.load(SeqCst) < rounds {
@@ -110,7 +111,8 @@ pub(crate) fn lock_has_one_holder_and_gives_no_error() {
     };
     thread::scope(|scope| {
         for client in 0..6 {
-            let (compete, acquired) = (&compete, &acquired);
+            let compete = &compete;
+            let acquired = &acquired;
             scope.spawn(move || {
                 let result = compete(client);
                 // The others would wait for ever for a lock that this client holds.

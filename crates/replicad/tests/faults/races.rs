@@ -89,7 +89,8 @@ pub(crate) fn set_nx_never_has_two_winners() {
 
     let outcomes = lock(&track.outcomes);
     let has_winner = |(key, tried): &(&usize, &BTreeMap<_, _>)| judge(&cluster, **key, tried);
-    let (won, races) = (outcomes.iter().filter(has_winner).count(), outcomes.len());
+    let won = outcomes.iter().filter(has_winner).count();
+    let races = outcomes.len();
     println!("{won} of {races} races had a winner");
     assert!(
         4 * won >= 3 * races,
@@ -108,7 +109,8 @@ fn set_nx(key: usize, value: usize) -> Cmd {
 /// Tries the current key once, always through the same node, until the test ends.
 fn compete(number: usize, track: &Track) {
     let node = number as u32 % 3 + 1;
-    let (mut connection, mut last) = (None::<Connection>, 0);
+    let mut connection = None::<Connection>;
+    let mut last = 0;
     loop {
         let key = match track.key.load(Ordering::Relaxed) {
             usize::MAX => return,

@@ -92,8 +92,10 @@ impl Relay {
         let [from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a socket"));
         to.set_nodelay(true).expect("it is TCP");
         let sender = from.peer_addr().map(|address| address.ip().to_string());
-        let (sender, mut from) = (sender.unwrap_or_default(), BufReader::new(from));
-        let (relay, (held, due)) = (Arc::clone(self), mpsc::channel());
+        let sender = sender.unwrap_or_default();
+        let mut from = BufReader::new(from);
+        let relay = Arc::clone(self);
+        let (held, due) = mpsc::channel();
         thread::spawn(move || {
             let frames = std::iter::from_fn(|| read_frame(&mut from).ok());
             for frame in frames.filter(|frame| !relay.loses(&sender, frame)) {

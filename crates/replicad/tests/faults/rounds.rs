@@ -53,8 +53,11 @@ pub(crate) fn play(name: &str, plan: Plan, work: Work, faults: &[Fault], rounds:
         Work::ByTime => (1..=WRITERS).map(Ledger::new).collect(),
         Work::Siblings => Vec::new(),
     };
-    let (mut completed, mut unknown, mut damaged) = ([0; 3], 0, 0);
-    let (started, mut bites) = (Instant::now(), Bites::default());
+    let mut completed = [0; 3];
+    let mut unknown = 0;
+    let mut damaged = 0;
+    let started = Instant::now();
+    let mut bites = Bites::default();
     for round in 1..=rounds + MORE_ROUNDS {
         let fault = match faults.get(round as usize - 1) {
             _ if round > rounds => match faults.iter().find(|fault| bites.was_harmless(**fault)) {

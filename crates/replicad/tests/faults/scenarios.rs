@@ -42,7 +42,8 @@ pub(crate) fn play_with(config: &Config, steps: &[Step]) {
         "processes and the simulator do not agree"
     );
     processes.cluster.check_health();
-    let (steps, seconds) = (steps.len(), started.elapsed().as_secs());
+    let steps = steps.len();
+    let seconds = started.elapsed().as_secs();
     println!(
         "{} nodes agree on {steps} steps after {seconds} s",
         config.nodes

@@ -53,7 +53,8 @@ impl Replacement {
     /// Writes a key through a node.
     fn put(&mut self, node: usize) {
         let put = RegisterWrite::from(Step::put("v", Expiry::Never)).into_command("k");
-        let (id, now) = (RequestId(self.elapsed_ms), at(self.elapsed_ms));
+        let id = RequestId(self.elapsed_ms);
+        let now = at(self.elapsed_ms);
         self.nodes[node - 1].handle_request(id, Request::new(put, Level::Quorum), now);
         (0..8).for_each(|_| self.round());
     }
@@ -61,7 +62,8 @@ impl Replacement {
     /// Runs the timers, and delivers the messages that the nodes have produced so far.
     fn round(&mut self) {
         self.elapsed_ms += ROUND_MS;
-        let (now, first) = (at(self.elapsed_ms), self.sent.len());
+        let now = at(self.elapsed_ms);
+        let first = self.sent.len();
         for (from, node) in (1..).map(NodeId).zip(&mut self.nodes) {
             node.handle_timeout(now);
             for output in node.take_ready().outputs {

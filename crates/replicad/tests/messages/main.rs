@@ -121,7 +121,8 @@ struct Victims<S: StringPolicy> {
 
 impl<S: StringPolicy> Victims<S> {
     fn new() -> Self {
-        let (mut s, mut t) = (nodes::<S>(), nodes::<Types>());
+        let mut s = nodes::<S>();
+        let mut t = nodes::<Types>();
         run(&mut s, &strings(), |_, _| ());
         run(&mut t, &types(), |_, _| ());
         Self {

@@ -33,7 +33,9 @@ fn frozen() -> Vec<&'static str> {
 
 /// Returns one step of each kind, in an order in which they succeed.
 fn record_steps() -> Vec<RecordStep> {
-    let (field, value, items) = (Bytes::from("f"), Bytes::from("7"), vec![Bytes::from("f")]);
+    let field = Bytes::from("f");
+    let value = Bytes::from("7");
+    let items = vec![Bytes::from("f")];
     vec![
         RecordStep::CounterAdd(-3),
         RecordStep::CounterGet,
@@ -71,10 +73,12 @@ fn record_steps() -> Vec<RecordStep> {
 
 /// Executes the commands in an upgraded cluster, and returns the nodes and their messages.
 fn run<P: Policy>(commands: &[Command<P::Write>]) -> (Vec<Node<P>>, Vec<replica::MessageOf<P>>) {
-    let (mut nodes, mut messages) = (nodes::<P>(), Vec::new());
+    let mut nodes = nodes::<P>();
+    let mut messages = Vec::new();
     nodes.iter_mut().for_each(Node::handle_upgraded);
     for (step, command) in (0..).zip(commands.iter().cycle().take(12)) {
-        let (request, now) = (Request::new(command.clone(), Level::Quorum), at(step * 200));
+        let request = Request::new(command.clone(), Level::Quorum);
+        let now = at(step * 200);
         nodes[step as usize % 2].handle_request(RequestId(step), request, now);
         for from in (0..nodes.len()).cycle().take(18) {
             nodes[from].handle_timeout(now);
@@ -166,7 +170,8 @@ fn steps_their_results_and_their_cell_keep_their_bytes() {
 
 /// Returns one message of each kind that only an upgraded cluster sends.
 fn new_kinds() -> Vec<Message<RecordCell>> {
-    let (dot, key) = (Dot::new(ReplicaId(1), 2), Bytes::from("k"));
+    let dot = Dot::new(ReplicaId(1), 2);
+    let key = Bytes::from("k");
     let known: Arc<CausalContext> = Arc::new([dot].into_iter().collect());
     let listing = KeyListing::new(
         key.clone(),
@@ -175,8 +180,11 @@ fn new_kinds() -> Vec<Message<RecordCell>> {
         [],
     );
     let listing = Arc::new(Listing::Key(listing.expect("valid")));
-    let (read, held, with_knowledge) = (3, 4, true);
-    let (fence, time) = (Timestamp(5), Timestamp(6));
+    let read = 3;
+    let held = 4;
+    let with_knowledge = true;
+    let fence = Timestamp(5);
+    let time = Timestamp(6);
     let answer = Box::new(SyncAnswer {
         to: ReplicaId(1),
         life: 7,
@@ -249,10 +257,8 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
         partition: replica::PartitionId(2),
     };
     found.extend([hex(&executed), hex(&errors), hex(&moving)]);
-    let (first, listings) = (
-        Dot::new(ReplicaId(1), 2),
-        new_kinds()[0].listings().to_vec(),
-    );
+    let first = Dot::new(ReplicaId(1), 2);
+    let listings = new_kinds()[0].listings().to_vec();
     let batches = [
         Message::Writes { first, listings },
         Message::Acknowledgements { first, count: 3 },
@@ -291,7 +297,8 @@ proptest! {
     fn changed_new_messages_are_errors_or_harmless(
         cases in prop::collection::vec((any::<usize>(), prop::collection::vec(change(), 1..3)), 1..400),
     ) {
-        let (mut strings, mut records) = (strings().0, records().0);
+        let mut strings = strings().0;
+        let mut records = records().0;
         for (which, changes) in cases {
             let mut frame = FRAMES[which % FRAMES.len()].to_vec();
             changes.iter().for_each(|change| change.apply(&mut frame));

@@ -294,7 +294,8 @@ pub(crate) fn seeds(fixed: &[u64]) -> Vec<u64> {
 /// Sends a pipeline to our node and to Redis. Returns the replies, or the first disagreement.
 fn exchange(clients: &mut [Client; 2], pipeline: &[Words]) -> Result<Vec<Reply>, String> {
     clients.iter_mut().for_each(|client| client.send(pipeline));
-    let (mut replies, mut queued) = (Vec::new(), Vec::new());
+    let mut replies = Vec::new();
+    let mut queued = Vec::new();
     for words in pipeline {
         let [ours, theirs] = clients.each_mut().map(|client| client.receive(words));
         if !ours.agrees_with(&theirs, words, &queued) {

@@ -50,7 +50,8 @@ struct Pair {
 
 impl Pair {
     fn start() -> Result<Self, String> {
-        let (redis, directory) = (Redis::start()?, tempfile::tempdir().expect("a directory"));
+        let redis = Redis::start()?;
+        let directory = tempfile::tempdir().expect("a directory");
         let process = Process::start(directory.path());
         let connect = |port| {
             let client = redis::Client::open(format!("redis://127.0.0.1:{port}"));
@@ -99,10 +100,8 @@ impl Pair {
                 .map(|side| reads.query::<Vec<Value>>(side).expect("replies"));
             for ((command, key), (a, b)) in keys.iter().cycle().zip(source.into_iter().zip(cluster))
             {
-                let (key, width) = (
-                    key.as_ref().escape_ascii(),
-                    1 + usize::from(*command == "HGETALL"),
-                );
+                let key = key.as_ref().escape_ascii();
+                let width = 1 + usize::from(*command == "HGETALL");
                 assert!(a != Value::Nil && a != Value::Int(-2), "{key} is missing");
                 assert!(sorted(a, width) == sorted(b, width), "{key} differs");
             }
@@ -134,7 +133,9 @@ fn script(side: &mut Connection, commands: &str) {
 /// `tests/deploy/run` sets `FULL_TESTS`, and uses a release build.
 fn mixed_keys() -> Result<(), String> {
     let count: u32 = std::env::var_os("FULL_TESTS").map_or(2_000, |_| 100_000);
-    let (mut pair, mut keys, mut writes) = (Pair::start()?, Vec::new(), pipe());
+    let mut pair = Pair::start()?;
+    let mut keys = Vec::new();
+    let mut writes = pipe();
     for n in 0..count {
         // Keys and values include bytes that are not UTF-8, line ends and empty strings.
         let key = [b"k\r\n\xff", &n.to_le_bytes()[..]].concat();
@@ -219,7 +220,8 @@ fn conflicts() -> Result<(), String> {
 }
 
 fn large_collections() -> Result<(), String> {
-    let (mut pair, value) = (Pair::start()?, "x".repeat(900_000));
+    let mut pair = Pair::start()?;
+    let value = "x".repeat(900_000);
     for (key, fields) in [("fits", 3), ("huge", 20), ("absent", 20)] {
         for field in 0..fields {
             script(&mut pair.source, &format!("HSET {key} {field} {value}"));
@@ -288,7 +290,8 @@ fn credentials() -> Result<(), String> {
 fn wrong_sources() -> Result<(), String> {
     let mut pair = Pair::start()?;
     script(&mut pair.source, "SET k v");
-    let (redis, own) = (pair.redis.address, pair.process.port);
+    let redis = pair.redis.address;
+    let own = pair.process.port;
     for (url, expected) in [
         (
             format!("redis://127.0.0.1:{}", free_ports()),

@@ -103,7 +103,8 @@ async fn a_cluster_begins_on_a_word_and_serves_through_every_node() {
 async fn nodes_come_back_with_their_data_and_without_it() {
     let mut cluster = Cluster::bootstrapped(|_| ()).await;
     for n in 0..50 {
-        let (name, node) = (format!("k{n}"), n % 3 + 1);
+        let name = format!("k{n}");
+        let node = n % 3 + 1;
         cluster
             .ask(node, &name, put(&format!("v{n}")))
             .await
@@ -274,7 +275,8 @@ async fn requests_for_keys_of_others_are_forwarded_and_sessions_go_from_node_to_
     let placement = |space| cluster.node(1).backend().placement(space);
     let mut session = StoreSession::new(placement(Space::Strings), placement(Space::Types));
     for n in 0..60_u32 {
-        let (name, node) = (format!("k{n}"), n % 3 + 1);
+        let name = format!("k{n}");
+        let node = n % 3 + 1;
         for operation in [
             put(&format!("v{n}")),
             Operation::Increment {
@@ -299,7 +301,8 @@ async fn requests_for_keys_of_others_are_forwarded_and_sessions_go_from_node_to_
     )
     .expect("its own token");
     for n in 0..60_u32 {
-        let (name, node) = (format!("k{n}"), (n + 1) % 3 + 1);
+        let name = format!("k{n}");
+        let node = (n + 1) % 3 + 1;
         let read =
             |operation| resumed.follow(StoreRequest::new(key(&name), operation).at(Level::One));
         let string = cluster

@@ -119,7 +119,8 @@ fn every_acknowledged_write_is_there_after_a_kill() {
                 .await
                 .expect("connected");
             for key in 0..600_u32 {
-                let (key, value) = (format!("k{key}"), format!("r{round}"));
+                let key = format!("k{key}");
+                let value = format!("r{round}");
                 client.queue(&[b"SET", key.as_bytes(), value.as_bytes()]);
             }
             for key in 0..500 {
@@ -227,7 +228,8 @@ fn a_node_whose_store_is_gone_recovers_from_the_others() {
 
 #[test]
 fn ports_and_directories_in_use_are_refused() {
-    let (directory, other) = (temporary(), temporary());
+    let directory = temporary();
+    let other = temporary();
     let process = Process::start(directory.path());
     let port = process.port.to_string();
     let same_port = run(&["--data-dir", utf8(other.path()), "--port", &port]);

@@ -67,7 +67,8 @@ where
     states
         .iter()
         .for_each(|state| check_reading(state.store(), read));
-    let (last, middle) = (&states[states.len() - 1], &states[states.len() / 2]);
+    let last = &states[states.len() - 1];
+    let middle = &states[states.len() / 2];
     for state in [last, middle] {
         let bytes = postcard::to_stdvec(state).expect("states encode");
         let Some((damaged, _)) = take::<Causal<T>>(&damaged(bytes, damage)) else {

@@ -130,7 +130,8 @@ fn play<S: Modelled>(steps: &[Step]) {
         );
     }
     let every = (0..world.deltas.len()).collect();
-    let (shown, expected) = (all.shown(), S::expected(&world.model.live(&every)));
+    let shown = all.shown();
+    let expected = S::expected(&world.model.live(&every));
     assert!(
         shown == expected,
         "at the end {shown:?}, not {expected:?}: {steps:#?}"
@@ -167,7 +168,8 @@ impl<S: Modelled> Replicas<S> {
                 Some(*at)
             }
             Step::ChangeSeen(at, op) => {
-                let (op, (context, seen)) = (S::adapted(*op), self.read[*at].clone());
+                let op = S::adapted(*op);
+                let (context, seen) = self.read[*at].clone();
                 let delta = self.replicas[*at].change_seen(&context, |edit| S::edit(edit, op));
                 // Refused where it is older than what was reported.
                 self.note(*at, Some(&seen), &[op], delta.ok()?);

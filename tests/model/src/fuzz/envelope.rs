@@ -139,7 +139,8 @@ where
         Err(_) => return None,
     };
     let canonical = encode(&value).expect("what was decoded can be encoded");
-    let (len, size) = (bytes.len(), canonical.len());
+    let len = bytes.len();
+    let size = canonical.len();
     let grows = match bytes[VERSION] {
         1 => SHAPE + CHECKSUM,
         2 => CHECKSUM,
@@ -178,7 +179,9 @@ fn receive(mut bytes: &[u8]) {
         };
         bytes = rest;
         round_trip(&packet);
-        let (first, last, before) = (packet.first(), packet.last(), received[at]);
+        let first = packet.first();
+        let last = packet.last();
+        let before = received[at];
         let state = replica.state().clone();
         match buffer.receive_news(peers[at], packet, |payload| replica.join_news(payload)) {
             Ok(acknowledge) => {
@@ -198,7 +201,8 @@ fn receive(mut bytes: &[u8]) {
         let to = usize::from(sender) / 3 % peers.len();
         match sender / 9 % 4 {
             1 => {
-                let (delta, last) = (replica.change(|set| set.add(sender)), buffer.last());
+                let delta = replica.change(|set| set.add(sender));
+                let last = buffer.last();
                 buffer.push(delta);
                 assert_eq!(buffer.last(), last + 1, "a change is numbered");
             }
@@ -216,7 +220,8 @@ fn receive(mut bytes: &[u8]) {
 /// A peer that has lost what it acknowledged expects the first delta: it gets all again.
 fn refuse(buffer: &mut DeltaBuffer<Causal<Set>>, replica: &CausalReplica<Set>, peer: ReplicaId) {
     let is_known = buffer.peers().any(|known| known == peer);
-    let (expected, first) = (1, buffer.last());
+    let expected = 1;
+    let first = buffer.last();
     let refused = buffer.refused(peer, Gap { expected, first });
     if !is_known {
         assert_eq!(refused, Err(AcknowledgeError::UnknownPeer { peer }));

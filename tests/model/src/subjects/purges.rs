@@ -10,9 +10,11 @@ use std::hash::Hash;
 
 /// A horizon as a store with one owner has it: its own clock.
 fn horizon(time: Timestamp) -> Horizon {
-    let (mut view, me) = (OwnerView::default(), ReplicaId(1));
+    let mut view = OwnerView::default();
+    let me = ReplicaId(1);
     view.record(0, me);
-    let (promises, base) = (Promises::default(), CausalContext::default());
+    let promises = Promises::default();
+    let base = CausalContext::default();
     let horizon = promises.horizon(&view, 1, me, &base, time);
     horizon.expect("the only owner promises itself")
 }

@@ -66,7 +66,8 @@ impl Load {
     fn client(&self, thread: usize) -> Vec<Operation> {
         let mut record = Vec::new();
         for i in 0..self.keys_per_thread {
-            let (key, value) = (own_key(thread, i), own_value(thread, i));
+            let key = own_key(thread, i);
+            let value = own_value(thread, i);
             self.run(thread + i, &Command::put(key, value), &mut record);
             self.written.fetch_add(1, Ordering::Relaxed);
             if i % 10 == 0 {

@@ -124,10 +124,8 @@ fn answer<S: DotStore>(
         return;
     }
     let pair = Workload::DENSE.pair(difference, n);
-    let (asked, answers) = (
-        build(&pair.left, &[]).digest(),
-        build(&pair.right, &pair.removed_right),
-    );
+    let asked = build(&pair.left, &[]).digest();
+    let answers = build(&pair.right, &pair.removed_right);
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
         .time(
@@ -176,7 +174,8 @@ fn lww_difference(report: &mut Report, n: usize, difference: LwwDifference) {
         return;
     }
     let (left, right) = lww_pair(difference, n);
-    let (a, b) = (ours::lww_map::<u64>(&left), ours::lww_map::<u64>(&right));
+    let a = ours::lww_map::<u64>(&left);
+    let b = ours::lww_map::<u64>(&right);
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
         .time(OURS, n, || (), |()| b.difference(&a), ours::lww_fingerprint)

@@ -25,12 +25,14 @@ impl Axis {
         values: impl Iterator<Item = f64>,
         is_logarithmic: bool,
     ) -> Result<Self, String> {
-        let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
+        let mut low = f64::INFINITY;
+        let mut high = f64::NEG_INFINITY;
         for value in values {
             if !value.is_finite() || (is_logarithmic && value <= 0.0) {
                 return Err(format!("cannot plot the value {value}"));
             }
-            (low, high) = (low.min(value), high.max(value));
+            low = low.min(value);
+            high = high.max(value);
         }
         let range = if is_logarithmic {
             low / LOGARITHMIC_MARGIN..high * LOGARITHMIC_MARGIN
@@ -85,7 +87,8 @@ impl Ranged for Axis {
                 value
             }
         };
-        let (start, end) = (scale(self.range.start), scale(self.range.end));
+        let start = scale(self.range.start);
+        let end = scale(self.range.end);
         first + (f64::from(last - first) * (scale(*value) - start) / (end - start)).round() as i32
     }
 

@@ -114,17 +114,17 @@ fn cluster(run: &Run, recorder: &mut Recorder, nodes: usize) -> Result<(), Strin
     };
     let system = System::ours(&run.program, setup)?;
     until_idle(&system)?;
-    let (keys, empty_bytes, x) = (run.keys(), system.resident_bytes(), nodes as f64);
+    let keys = run.keys();
+    let empty_bytes = system.resident_bytes();
+    let x = nodes as f64;
     preload(&system, 0..keys)?;
     let name = format!("{OURS}, {keys} keys");
     for cost in [Cost::MegabytesPerNode, Cost::Set, Cost::Get] {
         let figure = measure(run, &system, cost, keys, empty_bytes)?;
         recorder.add(cost.panel("nodes"), &name, None, (x, figure));
     }
-    let (panel, name) = (
-        Cost::MegabytesPerNode.panel("nodes"),
-        format!("{OURS}, empty"),
-    );
+    let panel = Cost::MegabytesPerNode.panel("nodes");
+    let name = format!("{OURS}, empty");
     recorder.add(panel, &name, None, (x, empty_bytes / 1e6));
     Ok(())
 }

@@ -34,7 +34,8 @@ pub(super) fn measure(run: &Run, recorder: &mut Recorder) -> Result<(), String> 
         counted: run.duration(),
         ..small_requests(work, 1, 1)
     };
-    let (set, get) = (requests(Work::Put), requests(Work::Get));
+    let set = requests(Work::Put);
+    let get = requests(Work::Get);
     let linearizable = Load {
         prelude: LINEARIZABLE,
         ..set.clone()

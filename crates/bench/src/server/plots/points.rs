@@ -54,7 +54,9 @@ impl Recorder {
             x_axis,
             y_axis,
         } = panel;
-        let (plot, x, y) = (self.plot, x.round(), (y * 1e3).round() / 1e3);
+        let plot = self.plot;
+        let x = x.round();
+        let y = (y * 1e3).round() / 1e3;
         let clients = connections.map_or_else(String::new, |n| format!("connections = {n}; "));
         println!("{plot}: {title}: {series}: {clients}{x_axis} = {x}; {y_axis} = {y}");
         self.points.push(Point {
@@ -116,7 +118,8 @@ mod tests {
     fn replacing_one_plot_keeps_the_other_plots_in_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("points.csv");
-        let (kept, new) = (measured("b", Some(4), 1.5), measured("a", None, 3.25));
+        let kept = measured("b", Some(4), 1.5);
+        let new = measured("a", None, 3.25);
         for points in [&measured("a", None, 2.0), &kept, &new] {
             let mut all = read(&file).unwrap();
             replace(&mut all, &points[0].plot, points);

@@ -29,7 +29,9 @@ fn undo_removal(note: &mut Document<RichNote>) -> TestResult {
 
 fn move_node(note: &mut Document<RichNote>) -> TestResult {
     let mut add = |title| note.change(|it| it.outline().push(None, |it| it.set(title)));
-    let (parent, child, removed) = (add("parent")?.0, add("child")?.0, add("removed")?.0);
+    let parent = add("parent")?.0;
+    let child = add("child")?.0;
+    let removed = add("removed")?.0;
     note.change(|it| it.outline().move_node(child, Some(parent), 0))?;
     Ok(note.change(|it| it.outline().remove(removed))?)
 }

@@ -182,7 +182,8 @@ impl TestDevice {
 
     /// Returns the device's messages.
     pub(crate) fn sent(&mut self) -> Vec<ToNode> {
-        let (mut decoder, mut sent) = (Decoder::default(), Vec::new());
+        let mut decoder = Decoder::default();
+        let mut sent = Vec::new();
         while let Some(action) = self.device.poll(self.now_ms) {
             match action {
                 Action::FetchToken => self.device.handle_token("token"),

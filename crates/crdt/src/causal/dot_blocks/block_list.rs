@@ -164,7 +164,8 @@ mod tests {
         fn list_behaves_like_an_ordered_set(
             steps in proptest::collection::vec((any::<bool>(), 0..6_u64, 0..4_u64), 0..60),
         ) {
-            let (mut list, mut model) = (BlockList::new(), BTreeSet::new());
+            let mut list = BlockList::new();
+            let mut model = BTreeSet::new();
             for (inserts, group, offset) in steps {
                 let number = (group * GROUP + offset).saturating_sub(2);
                 prop_assert_eq!(list.get(number).is_some(), model.contains(&number));

@@ -155,7 +155,8 @@ impl<V> DotBlocks<V> {
                 block.remove_all(gone)
             }
         });
-        let (values, first) = (values.unwrap_or_default(), number * BLOCK);
+        let values = values.unwrap_or_default();
+        let first = number * BLOCK;
         self.len -= values.len();
         for (bit, value) in bits(gone).zip(values) {
             let at = (position, first + bit);
@@ -196,7 +197,10 @@ impl<V> DotBlocks<V> {
         }
         let block = writer.blocks.get_or_insert(theirs.number);
         match live {
-            0 => (block.live, block.values) = (new, theirs.copies(new)),
+            0 => {
+                block.live = new;
+                block.values = theirs.copies(new);
+            }
             _ => block.insert_copies(theirs, new),
         }
         self.len += new.count_ones() as usize;

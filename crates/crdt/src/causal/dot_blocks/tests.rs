@@ -72,19 +72,22 @@ proptest! {
             let live: BTreeSet<Dot> = seen.difference(dead).copied().collect();
             (live, seen)
         };
-        let ((mine, i_saw), (theirs, they_saw)) = (side(&sides[0]), side(&sides[1]));
+        let (mine, i_saw) = side(&sides[0]);
+        let (theirs, they_saw) = side(&sides[1]);
         let only_here: BTreeSet<Dot> = mine.difference(&theirs).copied().collect();
         let only_there: BTreeSet<Dot> = theirs.difference(&mine).copied().collect();
         let gone: BTreeSet<Dot> = only_here.intersection(&they_saw).copied().collect();
         let news: BTreeSet<Dot> = only_there.difference(&i_saw).copied().collect();
-        let (here, there) = (table(&mine), table(&theirs));
+        let here = table(&mine);
+        let there = table(&theirs);
         let [i_saw, they_saw] = [&i_saw, &they_saw].map(|s| s.iter().copied().collect());
 
         prop_assert_eq!(&set(here.obsolete_in(&there, &they_saw)), &gone);
         prop_assert_eq!(&set(here.obsolete_in(&there, &OneByOne(&they_saw))), &gone);
         prop_assert_eq!(&set(there.news_for(&here, &i_saw)), &news);
 
-        let (mut added, mut removed) = (BTreeSet::new(), BTreeSet::new());
+        let mut added = BTreeSet::new();
+        let mut removed = BTreeSet::new();
         let mut joined = here.clone();
         joined.join(&i_saw, &there, &they_saw, true, |table, change| match change {
             DotChange::Added { at } => assert!(added.insert(table.dot(at))),
@@ -101,7 +104,8 @@ proptest! {
         let mut by_one = here.clone();
         by_one.join(&OneByOne(&i_saw), &there, &OneByOne(&they_saw), true, |_, _| {});
         prop_assert_eq!(&by_one, &want);
-        let (mut together, mut reported) = (here, 0);
+        let mut together = here;
+        let mut reported = 0;
         together.join(&i_saw, &there, &they_saw, false, |table, change| {
             let (at, is_live) = match change {
                 DotChange::Added { at } => (at, true),
@@ -121,10 +125,12 @@ proptest! {
 
 #[test]
 fn an_event_is_foretold_once_where_several_spans_reach_into_its_block() {
-    let (live, seen) = (dot(3, 9), [dot(3, 9), dot(3, 11)]);
+    let live = dot(3, 9);
+    let seen = [dot(3, 9), dot(3, 11)];
     let theirs: CausalContext = seen.into_iter().collect();
     assert_eq!(theirs.spans(ReplicaId(3)).count(), 2);
-    let (mine, other) = (table(&[live].into()), DotBlocks::default());
+    let mine = table(&[live].into());
+    let other = DotBlocks::default();
     let obsolete: Vec<_> = mine.obsolete_in(&other, &theirs).collect();
     assert_eq!(obsolete, [&live]);
 }

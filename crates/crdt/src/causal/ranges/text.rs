@@ -67,7 +67,8 @@ impl<'de> Visitor<'de> for ReadableVisitor {
     }
 
     fn visit_u64<E: serde::de::Error>(self, counter: u64) -> Result<Readable, E> {
-        let (first, last) = (counter, counter);
+        let first = counter;
+        let last = counter;
         Ok(Readable::Counters { first, last })
     }
 

@@ -160,7 +160,8 @@ impl<'t> Encoder<'t> {
 
     /// Opens a container that does not count as a level.
     const fn fields(&mut self) -> Contents<'_, 't> {
-        let (outer, encoder) = (self.depth, self);
+        let outer = self.depth;
+        let encoder = self;
         Contents { encoder, outer }
     }
 

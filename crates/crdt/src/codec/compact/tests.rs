@@ -53,7 +53,8 @@ fn encoded(value: &impl Serialize, tables: &mut Tables) -> Vec<u8> {
 proptest! {
     #[test]
     fn payloads_that_share_tables_round_trip(values in vec(values(), 1..6), most in 0..8_usize) {
-        let (mut writer, mut reader) = (Tables::new(most), Tables::new(most));
+        let mut writer = Tables::new(most);
+        let mut reader = Tables::new(most);
         let bytes: Vec<u8> = values.iter().flat_map(|value| encoded(value, &mut writer)).collect();
         let mut rest = &bytes[..];
         for value in &values {

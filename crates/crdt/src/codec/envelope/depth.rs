@@ -47,7 +47,8 @@ impl Limit {
 
     /// Wraps an outermost value or a deserialiser.
     pub(crate) fn apply<T>(&self, inner: T) -> Limited<'_, T> {
-        let (limit, levels) = (self, 0);
+        let limit = self;
+        let levels = 0;
         Depth { limit, levels }.wrap(inner)
     }
 

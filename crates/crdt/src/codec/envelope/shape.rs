@@ -62,7 +62,8 @@ pub trait Shape {
 /// order of the parts matters.
 pub const fn shape_of(name: &str, parts: &[u32]) -> u32 {
     let mut hash = Fnv::new();
-    let (name, mut i) = (name.as_bytes(), 0);
+    let name = name.as_bytes();
+    let mut i = 0;
     while i < name.len() {
         hash = hash.with(name[i]);
         i += 1;

@@ -77,7 +77,8 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         self.leave();
         if self.policy.looks_at_own() {
             while let Some(next) = self.rest.next() {
-                (self.current, self.at) = (Some(next), 0);
+                self.current = Some(next);
+                self.at = 0;
                 self.leave();
             }
         }
@@ -149,7 +150,8 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
         let is_ahead = |next: &Chunk<K, V>| next.first <= *key;
         while self.rest.as_slice().first().is_some_and(is_ahead) {
             self.leave();
-            (self.current, self.at) = (self.rest.next(), 0);
+            self.current = self.rest.next();
+            self.at = 0;
         }
     }
 

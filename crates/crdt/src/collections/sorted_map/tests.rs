@@ -113,7 +113,8 @@ fn mixed(map: &Tiny, twin: &Twin, other: &Tiny, other_twin: &Twin) {
     let keys = twin.keys().chain(other_twin.keys()).copied();
     let keys: alloc::collections::BTreeSet<u8> = keys.collect();
     let outcome = |key: u8| {
-        let (mine, theirs) = (twin.get(&key), other_twin.get(&key));
+        let mine = twin.get(&key);
+        let theirs = other_twin.get(&key);
         Mixed::outcome(mine.copied(), theirs.copied()).map(|value| (key, value))
     };
     let expected: Twin = keys.into_iter().filter_map(outcome).collect();
@@ -201,7 +202,8 @@ fn apply(op: &Op, map: &mut Tiny, twin: &mut Twin) {
 }
 
 fn built(ops: &[Op]) -> (Tiny, Twin) {
-    let (mut map, mut twin) = (Tiny::default(), Twin::new());
+    let mut map = Tiny::default();
+    let mut twin = Twin::new();
     for op in ops {
         apply(op, &mut map, &mut twin);
         assert_sound(&map, &twin);
@@ -221,7 +223,8 @@ fn merges(map: &Tiny, twin: &Twin, other: &Tiny, other_twin: &Twin) {
         Tiny::merge_by_search,
         owned,
     ] {
-        let (mut into, mut notes) = (map.clone(), Larger::default());
+        let mut into = map.clone();
+        let mut notes = Larger::default();
         let changed = how(&mut into, other, &mut notes);
         assert_sound(&into, &expected);
         assert_eq!(changed, expected != *twin);
@@ -267,7 +270,8 @@ proptest! {
         let (map, twin) = built(&ops);
         let (other, other_twin) = built(&others);
         let (small, small_twin) = built(&few);
-        let (mut relative, mut relative_twin) = (map.clone(), twin.clone());
+        let mut relative = map.clone();
+        let mut relative_twin = twin.clone();
         few.iter().for_each(|op| apply(op, &mut relative, &mut relative_twin));
         let all = [(map, twin), (other, other_twin), (small, small_twin), (relative, relative_twin)];
         for (map, twin) in &all {

@@ -174,10 +174,12 @@ impl fmt::Debug for Runs {
 
 /// Returns the ranges of events that are in both sorted lists, with their amounts in `a` and `b`.
 pub(super) fn overlaps(a: &[Run], b: &[Run]) -> Vec<(DotRange, i64, i64)> {
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     let mut found = Vec::new();
     while let (Some(x), Some(y)) = (a.get(i), b.get(j)) {
-        let (first, last) = (x.first().max(y.first()), x.last_dot().min(y.last_dot()));
+        let first = x.first().max(y.first());
+        let last = x.last_dot().min(y.last_dot());
         if x.replica == y.replica && first <= last {
             let range = DotRange {
                 replica: x.replica,

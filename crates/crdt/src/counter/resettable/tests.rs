@@ -10,9 +10,11 @@ fn counter(id: u64) -> Counter {
 
 /// Two operations that have not seen each other, on a counter at ten.
 fn concurrently(ops: [fn(&mut Edit<'_, ResettableCounter>); 2]) -> Result<i128, IdentityReused> {
-    let (mut a, mut b) = (counter(1), counter(2));
+    let mut a = counter(1);
+    let mut b = counter(2);
     b.join(&a.change(|c| c.add(10)))?;
-    let (by_a, by_b) = (a.change(ops[0]), b.change(ops[1]));
+    let by_a = a.change(ops[0]);
+    let by_b = b.change(ops[1]);
     a.join(&by_b)?;
     b.join(&by_a)?;
     assert_eq!(a.state(), b.state());
@@ -56,7 +58,8 @@ fn counting_by_one_takes_one_run_until_another_amount_or_a_reset() {
 
 #[test]
 fn a_reset_that_has_seen_the_middle_of_a_run_leaves_its_ends() {
-    let (mut a, mut b) = (counter(1), counter(2));
+    let mut a = counter(1);
+    let mut b = counter(2);
     let deltas: Vec<_> = (0..5).map(|_| a.change(|c| c.add(1))).collect();
     for seen in [1, 2] {
         assert_eq!(b.join(&deltas[seen]), Ok(true));
@@ -79,7 +82,8 @@ fn two_amounts_under_one_dot_are_a_conflict_and_all_keep_the_smaller() {
         }
         c.state().clone()
     };
-    let (mut a, b) = (amounts([1, 1, 1]), amounts([1, 2, -3]));
+    let mut a = amounts([1, 1, 1]);
+    let b = amounts([1, 2, -3]);
     let error = a.join_checked(&b).expect_err("dots 2 and 3 differ");
     assert_eq!(error.dot, Dot::new(ReplicaId(1), 2));
     assert_eq!(a.clone().joined(&b), b.clone().joined(&a));
@@ -117,7 +121,8 @@ proptest! {
                     let _ = models[at].change(|c| c.clear());
                 }
                 _ => {
-                    let (state, wanted) = (replicas[from].state().clone(), models[from].state().clone());
+                    let state = replicas[from].state().clone();
+                    let wanted = models[from].state().clone();
                     let delta = replicas[at].state().delta_since(&state.digest());
                     let expected = models[at].state().delta_since(&wanted.digest());
                     prop_assert_eq!(delta.digest(), expected.digest());

@@ -12,14 +12,16 @@ impl Undo for ResettableCounter {
         if is_untouched([old, self], dots) {
             return Inverse::default();
         }
-        let (added, was_empty) = (self.live_of(dots), old.is_bottom());
+        let added = self.live_of(dots);
+        let was_empty = old.is_bottom();
         let has_removed = !old.live_of(dots).is_empty();
         let [removed_sum, added_sum] = [old, self].map(|counter| {
             let runs = restricted_to(&counter.list(), dots);
             runs.map(|it| Run::total(&it)).fold(0, i128::saturating_add)
         });
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            let (local, live) = (edit.parts().2.next_dot().replica, edit.live());
+            let local = edit.parts().2.next_dot().replica;
+            let live = edit.live();
             if live.includes(&added) {
                 remove_observed(edit, &live.difference(&added));
                 add(edit, removed_sum);

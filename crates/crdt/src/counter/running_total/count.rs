@@ -174,7 +174,8 @@ impl Clear for DotFun<Count> {
         }
         let kept = self.iter().filter(|(dot, _)| spared.contains(*dot));
         kept.map(|(dot, count)| {
-            let (reached, removed) = (count.reached, removed.clone());
+            let reached = count.reached;
+            let removed = removed.clone();
             (dot, Count { reached, removed })
         })
         .collect()

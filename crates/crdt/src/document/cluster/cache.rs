@@ -450,9 +450,13 @@ impl Requests {
             known: self.frontier.clone(),
             ..Operation::default()
         };
-        (self.needs_fetch, self.last) = (false, Some(request));
+        self.needs_fetch = false;
+        self.last = Some(request);
         match request {
-            Request::Write if self.is_deleted => (operation.deletes, flight.deletes) = (true, true),
+            Request::Write if self.is_deleted => {
+                operation.deletes = true;
+                flight.deletes = true;
+            }
             Request::Write => {
                 let (dots, chunks): (_, Vec<_>) = self.to_compact.drain(..).unzip();
                 operation.compaction = contents.compact(&chunks)?.map(|joined| (dots, joined));
@@ -460,7 +464,8 @@ impl Requests {
                 flight.unconfirmed = mem::take(&mut self.unconfirmed);
             }
             Request::Read => {
-                (flight.opening, self.needs_read) = (mem::take(&mut self.opening), false);
+                flight.opening = mem::take(&mut self.opening);
+                self.needs_read = false;
             }
             Request::Fetch => {}
         }

@@ -375,7 +375,8 @@ fn encode_chunk<T: DocumentType>(kind: u8, delta: &Causal<T>) -> Result<Option<B
     if delta.context().is_empty() {
         return Ok(None);
     }
-    let (shape, delta) = (Causal::<T>::SHAPE.to_le_bytes(), encode_delta(delta)?);
+    let shape = Causal::<T>::SHAPE.to_le_bytes();
+    let delta = encode_delta(delta)?;
     Ok(Some([&[kind][..], &shape, &delta].concat().into()))
 }
 

@@ -125,7 +125,9 @@ impl SyncError {
         if size <= limit {
             return Ok(());
         }
-        let (what, size, limit) = (what.into(), size as u64, limit as u64);
+        let what = what.into();
+        let size = size as u64;
+        let limit = limit as u64;
         Err(Self::OverLimit { what, size, limit })
     }
 }
@@ -139,7 +141,8 @@ impl SyncError {
     }
 
     pub(super) const fn too_large(size: usize, limit: usize) -> Self {
-        let (size, limit) = (size as u64, limit as u64);
+        let size = size as u64;
+        let limit = limit as u64;
         Self::TooLarge { size, limit }
     }
 }

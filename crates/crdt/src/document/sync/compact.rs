@@ -205,7 +205,8 @@ impl Link {
         log: &Log<T>,
         probes: &mut u64,
     ) -> Result<Option<Vec<u8>>, DocumentError> {
-        let (state, version) = (local.state(), log.version());
+        let state = local.state();
+        let version = log.version();
         let is_quiet = self.is_quiet(version);
         if is_quiet && self.remote.owed == Owed::default() {
             let reason = self.withheld(version).map(|it| it.reason.clone());
@@ -225,7 +226,9 @@ impl Link {
         let wants_sketches =
             fingerprint.is_some_and(|it| Sketch::pays(self.sketch_level, it.ranges));
         let remote = &mut self.remote;
-        let (document, from, to) = (local.object(), local.id(), remote.id);
+        let document = local.object();
+        let from = local.id();
+        let to = remote.id;
         let chain = remote.sent_chain.take_if(|_| is_only_delta && !is_framed);
         let packet = Packet {
             route: Route { document, from, to },
@@ -248,14 +251,16 @@ impl Link {
                 chain: packet.chain(&bytes, tables),
                 ..Flight::default()
             });
-            (flight.sent, flight.bytes) = (version, flight.bytes.max(bytes.len()));
+            flight.sent = version;
+            flight.bytes = flight.bytes.max(bytes.len());
             if is_catch_up {
                 flight.context = state.context().clone();
                 self.guess.get_or_insert_with(|| state.context().clone());
                 self.remote.owed.digest = false;
             }
         }
-        (self.remote.owed.echo, self.remote.owed.hello) = (None, false);
+        self.remote.owed.echo = None;
+        self.remote.owed.hello = false;
         self.pause = self.pause.saturating_sub(1);
         *probes += u64::from(is_probe);
         Ok(Some(bytes))
@@ -272,7 +277,9 @@ impl Link {
         version: u64,
         probes: u64,
     ) {
-        let (route, header, state) = (packet.route, &packet.header, local.state());
+        let route = packet.route;
+        let header = &packet.header;
+        let state = local.state();
         let is_addressed = route.to == Some(local.id());
         let is_new = self.remote.id != Some(route.from);
         let echo = if is_addressed { header.echo } else { 0 };
@@ -291,7 +298,8 @@ impl Link {
             self.restart(route.from, probes);
         }
         self.echo = self.echo.max(echo);
-        let (included, remote) = (self.remote.included, &mut self.remote);
+        let included = self.remote.included;
+        let remote = &mut self.remote;
         if packet.hash.is_some() {
             remote.wants_sketches = header.is_chained;
         }
@@ -313,7 +321,8 @@ impl Link {
         }
         remote.note_outcome(header.version, outcome, version);
         if remote.included > included {
-            (self.pause, self.backoff) = (0, 0);
+            self.pause = 0;
+            self.backoff = 0;
         }
         self.note_refusal(header.refusal.as_ref().filter(|_| is_addressed));
         self.check_flight(echo, probes);
@@ -353,7 +362,8 @@ impl Link {
         state: &Causal<T>,
         log: &'a Log<T>,
     ) -> (Content, Option<Cow<'a, Causal<T>>>) {
-        let (remote, version) = (&self.remote, Some(log.version()));
+        let remote = &self.remote;
+        let version = Some(log.version());
         let after = self.flight.as_ref().map(|flight| flight.sent);
         if remote.included == version && !remote.owed.digest {
             return (Content::Included, None);
@@ -421,7 +431,8 @@ impl Link {
             self.remote.sent_chain = flight.chain.take();
             self.flight = None;
         } else if self.remote.included >= Some(flight.due) {
-            (flight.probe, flight.due) = (probes, flight.sent);
+            flight.probe = probes;
+            flight.due = flight.sent;
         } else if let Some(lost) = self.flight.take_if(|flight| echo > flight.probe) {
             self.back_off(lost.bytes);
         }

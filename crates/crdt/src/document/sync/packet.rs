@@ -145,7 +145,8 @@ impl Packet {
             tables = chain.1;
         }
         if let Some(delta) = delta {
-            let (at, readers) = (bytes.len(), (!T::ALWAYS_DECODES).then(|| tables.clone()));
+            let at = bytes.len();
+            let readers = (!T::ALWAYS_DECODES).then(|| tables.clone());
             compact::encode(delta, &mut tables, &mut bytes).map_err(unwritable)?;
             if let Some(tables) = readers {
                 let mut body = Body::new(&bytes[at..], tables, Budget::unlimited());

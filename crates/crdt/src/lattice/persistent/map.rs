@@ -156,7 +156,8 @@ impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for PersistentMap<K, L> {
             self.join_all(&few);
             return true;
         }
-        let (mut news, mut is_ahead) = (Vec::new(), false);
+        let mut news = Vec::new();
+        let mut is_ahead = false;
         for item in self.entries.diff(&other.entries) {
             match item {
                 DiffItem::Add(key, theirs) => news.push((key, theirs)),
@@ -242,7 +243,8 @@ impl<K, L> Default for PersistentMap<K, L> {
 /// stay shared with clones of the `OrdMap`. Takes O(n).
 impl<K: Ord + Clone, L: Lattice> From<OrdMap<K, L>> for PersistentMap<K, L> {
     fn from(all: OrdMap<K, L>) -> Self {
-        let (mut entries, bottom) = (all.clone(), L::default());
+        let mut entries = all.clone();
+        let bottom = L::default();
         for (key, _) in all.iter().filter(|(_, value)| **value == bottom) {
             entries.remove(key);
         }

@@ -103,7 +103,8 @@ impl<T: Ord + Clone + fmt::Debug> Lattice for PersistentSet<T> {
             self.add_all(&few);
             return true;
         }
-        let (mut news, mut is_ahead) = (Vec::new(), false);
+        let mut news = Vec::new();
+        let mut is_ahead = false;
         for item in self.elements.diff(&other.elements) {
             match item {
                 DiffItem::Add(element) => news.push(element),

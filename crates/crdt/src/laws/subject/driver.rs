@@ -221,7 +221,8 @@ fn check_laws<S: Subject>(reached: &[S::State]) -> Result<(), LawViolation> {
         check_lattice(pick(n), pick(7 * n + 3), pick(13 * n + 5))?;
     }
     for n in 0..PAIRS {
-        let (a, b) = (pick(11 * n + 1), pick(5 * n));
+        let a = pick(11 * n + 1);
+        let b = pick(5 * n);
         check_difference(a, b)?;
         if S::DIFFERENCE_IS_LEAST {
             check_least_difference(a, b)?;

@@ -29,7 +29,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> R {
         let (map, delta, events) = self.parts();
-        let (mark, news_at) = (events.mark(), delta.entries.find_from_end(&key));
+        let mark = events.mark();
+        let news_at = delta.entries.find_from_end(&key);
         let mut absent = S::default();
         let value = match at {
             Ok(place) => map.entries.value_mut(place),
@@ -42,7 +43,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         let digest = |it: &S| if it.is_bottom() { 0 } else { live_digest(it) };
         let before = (digest(value), digest(&news));
         let result = change(&mut Edit::nested(value, &mut news, events));
-        let (after, is_bottom) = ((digest(value), digest(&news)), value.is_bottom());
+        let after = (digest(value), digest(&news));
+        let is_bottom = value.is_bottom();
         map.note_digest(before.0, after.0);
         delta.note_digest(before.1, after.1);
         map.note_keys(&key, events.touched_since(mark));
@@ -107,13 +109,15 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         let Some((owned, value)) = map.entries.get_key_value(key) else {
             return;
         };
-        let (owned, mark) = (owned.clone(), events.mark());
+        let owned = owned.clone();
+        let mark = events.mark();
         let live: CausalContext = live_ranges(value, None).collect();
         let seen = events.make_all_obsolete(&live);
         for map in [&mut *map, &mut *delta] {
             if let Some(value) = map.entries.get_mut(key) {
                 let rest = value.unknown_to(&seen);
-                let (before, after) = (live_digest(value), live_digest(&rest));
+                let before = live_digest(value);
+                let after = live_digest(&rest);
                 *value = rest;
                 if value.is_bottom() {
                     map.entries.remove(key);

@@ -100,7 +100,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         if !value.join(mine, other, theirs) {
             return;
         }
-        let (emptied, after) = (value.is_bottom(), live_digest(value));
+        let emptied = value.is_bottom();
+        let after = live_digest(value);
         tell(key, is_held, (!emptied).then_some(&*value));
         if emptied {
             self.entries.remove(key);

@@ -32,7 +32,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
                 .collect::<SmallVec<[_; 2]>>()
                 .into_iter();
         }
-        let (mut touched, mut misses) = (SmallVec::new(), 0);
+        let mut touched = SmallVec::new();
+        let mut misses = 0;
         for (key, value) in self {
             match count_misses(value, events, &mut Search::for_any()) {
                 0 => touched.push((key, value)),
@@ -53,7 +54,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
             }
         } else if self.len() < INDEX_FROM || self.has_large_values() && is_brief(events) {
             // A value may be large, and able to look the events up.
-            let (mut values, mut misses) = (self.values(), 0);
+            let mut values = self.values();
+            let mut misses = 0;
             while !search.is_done()
                 && let Some(value) = values.next()
             {

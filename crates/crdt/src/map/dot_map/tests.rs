@@ -61,7 +61,8 @@ proptest! {
             let live: BTreeSet<Dot> = seen.difference(dead).copied().collect();
             (live, seen)
         };
-        let ((mine, i_saw), (theirs, they_saw)) = (side(&sides[0]), side(&sides[1]));
+        let (mine, i_saw) = side(&sides[0]);
+        let (theirs, they_saw) = side(&sides[1]);
         let want: BTreeSet<Dot> = mine
             .iter()
             .filter(|dot| theirs.contains(dot) || !they_saw.contains(dot))

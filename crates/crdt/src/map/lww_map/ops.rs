@@ -273,7 +273,8 @@ impl<K, V: Ord, F: FnMut(&K, bool, bool)> Policy<K, LwwWrite<V>> for Winners<F> 
 
     fn meet(&mut self, key: &K, mine: &mut LwwWrite<V>, theirs: Option<&LwwWrite<V>>) -> Met {
         let is_visible = |write: &LwwWrite<V>| write.value.is_some();
-        let (was, is) = (is_visible(mine), theirs.is_some_and(is_visible));
+        let was = is_visible(mine);
+        let is = theirs.is_some_and(is_visible);
         self.visible -= usize::from(was);
         self.visible += usize::from(is);
         (self.tell)(key, was, is);

@@ -101,7 +101,8 @@ impl Index {
     /// `items` are the IDs of the present items, in ascending order.
     pub(super) fn build(runs: &Runs, items: &mut dyn Iterator<Item = Dot>) -> Self {
         let positions = Positions::build(runs);
-        let (mut current, mut unplaced) = (Vec::new(), Vec::new());
+        let mut current = Vec::new();
+        let mut unplaced = Vec::new();
         for item in items {
             match positions.current(item) {
                 Some(node) => current.push(node),

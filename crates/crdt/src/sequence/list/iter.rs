@@ -39,7 +39,8 @@ impl<'a, T> IntoIterator for &'a List<T> {
     type IntoIter = ListIter<'a, T>;
 
     fn into_iter(self) -> ListIter<'a, T> {
-        let (list, indices) = (self, 0..self.len());
+        let list = self;
+        let indices = 0..self.len();
         ListIter { list, indices }
     }
 }

@@ -100,7 +100,8 @@ impl<T: Undo> List<T> {
         // Removing the list from its container leaves no tombstones.
         let dropped = self.undeclared(&before.iter().map(Run::nodes).collect());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            let (runs, positions) = (&edit.store.0, &edit.index().positions);
+            let runs = &edit.store.0;
+            let positions = &edit.index().positions;
             moves.retain(|it| it.is_in_effect(positions));
             // The position of a concurrent move stays, and wins.
             let left = moves.iter().flat_map(|it| {
@@ -110,7 +111,8 @@ impl<T: Undo> List<T> {
             let obsolete = left.flat_map(|node| positions.events(runs, node)).collect();
             let reused = moves.iter().filter_map(|it| Some(it.from.as_ref()?.node()));
             let absent = edit.undeclared(&dropped).difference(&reused.collect());
-            let (mut new, events) = (Runs::default(), edit.parts().2);
+            let mut new = Runs::default();
+            let events = edit.parts().2;
             for tombstones in before.redeclare(&absent, false, events) {
                 new.insert(tombstones);
             }

@@ -126,7 +126,8 @@ impl<T: View> List<T> {
             match (from, self.by_id(id)) {
                 (Some(from), _) if from != to => patches.push(Action::MoveItem { from, to, id }),
                 (None, Some(item)) => {
-                    let (index, value) = (to, item.to_json()?);
+                    let index = to;
+                    let value = item.to_json()?;
                     patches.push(Action::InsertItem { index, id, value });
                 }
                 _ => {}

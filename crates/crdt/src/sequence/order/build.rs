@@ -40,14 +40,16 @@ impl Order {
         let mut parents: Vec<Option<usize>> = parents.collect();
         let had_cycles = break_cycles(&mut parents);
 
-        let (mut blocks, mut text) = (Blocks::default(), String::new());
+        let mut blocks = Blocks::default();
+        let mut text = String::new();
         let ids: SmallVec<[Id; 8]> = pieces.iter().map(|it| blocks.intern(it.node)).collect();
         let mut spans = Vec::<Span>::with_capacity(pieces.len());
         in_order(&pieces, &parents, |piece, flags| {
             let Piece {
                 len, anchor, size, ..
             } = pieces[piece];
-            let (node, side) = (ids[piece], anchor.side());
+            let node = ids[piece];
+            let side = anchor.side();
             let parent = match (parents[piece], side) {
                 (Some(parent), Side::Left) => ids[parent],
                 (Some(parent), Side::Right) => ids[parent].plus(pieces[parent].len - 1),
@@ -99,7 +101,8 @@ fn pieces<'a>(runs: &'a Runs, is_current: &dyn Fn(&Run) -> bool) -> (Vec<Piece<'
     let mut pieces = Vec::with_capacity(cuts.len());
     let mut declared = declared.into_iter().peekable();
     // The end of the nodes declared so far, and the runs that give the current node its content.
-    let (mut end, mut sources) = (Anchor::ROOT.parent(), SmallVec::<[&Run; 2]>::new());
+    let mut end = Anchor::ROOT.parent();
+    let mut sources = SmallVec::<[&Run; 2]>::new();
     let mut is_unanimous = true;
     for (i, &node) in cuts.iter().enumerate() {
         let mut anchor = (node < end).then(|| Anchor::chained(node));

@@ -42,7 +42,8 @@ impl Order {
             if !self.agrees(chain, old.anchor(rest), old.text_of(Chain { len, ..rest })) {
                 return false;
             }
-            (rest.node, rest.offset) = (plus(rest.node, len), rest.offset + len);
+            rest.node = plus(rest.node, len);
+            rest.offset = rest.offset + len;
             rest.len -= len;
         }
         true

@@ -90,7 +90,9 @@ impl Span {
             side: Side::Right,
             flags: self.flags & HAS_RIGHT,
         };
-        (self.len, self.size, self.flags) = (len, size, self.flags | HAS_RIGHT);
+        self.len = len;
+        self.size = size;
+        self.flags = self.flags | HAS_RIGHT;
         rest
     }
 

@@ -91,7 +91,8 @@ impl Spans {
             }
             let size = total(spans);
             let (own, rest) = text.split_at(size[Unit::Utf8 as usize]);
-            (tree.pages[leaf].spans, tree.pages[leaf].text) = (spans.into(), own.into());
+            tree.pages[leaf].spans = spans.into();
+            tree.pages[leaf].text = own.into();
             tree.resize(leaf, [0; 3], size);
             text = rest;
         }
@@ -241,10 +242,12 @@ impl Spans {
         let rest = rest.filter(|rest| *rest < len).unwrap_or_else(|| {
             let (leaf, rest) = self.seek_leaf(position, Unit::Char);
             self.finger = Finger::default();
-            (self.finger.at.leaf, self.finger.start) = (leaf, Some(position - rest));
+            self.finger.at.leaf = leaf;
+            self.finger.start = Some(position - rest);
             rest
         });
-        let (finger, spans) = (&mut self.finger, &self.pages);
+        let finger = &mut self.finger;
+        let spans = &self.pages;
         let spans = &spans[finger.at.leaf].spans;
         while rest < finger.chars {
             finger.retreat(spans);
@@ -324,10 +327,13 @@ impl Spans {
         } = &mut self.pages[at.leaf];
         // `part` replaces `count` spans at `at`. Merging first spares most shifts of the leaf.
         let span = &mut spans[at.index];
-        let (mut part, mut count) = (*span, 1);
+        let mut part = *span;
+        let mut count = 1;
         if offset > 0 {
             part = span.split_off(offset, span.size_of(offset, &own[start..]));
-            (start, at, count) = (start + span.bytes(), at.after(), 0);
+            start = start + span.bytes();
+            at = at.after();
+            count = 0;
         }
         let rest = (len < part.len).then(|| part.split_off(len, part.size_of(len, &own[start..])));
         own.drain(start..start + part.bytes());
@@ -351,7 +357,10 @@ impl Spans {
         {
             match count {
                 0 => insert_at(spans, at.index, *span),
-                _ => (spans[at.index], count) = (*span, count - 1),
+                _ => {
+                    spans[at.index] = *span;
+                    count = count - 1;
+                }
             }
             at = at.after();
         }

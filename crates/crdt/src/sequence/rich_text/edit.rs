@@ -20,7 +20,8 @@ impl Edit<'_, RichText> {
     /// Makes the plain text equal to `text`, by splicing only the characters that differ. The other
     /// characters keep their formats. Takes O(n log n) time for n characters.
     pub fn set(&mut self, text: &str) {
-        let (old, new) = (Vec::from_iter(self.chars()), Vec::from_iter(text.chars()));
+        let old = Vec::from_iter(self.chars());
+        let new = Vec::from_iter(text.chars());
         let hunks = hunks(&old, &new, |character| !character.is_alphanumeric()).into_iter();
         let steps = hunks.map(|it| (it.old, Step::Replace(String::from_iter(&new[it.new]))));
         self.run(&Vec::from_iter(steps.rev()));

@@ -26,7 +26,9 @@ pub(super) fn steps(
         Some(ops) => parse_all(ops).map_err(|error| error.inside("ops"))?,
         None => parse_all(delta)?,
     }
-    let (mut steps, mut start, mut units) = (Vec::new(), 0, 0_usize);
+    let mut steps = Vec::new();
+    let mut start = 0;
+    let mut units = 0_usize;
     for (len, step) in parsed {
         units = units.saturating_add(len);
         let end = text.convert(units, Unit::Utf16, Unit::Char)?;

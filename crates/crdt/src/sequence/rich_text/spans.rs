@@ -100,18 +100,17 @@ impl<'a> Spans<'a> {
     pub(super) fn new(placed: &[Placed<'a>], window: Range<usize>) -> Self {
         let mut edges = Vec::new();
         for it in placed {
-            let (start, end) = (it.start.max(window.start), it.end.min(window.end));
+            let start = it.start.max(window.start);
+            let end = it.end.min(window.end);
             if start < end {
                 edges.extend([(start, it), (end, it)]);
             }
         }
         sort_unstable_by_key(&mut edges, |(position, _)| *position);
         let mut open = BTreeMap::<_, BTreeSet<_>>::new();
-        let (mut spans, mut styles, mut start) = (
-            Vec::<(Range<usize>, Styles<'a>)>::new(),
-            Styles::default(),
-            window.start,
-        );
+        let mut spans = Vec::<(Range<usize>, Styles<'a>)>::new();
+        let mut styles = Styles::default();
+        let mut start = window.start;
         for (position, &Placed { dot, mark, .. }) in edges {
             if start < position {
                 match spans.last_mut() {

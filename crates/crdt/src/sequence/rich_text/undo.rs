@@ -154,7 +154,8 @@ fn copies_of<'a>(marks: &Set, text: &'a RichText) -> Vec<(Dot, &'a Arc<Mark>)> {
 
 /// Iterates over the characters of `mark`, as the cursors before and after each.
 fn covered_by(mark: &Mark, text: &Text) -> impl Iterator<Item = [Cursor; 2]> {
-    let (positions, bias) = (mark.range(text).unwrap_or_default(), Bias::Left);
+    let positions = mark.range(text).unwrap_or_default();
+    let bias = Bias::Left;
     let cursors = positions.flat_map(|at| text.cursor(at, Bias::Right));
     cursors.map(move |before| [before, Cursor { bias, ..before }])
 }

@@ -17,7 +17,8 @@ use crate::traits::view::{Action, Patches, View, ViewError, ops};
 
 impl View for RichText {
     fn to_json(&self) -> Result<Value, ViewError> {
-        let (mut ops, mut characters) = (Vec::new(), self.chars());
+        let mut ops = Vec::new();
+        let mut characters = self.chars();
         for (range, styles) in Spans::new(&self.placed(), 0..self.len()).within(0..self.len()) {
             let text = Value::String(characters.by_ref().take(range.len()).collect());
             let mut op = ops::insert(styles.embed().cloned().unwrap_or(text));
@@ -176,7 +177,8 @@ impl RichText {
         };
         if was.embed() != now.embed() && !was.0.is_empty() {
             // An editor cannot change an embed in place, so the character starts again as plain.
-            let (range, text) = (range.clone(), EMBED.into());
+            let range = range.clone();
+            let text = EMBED.into();
             patches.push(Action::Splice { range, text });
         }
         if embed.is_some() || !attributes.is_empty() {

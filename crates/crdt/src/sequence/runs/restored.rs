@@ -19,7 +19,8 @@ impl Runs {
         let mut sources =
             Vec::from_iter(self.iter().filter(|run| !(with_text && run.is_tombstone())));
         sort_by_key(&mut sources, |run| run.node());
-        let (mut sources, mut runs) = (sources.into_iter().peekable(), Vec::new());
+        let mut sources = sources.into_iter().peekable();
+        let mut runs = Vec::new();
         for mut nodes in nodes.ranges() {
             while nodes.first <= nodes.last {
                 let node = first(nodes);

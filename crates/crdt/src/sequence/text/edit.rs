@@ -28,7 +28,8 @@ impl Edit<'_, Text> {
                 store.form.discard_order();
             }
             self.record(Head::insertion(dot, len), anchor, piece);
-            (position, text) = (position + usize::from(len), rest);
+            position = position + usize::from(len);
+            text = rest;
         }
     }
 
@@ -40,14 +41,16 @@ impl Edit<'_, Text> {
             // In an irregular text, one chain can span several runs.
             if !store.restored.is_empty() || !store.form.order().is_regular {
                 let (len, found) = store.sources(chain.node, chain.len);
-                (chain.len, sources) = (len, found.collect());
+                chain.len = len;
+                sources = found.collect();
             }
             if !events.has_seen_all() {
                 let is_seen = |i: &u16| sources.iter().all(|it| events.has_seen(plus(it.dot, *i)));
                 chain.len = (0..chain.len).take_while(is_seen).count() as u16;
             }
             if chain.len == 0 {
-                (position, count) = (position + 1, count - 1);
+                position = position + 1;
+                count = count - 1;
                 continue;
             }
             let order = store.form.order_mut();
@@ -94,7 +97,8 @@ impl Edit<'_, Text> {
                 anchor,
                 "",
             );
-            (node, count) = (plus(node, len), count - len);
+            node = plus(node, len);
+            count = count - len;
             anchor = Anchor::chained(node);
         }
     }

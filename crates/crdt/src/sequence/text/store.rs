@@ -46,7 +46,9 @@ impl Text {
     /// and those parts of the runs.
     pub(super) fn sources(&self, node: Dot, most: u16) -> (u16, impl Iterator<Item = Head>) {
         let (most, restored) = self.restored.of(node, most);
-        let (nodes, mut len, mut inserted) = (range(node, most), most, None);
+        let nodes = range(node, most);
+        let mut len = most;
+        let mut inserted = None;
         if let Some(head) = self.form.within(nodes).next() {
             let (from, to) = clip(nodes, head.dots());
             len = if from == 0 { to } else { from };

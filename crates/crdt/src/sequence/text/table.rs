@@ -231,7 +231,8 @@ impl Entry {
         let continues =
             high.is_chained && (high.node == end || blocks.dot(high.node) == blocks.dot(end));
         if continues {
-            (self.node, self.is_chained) = (low.node, low.is_chained);
+            self.node = low.node;
+            self.is_chained = low.is_chained;
             self.len += next.len;
         }
         continues
@@ -240,7 +241,8 @@ impl Entry {
 
 /// Returns the amount by which the digest falls if the run `whole` loses the events `part`.
 fn share(whole: DotRange, part: DotRange) -> u128 {
-    let (last, first) = (part.first - 1, part.last + 1);
+    let last = part.first - 1;
+    let first = part.last + 1;
     let rest = [DotRange { last, ..whole }, DotRange { first, ..whole }].into_iter();
     let rest = rest.filter(|it| it.first <= it.last).map(digest_of_range);
     rest.fold(digest_of_range(whole), u128::wrapping_sub)

@@ -62,7 +62,8 @@ impl Edit<'_, Text> {
 
     fn add_runs(&mut self, runs: Vec<Run>) {
         let (store, delta, events) = self.parts();
-        let (runs, obsolete) = (runs.into_iter().collect(), CausalContext::default());
+        let runs = runs.into_iter().collect();
+        let obsolete = CausalContext::default();
         store.apply(&runs, &obsolete);
         if events.needs_delta() {
             delta.apply(&runs, &obsolete);

@@ -71,7 +71,8 @@ impl Text {
         }
         if !self.order().extends(old.order(), &nodes) {
             if !self.chars().eq(old.chars()) {
-                let (range, text) = (0..old.len_in(unit), self.to_string());
+                let range = 0..old.len_in(unit);
+                let text = self.to_string();
                 patches.push(Action::Splice { range, text });
                 if !self.is_empty() {
                     note(0..self.len());
@@ -87,7 +88,8 @@ impl Text {
                 .difference(&other.visible_of(&nodes));
             let pieces = text.order().pieces(&own).map(|(piece, _)| piece);
             let placed = pieces.filter_map(|it| Some((text.order().position_of(first(it))?.0, it)));
-            let (mut placed, mut changed) = (Vec::from_iter(placed), 0);
+            let mut placed = Vec::from_iter(placed);
+            let mut changed = 0;
             sort_unstable_by_key(&mut placed, |(position, _)| *position);
             for (position, piece) in placed {
                 splices.entry(position - changed).or_default()[side]

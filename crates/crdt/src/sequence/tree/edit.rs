@@ -190,7 +190,8 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
             let skipped = events.mint();
             events.supersede(skipped);
         }
-        let (slot, at) = (events.next_dot(), at.min(tree.slots().len()));
+        let slot = events.next_dot();
+        let at = at.min(tree.slots().len());
         let inserted = self.store().first().first().insert(at, ".");
         inserted.expect("the rank is at most the length");
         slot

@@ -35,7 +35,8 @@ impl Placement {
     /// Returns the placement of `id` that counts. Without any, the node is on the top level.
     pub(super) fn of((_, registers): &Layout, id: Dot) -> Self {
         let live = registers.get(&id).into_iter().flat_map(DotFun::values);
-        let (parent, slot) = (None, id);
+        let parent = None;
+        let slot = id;
         live.copied().max_by_key(|it| it.time).unwrap_or(Self {
             time: 0,
             since: 0,
@@ -68,7 +69,8 @@ impl Index {
         let mut ancestors: Vec<usize> = (0..nodes.len()).collect();
         let mut by_time = ancestors.clone();
         sort_by_key(&mut by_time, |&node| nodes[node].1.since);
-        let (mut index, mut ranked) = (Self::default(), Vec::new());
+        let mut index = Self::default();
+        let mut ranked = Vec::new();
         for node in by_time {
             let (id, placement) = nodes[node];
             let mut try_link = |parent: Dot| {
@@ -79,7 +81,8 @@ impl Index {
                 ancestors[node] = root_of(&mut ancestors, parent);
                 ancestors[node] != node
             };
-            let (parent, slot) = (None, placement.target.slot);
+            let parent = None;
+            let slot = placement.target.slot;
             let position = ([placement.target, placement.fallback].into_iter())
                 .find(|choice| choice.parent.is_none_or(&mut try_link))
                 .unwrap_or(Position { parent, slot });
@@ -123,7 +126,8 @@ impl Index {
     /// Returns `ids` with each node before its descendants.
     #[cfg(feature = "json")]
     pub(super) fn top_down(&self, ids: &BTreeSet<Dot>) -> Vec<Dot> {
-        let (mut visited, mut sorted) = (BTreeSet::new(), Vec::new());
+        let mut visited = BTreeSet::new();
+        let mut sorted = Vec::new();
         for &id in ids {
             let start = sorted.len();
             let path = self.upwards(Some(id)).take_while(|id| visited.insert(*id));

@@ -25,7 +25,8 @@ impl<T: Undo> Undo for Tree<T> {
             return Inverse::default();
         }
         let ids = self.touched_since(old, dots);
-        let (mut inserted, mut values) = (Vec::new(), Vec::new());
+        let mut inserted = Vec::new();
+        let mut values = Vec::new();
         for &id in &ids {
             let both = [old, self].map(|tree| tree.store.1.get(&id).map(|(_, value)| value));
             match [old, self].map(|tree| tree.get(id).is_some()) {
@@ -35,7 +36,8 @@ impl<T: Undo> Undo for Tree<T> {
         }
         let mut departures = self.departures(old, dots, &ids);
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
-        let (had_events, was_dropped) = (!old.is_bottom(), self.is_bottom());
+        let had_events = !old.is_bottom();
+        let was_dropped = self.is_bottom();
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
             if tree.is_bottom() && !was_dropped {
                 // Another replica has removed the whole tree.

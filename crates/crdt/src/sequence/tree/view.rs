@@ -28,7 +28,8 @@ impl<T: View> View for Tree<T> {
     }
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
-        let (mut named, mut roots) = (BTreeMap::new(), (json, ""));
+        let mut named = BTreeMap::new();
+        let mut roots = (json, "");
         if !json.is_array() {
             check_fields(json, &["nodes", "roots"])?;
             let nodes = json["nodes"].as_object();
@@ -132,7 +133,8 @@ impl<T: crate::causal::Crdt> Tree<T> {
 
     /// Returns the nodes that were inserted, moved or removed, given the `touched` ones.
     pub(super) fn repositioned(&self, old: &Self, touched: &BTreeSet<Dot>) -> BTreeSet<Dot> {
-        let (old, new) = (old.index(), self.index());
+        let old = old.index();
+        let new = self.index();
         let ids = touched.iter().chain(&old.displaced).chain(&new.displaced);
         let is_moved = |id: &Dot| old.position(*id) != new.position(*id);
         collect_tree(ids.copied().filter(is_moved))
@@ -232,6 +234,7 @@ fn check_fields(json: &Value, known: &[&str]) -> Result<(), ViewError> {
 }
 
 fn error_at(pointer: &str, reason: &str) -> ViewError {
-    let (pointer, reason) = (pointer.into(), reason.into());
+    let pointer = pointer.into();
+    let reason = reason.into();
     ViewError { pointer, reason }
 }

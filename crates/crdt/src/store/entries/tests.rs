@@ -134,7 +134,8 @@ proptest! {
         steps in steps(),
         (from, to) in (0..60_u8, 0..60_u8),
     ) {
-        let (mut entries, mut model) = (Small::default(), Model::new());
+        let mut entries = Small::default();
+        let mut model = Model::new();
         let mut snapshots: Vec<(Small, Model)> = Vec::new();
         for step in &steps {
             apply(step, &mut entries, &mut model);
@@ -163,7 +164,8 @@ fn bounds_that_are_reversed_hold_nothing() {
     let number = |k: u8| format!("key {k:02}");
     let entries: Small = (0..40).map(|k| (number(k), 1)).collect();
     for (from, to) in [(20, 3), (39, 0), (7, 6)] {
-        let (from, to) = (number(from), number(to));
+        let from = number(from);
+        let to = number(to);
         let range = (Bound::Excluded(from.as_str()), Bound::Included(to.as_str()));
         assert_eq!(within(&entries, &range).count(), 0);
         let none = (
@@ -246,8 +248,8 @@ fn keys_with_the_same_hash_are_told_apart() {
 fn a_seed_and_an_order_of_bytes_are_taken_and_stay() {
     let key = |k: u32| k.to_be_bytes();
     let filled = || (0..2_000).map(|k| (key(k), k)).collect();
-    let (mut entries, before): (Entries<[u8; 4], u32>, Entries<[u8; 4], u32>) =
-        (filled(), filled());
+    let mut entries: Entries<[u8; 4], u32> = filled();
+    let before: Entries<[u8; 4], u32> = filled();
     entries.set_seed(7);
     entries.set_bytes(|key| key.as_slice());
     // So many go that the rest moves together.

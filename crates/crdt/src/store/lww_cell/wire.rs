@@ -36,8 +36,10 @@ fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 
 impl<V: Serialize> Serialize for LwwEntry<V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (is_compact, is_live) = (!serializer.is_human_readable(), self.value.is_some());
-        let (has_value, has_deleted) = (is_compact || is_live, is_compact && !is_live);
+        let is_compact = !serializer.is_human_readable();
+        let is_live = self.value.is_some();
+        let has_value = is_compact || is_live;
+        let has_deleted = is_compact && !is_live;
         let count = 2 + usize::from(has_value) + usize::from(is_compact) + usize::from(has_deleted);
         let mut fields = serializer.serialize_struct("LwwEntry", count)?;
         fields.serialize_field("dot", &self.dot)?;

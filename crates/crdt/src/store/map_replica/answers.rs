@@ -114,7 +114,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let missing = self.closed.existing(missing);
         let all: u64 = missing.event_count();
         let mut by_key: BTreeMap<&K, (Option<&C>, SmallVec<[Dot; 1]>)> = BTreeMap::new();
-        let (mut events, mut bytes) = (0_usize, 0_usize);
+        let mut events = 0_usize;
+        let mut bytes = 0_usize;
         'ranges: for range in missing.ranges() {
             for (dot, key) in self.log.names(range) {
                 if events > 0 && (events >= budget.events || bytes >= budget.bytes) {
@@ -137,7 +138,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let mut listings: Vec<_> = by_key
             .into_iter()
             .map(|(key, (held, dots))| {
-                let (cell, covered) = (held.cloned().unwrap_or_default(), dots.clone());
+                let cell = held.cloned().unwrap_or_default();
+                let covered = dots.clone();
                 self.list(key.clone(), cell, covered, |known| {
                     Arc::new(if all_named {
                         let live = held.into_iter().flat_map(|cell| cell.dot_ranges());

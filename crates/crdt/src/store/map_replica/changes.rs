@@ -81,7 +81,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let dot = Dot::new(self.id, counter.expect("the event counter overflowed u64"));
         let (before, cell) = self.map.change(&key, |cell| {
             // Change a copy, so that a panic leaves the map unchanged.
-            let (before, mut changed) = (Before::of(cell), cell.clone());
+            let before = Before::of(cell);
+            let mut changed = cell.clone();
             change(&mut changed, dot);
             before.live.check_minted(&changed, dot.into());
             cell.clone_from(&changed);
@@ -122,7 +123,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let mut delta = C::default();
         let (before, cell) = self.map.change(&key, |cell| {
             // Change a copy, so that a panic or a discarded change leaves the map unchanged.
-            let (before, mut changed) = (Before::of(cell), cell.clone());
+            let before = Before::of(cell);
+            let mut changed = cell.clone();
             let is_kept = change(&mut Edit::new(&mut changed, &mut delta, &mut events));
             before.live.check_minted(&changed, events.minted());
             is_kept.then(|| {
@@ -133,10 +135,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         if events.last() == last {
             let _bare = events.mint();
         }
-        let (first, dot) = (
-            Dot::new(self.id, last + 1),
-            Dot::new(self.id, events.last()),
-        );
+        let first = Dot::new(self.id, last + 1);
+        let dot = Dot::new(self.id, events.last());
         let listing = self.tell(key, &before, cell, first..=dot);
         Some(Written { dot, listing })
     }
@@ -202,7 +202,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             let _bare = events.mint();
         }
         Self::index_tombstone(&mut self.tombstones, &key, then, now);
-        let (mut touched, mut covered) = (CausalContext::default(), CausalContext::default());
+        let mut touched = CausalContext::default();
+        let mut covered = CausalContext::default();
         events.note_in(&mut touched, &mut covered);
         // As in `tell`, removed events that were known for this key alone enter the base.
         if let Some(beyond) = self.knowledge().of_key(&key).beyond() {
@@ -251,7 +252,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             self.map.know(*dot);
             self.log.note(*dot, key.clone());
         }
-        let (then, now) = (before.tombstone, cell.tombstone());
+        let then = before.tombstone;
+        let now = cell.tombstone();
         Self::index_tombstone(&mut self.tombstones, &key, then, now);
         self.list(key, cell, dots, |known| Arc::new(self.events_of(known)))
     }

@@ -26,8 +26,10 @@ fn writer() -> Map {
 
 /// One that has been told of some keys alone, so that it has an exception for each.
 fn told_of(keys: &[&'static str]) -> Map {
-    let (writer, mut map) = (writer(), Map::new(B));
-    let (events, bytes) = (1, usize::MAX);
+    let writer = writer();
+    let mut map = Map::new(B);
+    let events = 1;
+    let bytes = usize::MAX;
     for key in keys {
         let chunk = writer.transfer_chunk(&Cut::Before(*key), Budget { events, bytes }, |_, _| 1);
         for listing in &chunk.listings {
@@ -81,7 +83,8 @@ fn a_write_covers_its_own_events_alone() {
 
 #[test]
 fn what_is_lacking_is_what_a_peer_has_beyond_the_base() {
-    let (all, some) = (writer(), told_of(&["a"]));
+    let all = writer();
+    let some = told_of(&["a"]);
     let base = all.knowledge().base();
     assert!(all.lacking(base).is_empty());
     assert_eq!(&some.lacking(base), base, "known of one key is not enough");

@@ -22,7 +22,8 @@ impl ViewError {
     /// Creates an error with an empty `pointer`. During `View::fill`, each enclosing container
     /// prepends its key or index as the error propagates.
     pub fn new(reason: impl Display) -> Self {
-        let (pointer, reason) = (String::new(), reason.to_string());
+        let pointer = String::new();
+        let reason = reason.to_string();
         Self { pointer, reason }
     }
 

@@ -68,10 +68,12 @@ fn split(ops: &mut Vec<Value>, mut position: usize, unit: Unit) -> Option<usize>
         if position < len {
             let (head, tail) = text.split_at(unit.to_byte(text, position)?);
             let mut halves = [op.clone(), op.clone()];
-            (halves[0]["insert"], halves[1]["insert"]) = (head.into(), tail.into());
+            halves[0]["insert"] = head.into();
+            halves[1]["insert"] = tail.into();
             ops.splice(index..=index, halves);
         }
-        (index, position) = (index + 1, position.saturating_sub(len));
+        index = index + 1;
+        position = position.saturating_sub(len);
     }
     Some(index)
 }

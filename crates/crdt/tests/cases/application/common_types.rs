@@ -11,7 +11,8 @@ type Values = ((Uuid, SystemTime), (Duration, Cursor), (Dot, ObjectId));
 
 #[test]
 fn register_of_common_types_saves_and_obeys_the_laws() {
-    let (id, span) = (ObjectId(u64::MAX), Duration::new(1_800_000_000, 500));
+    let id = ObjectId(u64::MAX);
+    let span = Duration::new(1_800_000_000, 500);
     let values = (
         (Uuid::max(), SystemTime::UNIX_EPOCH + span),
         (span, Text::default().cursor(0, Bias::Right).unwrap()),
@@ -28,7 +29,8 @@ fn register_of_common_types_saves_and_obeys_the_laws() {
 #[test]
 fn ids_parse_from_their_display() {
     for number in [0, 1, u32::MAX.into(), 1 << 32, 0x2_0001_beef, u64::MAX] {
-        let (object, dot) = (ObjectId(number), Dot::new(ReplicaId(number), number));
+        let object = ObjectId(number);
+        let dot = Dot::new(ReplicaId(number), number);
         assert_eq!(object.to_string().parse(), Ok(object));
         assert_eq!(dot.to_string().parse(), Ok(dot));
     }

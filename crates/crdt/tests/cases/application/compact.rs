@@ -115,7 +115,8 @@ fn thousand_json_records_take_at_most_104_kb() -> Outcome {
 
 #[test]
 fn damaged_compact_file_is_refused_and_changes_nothing() -> Outcome {
-    let (file, mut other) = (sample()?.save()?, document::<Json>(3, Format::Compact));
+    let file = sample()?.save()?;
+    let mut other = document::<Json>(3, Format::Compact);
     for bit in 0..8 * file.len() {
         let mut flipped = file.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -240,10 +241,8 @@ impl Shape for Status {
 fn data_of_a_newer_struct_is_refused_with_its_cause() {
     for format in FORMATS {
         let refusal = |change: fn(&mut crdt::Edit<'_, Note>)| {
-            let (mut new, mut old) = (
-                document::<Note>(1, format),
-                document::<older::Note>(2, format),
-            );
+            let mut new = document::<Note>(1, format);
+            let mut old = document::<older::Note>(2, format);
             new.change(change);
             let error = old.merge(&new.save().unwrap()).unwrap_err();
             assert_eq!(sync(&mut new, &mut old).as_ref(), Err(&error));
@@ -287,7 +286,8 @@ fn on_small_stack(test: impl FnOnce() -> Outcome + Send + 'static) -> Outcome {
 }
 
 fn use_deepest_json(step: &str) -> Outcome {
-    let (value, leaf) = (nested(step, 128), &step.repeat(128));
+    let value = nested(step, 128);
+    let leaf = &step.repeat(128);
     let mut a = document::<Json>(1, Format::Compact);
     a.change(|json| json.set("", &value))?;
     let mut b = Document::<Json>::open(&a.save()?)?;
@@ -368,7 +368,8 @@ fn compatible_handle_does_not_write_accept_or_pass_on_deep_json() -> Outcome {
         Err(JsonError::TooDeep { limit: 20 })
     );
     new.change(|json| json.set("", &deep))?;
-    let (before, refusal) = (old.save()?, Some(DocumentError::NeedsCompactFormat));
+    let before = old.save()?;
+    let refusal = Some(DocumentError::NeedsCompactFormat);
     assert_eq!(old.merge(&new.save()?).err(), refusal);
     assert_eq!(sync(&mut new, &mut old).err(), refusal);
     assert_eq!(old.save()?, before);

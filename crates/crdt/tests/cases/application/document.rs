@@ -30,7 +30,8 @@ macro_rules! devices {
 
         /// Returns two synced documents with the key `base`.
         fn pair() -> (Doc, Doc) {
-            let (mut a, mut b) = (device(0), device(1));
+            let mut a = device(0);
+            let mut b = device(1);
             add(&mut a, "base", "x");
             sync(&mut a, &mut b);
             (a, b)

@@ -23,7 +23,8 @@ fn replicas(value: &Value) -> [Replica; 2] {
 
 /// Applies two changes concurrently and exchanges their deltas.
 fn race([a, b]: &mut [Replica; 2], at_a: Change<'_>, at_b: Change<'_>) -> Value {
-    let (from_a, from_b) = (change(a, at_a), change(b, at_b));
+    let from_a = change(a, at_a);
+    let from_b = change(b, at_b);
     a.join(&from_b).unwrap();
     b.join(&from_a).unwrap();
     assert_eq!(a.state(), b.state());
@@ -248,8 +249,10 @@ fn located_path_follows_its_item_through_a_move() {
 fn rejected_edit_names_the_cause_and_changes_nothing() {
     let [mut a, _] = replicas(&json!({"list": [1], "s": "x"}));
     let _ = change(&mut a, &|doc| doc.set_text("/t", "é"));
-    let (one, deep) = (json!(1), nested(MAX_JSON_DEPTH - 1, |v| json!([v])));
-    let (start, end) = (1, 0);
+    let one = json!(1);
+    let deep = nested(MAX_JSON_DEPTH - 1, |v| json!([v]));
+    let start = 1;
+    let end = 0;
     let cases: [(Change<'_>, &str); 15] = [
         (&|d| d.set("list", &one), "not a JSON Pointer"),
         (&|d| d.set("/~2", &one), "not a JSON Pointer"),
@@ -295,7 +298,8 @@ fn deepest_document_fits_every_format_and_an_envelope() {
 fn decoding_refuses_a_document_that_is_too_deep() {
     let [a, _] = replicas(&nested(MAX_JSON_DEPTH, |v| json!({"k": v})));
     let deeper = (Vec::<()>::new(), vec![("k", a.state().store())]);
-    let (text, mut cbor) = (serde_json::to_string(&deeper).unwrap(), Vec::new());
+    let text = serde_json::to_string(&deeper).unwrap();
+    let mut cbor = Vec::new();
     ciborium::into_writer(&deeper, &mut cbor).unwrap();
     let packed = rmp_serde::to_vec(&deeper).unwrap();
     // Each repetition opens a place with an empty register and an object with the key "".

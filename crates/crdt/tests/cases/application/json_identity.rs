@@ -20,7 +20,8 @@ fn replica(id: u64) -> Replica {
 fn race(start: Change<'_>, at_a: Change<'_>, at_b: Change<'_>) -> Replica {
     let [mut a, mut b] = [1, 2].map(replica);
     b.join(&change(&mut a, start)).unwrap();
-    let (from_a, from_b) = (change(&mut a, at_a), change(&mut b, at_b));
+    let from_a = change(&mut a, at_a);
+    let from_b = change(&mut b, at_b);
     a.join(&from_b).unwrap();
     b.join(&from_a).unwrap();
     assert_eq!(a.state(), b.state());
@@ -204,7 +205,8 @@ fn writes_after_stale_reads_converge_and_set_then_gives_the_value() {
                     0 => json!(choices.pick(4)),
                     _ => json!({"id": choices.pick(6), "in": [choices.pick(2)]}),
                 };
-                let (new, how): (Value, _) = ((0..len).map(item).collect(), choices.pick(6));
+                let new: Value = (0..len).map(item).collect();
+                let how = choices.pick(6);
                 let write = |doc: &mut Edit<'_, Json>| match how {
                     0 | 1 => doc.replace("", &new).unwrap(),
                     _ => doc.set("", &new).unwrap(),
@@ -234,7 +236,8 @@ struct Record {
 
 fn run_model(seed: u64, len: usize) {
     let mut choices = Choices::new(seed);
-    let (has_ids, has_ranks) = (seed & 1 == 0, seed & 2 == 0);
+    let has_ids = seed & 1 == 0;
+    let has_ranks = seed & 2 == 0;
     let show = |(rank, record): (usize, &Record)| {
         let name = format!("{}.{}", record.hidden, record.version);
         let id = (has_ids && record.hidden % 5 < 4).then_some(record.hidden);
@@ -318,7 +321,8 @@ fn field_that_held_a_plain_string_does_not_become_a_text() {
 
 #[test]
 fn records_that_differ_in_any_key_are_not_the_same() {
-    let (old, b) = ("[{'id':0,'uuid':'a'}]", "{'id':0,'uuid':'b'}");
+    let old = "[{'id':0,'uuid':'a'}]";
+    let b = "{'id':0,'uuid':'b'}";
     let new = format!("{b},{{'id':1,'uuid':'a'}}");
     let apart = |new: &str| format!("[{new},{{'paid':true}}]");
     check(old, &format!("[{new}]"), "/0/paid", &apart(&new));

@@ -25,9 +25,11 @@ fn indices_of_small_maps_follow_local_changes_and_reordered_deltas() {
     let mut ends = [1, 2].map(|id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id)));
     let mut all = ends[0].change(|json| json.set("", &wide(&wide(&record))));
     ends[1].join(&all).unwrap();
-    let (mut choices, mut pending) = (Choices::new(1), Vec::new());
+    let mut choices = Choices::new(1);
+    let mut pending = Vec::new();
     for step in 0..300 {
-        let (writer, depth) = (choices.pick(2), 2 + choices.pick(2));
+        let writer = choices.pick(2);
+        let depth = 2 + choices.pick(2);
         let pointer: String = (0..depth)
             .map(|_| format!("/{}", choices.pick(3)))
             .collect();
@@ -41,7 +43,8 @@ fn indices_of_small_maps_follow_local_changes_and_reordered_deltas() {
         pending.push((1 - writer, delta));
         while pending.len() > (299 - step).min(5) {
             let (reader, delta) = pending.swap_remove(choices.pick(pending.len()));
-            let (reader, dots) = (&mut ends[reader], delta.context());
+            let reader = &mut ends[reader];
+            let dots = delta.context();
             let live: CausalContext = reader.dot_ranges().collect();
             assert_eq!(reader.live_of(dots), live.intersection(dots), "step {step}");
             reader.join(&delta.difference(reader.state())).unwrap();

@@ -56,7 +56,8 @@ fn check_index(list: &Words) {
 /// Inserts, moves or removes an item, and checks the new order against a vector.
 fn edit_and_check(list: &mut Edit<'_, Words>, choices: &mut Choices) {
     let mut ids: Vec<_> = list.ids().collect();
-    let (from, to) = (choices.pick(ids.len()), choices.pick(ids.len()));
+    let from = choices.pick(ids.len());
+    let to = choices.pick(ids.len());
     match choices.pick(if ids.is_empty() { 1 } else { 7 }) {
         0..3 => {
             let index = choices.pick(ids.len() + 1);
@@ -91,7 +92,8 @@ fn lists_in_a_map_obey_the_laws() {
 
 #[test]
 fn long_list_agrees_with_a_vector_on_both_replicas() {
-    let ([mut a, mut b], mut choices) = (two_replicas(), Choices::new(0));
+    let [mut a, mut b] = two_replicas();
+    let mut choices = Choices::new(0);
     for _ in 0..400 {
         b.join(&a.change(|list| edit_and_check(list, &mut choices)))
             .unwrap();
@@ -152,7 +154,8 @@ fn concurrent_operations_have_the_documented_outcomes() {
     ];
     for (first, second, expected) in cases {
         let [mut a, mut b] = two_replicas();
-        let (first, second) = (a.change(first), b.change(second));
+        let first = a.change(first);
+        let second = b.change(second);
         a.join(&second).unwrap();
         b.join(&first).unwrap();
         assert_eq!([read(&a), read(&b)], [expected; 2]);
@@ -240,7 +243,8 @@ fn locate_reports_the_list_for_order_changes_and_the_item_for_updates() {
         (|list| list.remove(1).unwrap(), &["", "/1.4"]),
     ];
     for (change, expected) in cases {
-        let ([mut list, before], mut paths) = (two_replicas(), Paths::default());
+        let [mut list, before] = two_replicas();
+        let mut paths = Paths::default();
         let delta = list.change(change);
         delta.locate(delta.context(), &mut paths);
         before.locate(delta.context(), &mut paths);
@@ -254,7 +258,8 @@ fn list_round_trips_and_mutated_bytes_are_rejected_or_editable() {
     let [mut list, _] = two_replicas();
     let _delta = list.change(|list| list.move_item(0, 2).and(list.remove(0)).unwrap());
     assert_eq!(read(&round_trip(list.state())), "[c, a]");
-    let (mut choices, mut accepted) = (Choices::new(0), 0);
+    let mut choices = Choices::new(0);
+    let mut accepted = 0;
     for bytes in mutations(&postcard::to_stdvec(list.state()).unwrap()) {
         let Ok(state) = postcard::from_bytes::<Causal<Words>>(&bytes) else {
             continue;

@@ -60,7 +60,8 @@ fn compare<P: Difference, M: Difference>(
 ) {
     let mut states = [start.clone(), start.clone(), start];
     for &(to, from, what, n) in steps {
-        let (mut other, state) = (states[from].clone(), &mut states[to]);
+        let mut other = states[from].clone();
+        let state = &mut states[to];
         match what {
             0 => *state = Default::default(),
             1 => *state = other.clone(),
@@ -159,10 +160,8 @@ fn assert_rounds_are_cheap<L: Difference>(mut a: L, change: impl Fn(&mut L, u32)
     let mut b = a.clone();
     assert_eq!(WORK.get(), 0, "a snapshot copies nothing");
     for round in 0..50 {
-        let (of_a, of_b) = (
-            change(&mut a, round * 794 + 1),
-            change(&mut b, 39_999 - round * 612),
-        );
+        let of_a = change(&mut a, round * 794 + 1);
+        let of_b = change(&mut b, 39_999 - round * 612);
         WORK.set(0);
         assert_eq!(a.partial_cmp(&b), None);
         assert_eq!(a.difference(&b), of_a);

@@ -40,7 +40,8 @@ fn sync(a: &mut Doc, b: &mut Doc) {
 
 /// Returns the actions of a merge, and checks that they keep the view.
 fn merge(doc: &mut Doc, file: &[u8]) -> Vec<Action> {
-    let (mut view, mut observer) = (doc.to_json().unwrap(), Observer::new(doc, Unit::Utf16));
+    let mut view = doc.to_json().unwrap();
+    let mut observer = Observer::new(doc, Unit::Utf16);
     doc.merge(file).unwrap();
     let patches = observer.patches(doc).unwrap();
     patches.iter().for_each(|it| it.apply(&mut view).unwrap());

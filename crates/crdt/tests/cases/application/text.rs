@@ -65,7 +65,9 @@ fn text_obeys_the_laws() {
 #[test]
 fn local_edits_and_their_deltas_agree_with_a_vector_of_characters() {
     let [mut a, mut b] = [1, 2].map(replica::<Text>);
-    let (mut model, mut choices, mut at) = (Vec::<char>::new(), Choices::new(1), 0);
+    let mut model = Vec::<char>::new();
+    let mut choices = Choices::new(1);
+    let mut at = 0;
     for step in 0..4000 {
         if choices.pick(3) == 0 {
             at = choices.pick(model.len() + 1);
@@ -84,7 +86,8 @@ fn local_edits_and_their_deltas_agree_with_a_vector_of_characters() {
         at = start + new.chars().count();
         assert_eq!(b.len_in(Unit::Utf16), a.len_in(Unit::Utf16));
         if step % 400 == 399 {
-            let (expected, before) = (String::from_iter(&model), String::from_iter(&model[..at]));
+            let expected = String::from_iter(&model);
+            let before = String::from_iter(&model[..at]);
             for text in [&*a, &*b, &rebuilt(&*a)] {
                 assert_eq!((read(text), text.len()), (expected.clone(), model.len()));
                 assert_eq!(text.len_in(Unit::Utf8), expected.len());
@@ -258,7 +261,8 @@ fn keystroke_allocates_only_its_character() {
 
 #[test]
 fn reused_replica_id_is_a_conflict_at_the_first_differing_character() {
-    let ([a, _], [twin, _]) = (two_replicas_of("abc"), two_replicas_of("abX"));
+    let [a, _] = two_replicas_of("abc");
+    let [twin, _] = two_replicas_of("abX");
     assert_eq!(a.conflict(&twin).map(|dot| dot.counter), Some(3));
     assert_eq!(a.conflict(&two_replicas_of("ab")[0]), None);
 }

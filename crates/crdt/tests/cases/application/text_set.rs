@@ -42,7 +42,8 @@ fn set_gives_the_text_and_is_minimal_up_to_256_edits() {
             let len = choices.pick(if seed % 20 == 0 { 900 } else { 20 });
             String::from_iter((0..len).map(|_| ['a', 'é', '🦀', 'b'][choices.pick(4)]))
         });
-        let (edits, least) = (edits(&old, &new), distance(&old, &new));
+        let edits = edits(&old, &new);
+        let least = distance(&old, &new);
         assert!(edits == least || least > 256, "seed {seed}");
     }
 }
@@ -60,8 +61,10 @@ fn concurrent_typing_keeps_its_place_among_thousands_of_differences() {
     let lines = |range: std::ops::Range<u32>| {
         String::from_iter(range.map(|n| format!("line {n} is grey\n")))
     };
-    let (old, new) = (lines(0..1000), lines(100..1200).replace("grey", "gray"));
-    let (mut a, mut b) = (replica(1, &old), replica(2, ""));
+    let old = lines(0..1000);
+    let new = lines(100..1200).replace("grey", "gray");
+    let mut a = replica(1, &old);
+    let mut b = replica(2, "");
     b.join(a.state()).unwrap();
     let _ = a.change(|text| text.set(&new));
     let edit = |text: &str| text.replace("500 is", "500 is not");
@@ -76,14 +79,16 @@ fn set_changes_only_the_differences_in_a_text_without_unique_words() {
 
 #[test]
 fn set_of_an_unrelated_text_takes_memory_in_proportion() {
-    let (old, new) = ("ab ".repeat(20_000), "cd,".repeat(20_000));
+    let old = "ab ".repeat(20_000);
+    let new = "cd,".repeat(20_000);
     let used = allocation_counter::measure(|| assert_eq!(edits(&old, &new), 120_000));
     assert!(used.bytes_total < 40 * 120_000, "{used:?}");
 }
 
 #[test]
 fn slices_equal_those_of_the_string_in_every_unit() {
-    let (mut a, mut choices) = (replica(1, &"aé🦀".repeat(400)), Choices::new(1));
+    let mut a = replica(1, &"aé🦀".repeat(400));
+    let mut choices = Choices::new(1);
     for _ in 0..300 {
         let _ = a.change(|text| Text::generate(text, &mut choices));
         let chars: Vec<char> = a.chars().collect();
@@ -104,8 +109,12 @@ fn slices_equal_those_of_the_string_in_every_unit() {
 #[test]
 fn slice_of_an_invalid_range_names_the_cause() {
     use PositionError::{InsideCharacter, OutOfRange, Reversed, SplitSurrogatePair};
-    let (empty, a) = (replica(1, ""), replica(1, "🦀"));
-    let (position, len, start, end) = (1, 0, 1, 0);
+    let empty = replica(1, "");
+    let a = replica(1, "🦀");
+    let position = 1;
+    let len = 0;
+    let start = 1;
+    let end = 0;
     assert_eq!(empty.slice(..).unwrap(), "");
     assert_eq!(empty.slice(..1), Err(OutOfRange { position, len }));
     assert_eq!(a.slice(start..end), Err(Reversed { start, end }));

@@ -26,7 +26,8 @@ fn replica(id: u64) -> CausalReplica<Names> {
 /// Returns `N` copies, by ascending replica ID, of a tree of letters such as `F(X Y) G`.
 fn copies<const N: usize>(outline: &str) -> [Doc; N] {
     let mut first = Doc::new_with_random(ObjectId(1), 9).with_format(Format::Compact);
-    let (mut parent, mut last) = (None, None);
+    let mut parent = None;
+    let mut last = None;
     for letter in outline.chars().filter(|it| *it != ' ') {
         match letter {
             '(' => parent = last,
@@ -66,7 +67,8 @@ fn push(tree: &mut Edit<'_, Names>, parent: char, name: &str) {
 }
 
 fn shift(tree: &mut Edit<'_, Names>, node: char, parent: char, index: usize) {
-    let (id, parent) = (find(tree, node).unwrap(), find(tree, parent));
+    let id = find(tree, node).unwrap();
+    let parent = find(tree, parent);
     tree.move_node(id, parent, index).unwrap();
 }
 

@@ -19,9 +19,11 @@ fn sets(format: Format) -> Document<OrMap<u8, DotSet>> {
 #[test]
 fn readers_that_start_at_any_change_miss_nothing() {
     for start in 0..30 {
-        let (mut late, mut logged) = (empty(), empty());
+        let mut late = empty();
+        let mut logged = empty();
         let _observer = Observer::new(&logged, Unit::Char);
-        let (mut file, mut saved) = (Vec::new(), SavePoint::default());
+        let mut file = Vec::new();
+        let mut saved = SavePoint::default();
         for step in 0..30 {
             for document in [&mut late, &mut logged] {
                 let choices = &mut Choices::new(100 * start + step);
@@ -44,7 +46,8 @@ fn readers_that_start_at_any_change_miss_nothing() {
 
 #[test]
 fn change_without_a_reader_allocates_less() {
-    let (mut document, value) = (empty(), json!({"a": {"b": [1, 2]}}));
+    let mut document = empty();
+    let value = json!({"a": {"b": [1, 2]}});
     let count = |document: &mut Document<Json>| {
         let change = || document.change(|json| json.replace("", &value)).unwrap();
         allocation_counter::measure(change).count_total

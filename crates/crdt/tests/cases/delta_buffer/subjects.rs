@@ -180,7 +180,8 @@ impl<L: PlainState> Subject for Plain<L> {
     type State = L;
 
     fn new(id: ReplicaId) -> Self {
-        let (changes, state) = (0, L::default());
+        let changes = 0;
+        let state = L::default();
         Self { id, changes, state }
     }
 
@@ -276,7 +277,8 @@ impl PlainState for MvRegister<u8> {
 
 impl PlainState for LwwMap<u64, u8> {
     fn edit(&mut self, _: ReplicaId, fresh: u64, byte: u8) -> Self {
-        let (key, time) = (element(fresh, byte), Timestamp(byte.into()));
+        let key = element(fresh, byte);
+        let time = Timestamp(byte.into());
         match byte {
             0..60 => self.remove(key, time),
             _ => self.insert(key, byte, time),
@@ -286,7 +288,8 @@ impl PlainState for LwwMap<u64, u8> {
 
 impl PlainState for LwwSet<u64> {
     fn edit(&mut self, _: ReplicaId, fresh: u64, byte: u8) -> Self {
-        let (element, time) = (element(fresh, byte), Timestamp(byte.into()));
+        let element = element(fresh, byte);
+        let time = Timestamp(byte.into());
         match byte {
             0..60 => self.remove(element, time),
             _ => self.insert(element, time),
@@ -349,7 +352,8 @@ impl<B: PlainState> PlainState for Option<B> {
 /// Incarnations at two positions; from 200 on one that nobody has heard of.
 impl PlainState for OwnerView {
     fn edit(&mut self, _: ReplicaId, fresh: u64, byte: u8) -> Self {
-        let (position, replica) = (u32::from(byte % 2), ReplicaId(element(fresh, byte)));
+        let position = u32::from(byte % 2);
+        let replica = ReplicaId(element(fresh, byte));
         let mut delta = Self::default();
         delta.record(position, replica);
         self.record(position, replica);
@@ -508,7 +512,8 @@ impl Subject for Known {
     type State = Knowledge<u8>;
 
     fn new(id: ReplicaId) -> Self {
-        let (map, state) = (Maps::new(id), Knowledge::default());
+        let map = Maps::new(id);
+        let state = Knowledge::default();
         Self { map, state }
     }
 

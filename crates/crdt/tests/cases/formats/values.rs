@@ -47,12 +47,15 @@ impl Numbers {
     }
 
     fn clocks(self) -> Rows {
-        let (replica, n, time) = (self.writers[2], self.n, Timestamp(self.n));
+        let replica = self.writers[2];
+        let n = self.n;
+        let time = Timestamp(self.n);
         let mut hybrid = HybridClock::new(7, n).expect("a valid slot");
         hybrid.resume(Timestamp(n << 1));
         let promise = Promise { time, counter: n };
         let mut view = OwnerView::default();
-        let (mut promises, mut closed) = (Promises::default(), Closed::default());
+        let mut promises = Promises::default();
+        let mut closed = Closed::default();
         for (position, writer) in [0, 0, 7].into_iter().zip(self.writers) {
             view.record(position, writer);
             promises.record(writer, promise);
@@ -76,8 +79,10 @@ impl Numbers {
     }
 
     fn plain(self) -> Rows {
-        let ([a, b, c], time) = (self.writers, Timestamp(self.n));
-        let (mut grow_only, mut counter) = (GCounter::default(), PnCounter::default());
+        let [a, b, c] = self.writers;
+        let time = Timestamp(self.n);
+        let mut grow_only = GCounter::default();
+        let mut counter = PnCounter::default();
         for writer in self.writers {
             let _deltas = (
                 grow_only.increment(writer, self.n),
@@ -85,13 +90,15 @@ impl Numbers {
                 counter.decrement(writer, 5),
             );
         }
-        let (mut written, mut deleted) = (LwwRegister::default(), LwwRegister::<u8>::default());
+        let mut written = LwwRegister::default();
+        let mut deleted = LwwRegister::<u8>::default();
         let _deltas = (written.write(time, 7_u8), deleted.delete(time));
         let mut versions = MvRegister::default();
         for clock in [[(a, self.n), (c, 1)], [(b, 1), (c, 2)]] {
             let _delta = versions.write_at(clock.into_iter().collect(), 7_u8);
         }
-        let (mut two_phase, mut set) = (TwoPhaseSet::default(), LwwSet::default());
+        let mut two_phase = TwoPhaseSet::default();
+        let mut set = LwwSet::default();
         let _deltas = [1_u8, 2].map(|e| (two_phase.insert(e), set.insert(e, Timestamp(0))));
         let _deltas = (two_phase.remove(1), set.remove(1, time));
         let mut map = LwwMap::default();
@@ -118,7 +125,8 @@ impl Numbers {
     }
 
     fn causal(self) -> Rows {
-        let (dot, timestamp) = (Dot::new(self.writers[2], self.n), Timestamp(self.n));
+        let dot = Dot::new(self.writers[2], self.n);
+        let timestamp = Timestamp(self.n);
         let amount = i64::try_from(self.n).expect("at most 2^62");
         let entry = |value: Option<Option<u8>>| LwwEntry {
             dot,
@@ -188,7 +196,9 @@ impl Numbers {
     }
 
     fn messages(self) -> Rows {
-        let (object, n, set) = (ObjectId(self.n), self.n, self.set());
+        let object = ObjectId(self.n);
+        let n = self.n;
+        let set = self.set();
         let replica = CausalReplica::restore(object, self.writers[0], set.clone());
         let mut replica = replica.expect("the counters are below 2^63");
         let mut stability = Stability::new(object, self.writers);

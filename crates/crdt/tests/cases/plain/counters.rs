@@ -26,7 +26,8 @@ proptest! {
     ) {
         let mut replicas = vec![PnCounter::default(); 3];
         for &(at, by) in &ops {
-            let (counter, size) = (&mut replicas[at as usize], by.unsigned_abs().into());
+            let counter = &mut replicas[at as usize];
+            let size = by.unsigned_abs().into();
             let _delta = if by < 0 {
                 counter.decrement(ReplicaId(at), size)
             } else {

@@ -12,13 +12,15 @@ const ME: ReplicaId = ReplicaId(1);
 fn horizon(time: u64) -> Horizon {
     let mut view = OwnerView::default();
     view.record(0, ME);
-    let (promises, base) = (Promises::default(), CausalContext::default());
+    let promises = Promises::default();
+    let base = CausalContext::default();
     let horizon = promises.horizon(&view, 1, ME, &base, Timestamp(time));
     horizon.expect("the only owner promises itself")
 }
 
 fn write(map: &mut Map, _: ReplicaId, a: u8, b: u8) -> Map {
-    let (key, time) = (a % 5, Timestamp(u64::from(a / 16)));
+    let key = a % 5;
+    let time = Timestamp(u64::from(a / 16));
     match b % 3 {
         0 => map.remove(key, time),
         _ => map.insert(key, b, time),
@@ -36,7 +38,8 @@ fn write_or_purge(map: &mut Map, replica: ReplicaId, a: u8, b: u8) -> Map {
 }
 
 fn write_set(set: &mut LwwSet<u8>, _: ReplicaId, a: u8, b: u8) -> LwwSet<u8> {
-    let (element, time) = (a % 5, Timestamp(u64::from(a / 16)));
+    let element = a % 5;
+    let time = Timestamp(u64::from(a / 16));
     match b % 5 {
         0 => {
             set.purge(&horizon(time.0));
@@ -109,7 +112,9 @@ proptest! {
         let run = run::<Map>(&s, write_or_purge)?;
         for [a, b, _] in p {
             let [a, b] = [a, b].map(|i| run.states[i % run.states.len()].clone());
-            let (mut plain, mut owned, mut checked) = (a.clone(), a.clone(), a.clone());
+            let mut plain = a.clone();
+            let mut owned = a.clone();
+            let mut checked = a.clone();
             let grew = plain.join(&b);
             prop_assert_eq!((owned.join_owned(b.clone()), &owned), (grew, &plain));
             look_ups_agree(&owned)?;
@@ -135,7 +140,8 @@ proptest! {
             let held = |map: &Map, key| map.get(&key).map(|value| (*value, map.timestamp(&key)));
             let keys = |which: fn(bool, bool) -> bool| -> Vec<u8> {
                 let which = |key: &u8| {
-                    let (old, new) = (held(a, *key), held(&both, *key));
+                    let old = held(a, *key);
+                    let new = held(&both, *key);
                     old != new && which(old.is_some(), new.is_some())
                 };
                 (0..5).filter(which).collect()
@@ -155,7 +161,8 @@ proptest! {
     ) {
         let mut purging = vec![Map::default(); 3];
         let mut keeping = purging.clone();
-        let (mut clock, mut purged) = (1, 0);
+        let mut clock = 1;
+        let mut purged = 0;
         for (at, key, value, action) in ops {
             if action == 0 {
                 // Promises: all writes so far are seen by one replica, and later ones are above.
@@ -163,12 +170,14 @@ proptest! {
                     all.iter().fold(Map::default(), |sum, one| sum.joined(one))
                 });
                 let [state, kept] = states;
-                (purging[at], keeping[at]) = (state, kept);
+                purging[at] = state;
+                keeping[at] = kept;
                 purging[at].purge(&horizon(clock));
                 purged = clock;
             } else if action < 3 {
                 let from = usize::from(value) % 3;
-                let (state, kept) = (purging[from].clone(), keeping[from].clone());
+                let state = purging[from].clone();
+                let kept = keeping[from].clone();
                 purging[at].join(&state);
                 keeping[at].join(&kept);
             } else {
@@ -248,7 +257,8 @@ fn a_write_at_or_below_the_purge_changes_nothing() {
 /// A side that was away brings back nothing that was removed and forgotten.
 #[test]
 fn a_laggard_does_not_bring_back_what_was_removed_and_purged() {
-    let (mut map, mut laggard) = (Map::default(), Map::default());
+    let mut map = Map::default();
+    let mut laggard = Map::default();
     let delta = map.insert(1, 7, Timestamp(5));
     laggard.join(&delta);
     let _delta = map.remove(1, Timestamp(6));

@@ -21,7 +21,8 @@ proptest! {
     #[test]
     fn what_was_ever_removed_is_not_there(ops in prop::collection::vec((0_usize..3, 0_u8..12, any::<bool>()), 0..40)) {
         let mut replicas = vec![TwoPhaseSet::default(); 3];
-        let (mut inserted, mut removed) = (BTreeSet::new(), BTreeSet::new());
+        let mut inserted = BTreeSet::new();
+        let mut removed = BTreeSet::new();
         for (at, element, removes) in ops {
             let _delta = if removes {
                 removed.insert(element); replicas[at].remove(element)

@@ -56,7 +56,8 @@ fn what_was_deleted_before_its_writer_was_closed_does_not_come_back() -> Result<
     );
     assert!(pull(&mut p, &q, ALL));
     assert!(p.close(A));
-    let (mut view, mut promises) = (OwnerView::default(), Promises::default());
+    let mut view = OwnerView::default();
+    let mut promises = Promises::default();
     view.record(0, B);
     view.record(1, C);
     let promise = Promise {

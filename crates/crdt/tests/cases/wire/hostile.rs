@@ -22,11 +22,13 @@ mod unchecked {
 
     /// Each dot as the gap to the one before.
     fn coded(dots: impl Iterator<Item = Dot>) -> impl Iterator<Item = (u64, u64)> {
-        let (mut replica, mut counter) = (0_u64, 0_u64);
+        let mut replica = 0_u64;
+        let mut counter = 0_u64;
         dots.map(move |dot| {
             let gap = dot.replica.0.wrapping_sub(replica);
             let before = if gap == 0 { counter } else { 0 };
-            (replica, counter) = (dot.replica.0, dot.counter);
+            replica = dot.replica.0;
+            counter = dot.counter;
             (gap, counter.wrapping_sub(before))
         })
     }
@@ -233,7 +235,9 @@ fn hostile_cells_are_refused() {
     ] {
         refused::<Siblings>(&cell, why);
         refused::<CausalMap<Key, Siblings>>(&map(vec![(10, cell.clone())], &[(1, 1), (2, 1)]), why);
-        let (key, claim, covered) = (10, claim(&[(1, 1), (2, 1)]), Vec::new());
+        let key = 10;
+        let claim = claim(&[(1, 1), (2, 1)]);
+        let covered = Vec::new();
         let listing = unchecked::KeyListing {
             key,
             cell,
@@ -276,7 +280,8 @@ fn hostile_listings_of_a_key_are_refused() {
     refused::<Mv>(&mv(claim(&[(1, 2)]), vec![]), "live dot");
     refused::<Mv>(&mv(claim(&[(1, 1)]), vec![dot(2, 1)]), "covered dot");
     refused::<Mv>(&mv(claim(&[(1, 1)]), vec![dot(1, 0)]), "zero");
-    let (one, two) = (dot(1, 1), dot(1, 2));
+    let one = dot(1, 1);
+    let two = dot(1, 2);
     refused::<Mv>(&mv(claim(&[(1, 1), (1, 2)]), vec![two, one]), "ascending");
     refused::<Mv>(&mv(claim(&[(1, 1)]), vec![one, one]), "ascending");
     refused::<Mv>(&mv(Claim::Itself, vec![]), "cannot be merged without one");

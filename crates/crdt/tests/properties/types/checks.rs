@@ -236,7 +236,8 @@ where
         let mut decoded: Vec<S::State> = postcard::from_bytes(&noise).into_iter().collect();
         for state in states.iter().rev().step_by(3) {
             for damages in [&some, &others] {
-                let (mut bytes, mut text) = (postcard(state), json(state));
+                let mut bytes = postcard(state);
+                let mut text = json(state);
                 for damage in damages {
                     // The largest number of 64 bits, as postcard and as JSON write it.
                     damage.apply(&mut bytes, b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01");

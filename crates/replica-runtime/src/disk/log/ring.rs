@@ -97,13 +97,15 @@ impl Ring {
         let length = positions.end.checked_sub(positions.start);
         let length = length.filter(|length| *length <= self.capacity());
         let mut bytes = self.read_bytes(positions.start, length.ok_or_else(damaged)?)?;
-        let (mut at, mut kept) = (0, 0);
+        let mut at = 0;
+        let mut kept = 0;
         while at < bytes.len() {
             let changes = self.changes_of(positions.start + at as u64, &bytes[at..]);
             let length = changes.ok_or_else(damaged)?.len();
             at += RECORD_HEADER_BYTES;
             bytes.copy_within(at..at + length, kept);
-            (at, kept) = (at + length, kept + length);
+            at = at + length;
+            kept = kept + length;
         }
         bytes.truncate(kept);
         Ok(bytes)
@@ -121,7 +123,8 @@ impl Ring {
     /// Returns the changes that precede the first corrupt record, or `None` if a checkpoint may have
     /// written later ones to the tables.
     pub(super) fn salvage(&self, state: LogState) -> Result<Option<Vec<u8>>, ReadError> {
-        let (mut end, mut bytes) = (state.applied, Vec::new());
+        let mut end = state.applied;
+        let mut bytes = Vec::new();
         match self.read_on(&mut end, &mut bytes) {
             Err(ReadError::Damaged(_)) => {}
             read => read?,

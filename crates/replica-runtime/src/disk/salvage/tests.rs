@@ -49,7 +49,8 @@ fn commit_much(store: &mut Store, contents: &mut Contents) {
     let batches = much.map(|(place, entries)| {
         let mut batch = WriteBatch::default();
         for (key, length) in entries {
-            let (key, value) = (key.into_bytes(), vec![0x5a; length]);
+            let key = key.into_bytes();
+            let value = vec![0x5a; length];
             let rows = contents.entry(place).or_default();
             rows.insert((Table::Cells, key.clone()), value.clone());
             batch.changes.push((Table::Cells, key, Some(value)));
@@ -101,7 +102,8 @@ fn made(policy: SyncPolicy, is_closed: bool) -> Made {
         store.start(&[]).expect("it starts");
         store
     };
-    let (mut store, mut contents) = (open(), Contents::new());
+    let mut store = open();
+    let mut contents = Contents::new();
     let read = || fs::read(&path).expect("the file");
     commit_much(&mut store, &mut contents);
     for number in 0..30 {
@@ -297,7 +299,10 @@ fn store_that_has_lost_its_layout_is_not_intact() {
     let batches: Vec<_> = ids.map(batch).collect();
     store.start(&batches).expect("it starts");
     store.close().expect("it closes");
-    let (bytes, mut kept, mut lost_alone, mut lost_with_others) = (medium.bytes(), 0, 0, 0);
+    let bytes = medium.bytes();
+    let mut kept = 0;
+    let mut lost_alone = 0;
+    let mut lost_with_others = 0;
     for page in (0..bytes.len()).step_by(PAGE) {
         let has = |text: &[u8]| {
             bytes[page..page + PAGE]
@@ -368,7 +373,8 @@ fn a_store_that_was_not_closed_is_saved_as_one_that_was_not() {
         ),
     ] {
         let made = made(policy, false);
-        let (mut partly, mut none) = (0, 0);
+        let mut partly = 0;
+        let mut none = 0;
         for page in (PAGE..made.bytes.len()).step_by(PAGE) {
             let mut altered = made.bytes.clone();
             altered[page + 8] ^= 0x40;
@@ -455,7 +461,8 @@ fn an_entry_with_a_wrong_checksum_in_a_sound_page_loses_its_partition_and_an_unk
 fn a_table_with_fewer_entries_than_it_should_have_loses_its_partition() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("store");
-    let (place, text) = ((Space::Strings, PartitionId(0)), "a value of its own");
+    let place = (Space::Strings, PartitionId(0));
+    let text = "a value of its own";
     // A store that is closed has everything in its tables.
     let file_with = |keys: &[&[u8]], value: &str| {
         let mut store = Store::open(&path, StoreOptions::new(OWNER)).expect("it opens");

@@ -313,7 +313,8 @@ fn layout_message_overtakes_a_full_inbox() {
 
 #[test]
 fn nearly_full_disk_takes_only_reads_and_deletes_until_it_has_space() {
-    let (free, reserve) = (10, 20);
+    let free = 10;
+    let reserve = 20;
     let (mut actor, log) = actor(InboxLimits::default(), |disk| {
         disk.room = Room::Low { free, reserve }
     });
@@ -380,7 +381,8 @@ fn nearly_full_disk_takes_only_reads_and_deletes_until_it_has_space() {
 
 #[test]
 fn nearly_full_disk_takes_the_deletes_in_a_batch_and_none_of_its_puts() {
-    let (free, reserve) = (10, 20);
+    let free = 10;
+    let reserve = 20;
     let (mut actor, log) = actor(InboxLimits::default(), |disk| {
         disk.room = Room::Low { free, reserve }
     });

@@ -55,7 +55,8 @@ impl Flavor for Pieces {
 
     fn finalize(self) -> postcard::Result<Frame> {
         let small = Bytes::from(self.small);
-        let (mut frame, mut start) = (Frame::default(), 0);
+        let mut frame = Frame::default();
+        let mut start = 0;
         for (end, value) in self.cuts {
             frame.push(small.slice(start..end));
             frame.push(value);

@@ -34,7 +34,8 @@ pub fn make_revocation_list(directory: &Path) -> Result<PathBuf, CertificateErro
 }
 
 fn write_list(directory: &Path, added: Option<&Path>) -> Result<PathBuf, CertificateError> {
-    let (own, list) = (paths(directory, "ca").0, directory.join("revoked.pem"));
+    let own = paths(directory, "ca").0;
+    let list = directory.join("revoked.pem");
     let pem = open(&own, "certificate", |pem| Some(pem.clone()))?;
     let authority = pem.parse_x509().map_err(|_| foreign(&own, "certificate"))?;
     let serial = added.map(|path| open(path, "certificate", |pem| serial(pem, &authority)));

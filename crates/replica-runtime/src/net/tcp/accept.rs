@@ -91,12 +91,14 @@ pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
         let listed = shared.peers.iter().filter(|(_, peer)| peer.is_listed());
         let places = (2 * listed.count()).max(shared.options.limits.max_handshakes);
         let place = handshakes.enter(address.ip(), places);
-        let (shared, current) = (Arc::clone(&shared), Arc::clone(&current));
+        let shared = Arc::clone(&shared);
+        let current = Arc::clone(&current);
         connections.spawn(async move {
             let Some(incoming) = welcome(tcp, &shared, place, address).await else {
                 return;
             };
-            let (node, lane) = (incoming.lane.from.0, incoming.lane.lane);
+            let node = incoming.lane.from.0;
+            let lane = incoming.lane.lane;
             let error = receive(incoming, &shared, &current).await;
             tracing::debug!(node, ?lane, %error, "a peer's connection has ended");
         });
@@ -269,7 +271,8 @@ fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     }
     shared.check_listed(hello)?;
     if hello.to != options.node {
-        let (is, wanted) = (options.node, hello.to);
+        let is = options.node;
+        let wanted = hello.to;
         return Err(Refusal::WrongNode { is, wanted });
     }
     hello.check_name(&options.cluster_name)?;
@@ -283,13 +286,15 @@ fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 /// connection.
 async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
     let (keep, mut replaced) = oneshot::channel();
-    let (from, lane) = (incoming.lane.from, incoming.lane.lane);
+    let from = incoming.lane.from;
+    let lane = incoming.lane.lane;
     let before = lock(current).insert((from, lane), keep);
     drop(before);
     shared.peers[&from].was_heard_of();
     let mut cluster = shared.cluster.subscribe();
     let mut versions = shared.versions.subscribe();
-    let (theirs, offered) = (incoming.cluster, incoming.offered);
+    let theirs = incoming.cluster;
+    let offered = incoming.offered;
     let mut identity = incoming.identity.take();
     loop {
         tokio::select! {
@@ -316,7 +321,8 @@ impl Incoming {
     /// Reads once and delivers the complete frames. Cancelling it while it waits for bytes loses
     /// nothing.
     async fn read_some(&mut self) -> Result<(), LinkError> {
-        let (shared, from) = (&self.lane.shared, self.lane.from);
+        let shared = &self.lane.shared;
+        let from = self.lane.from;
         let dead = shared.options.timeouts.dead;
         let read = time::timeout(dead, self.stream.read_buf(self.receiving.room())).await;
         let bytes = read.map_err(|_| LinkError::Dead(dead))??;
@@ -327,7 +333,8 @@ impl Incoming {
             return Err(LinkError::Unlisted);
         }
         shared.handler.heard(from);
-        let (mut frames, mut is_asked) = (0, false);
+        let mut frames = 0;
+        let mut is_asked = false;
         while let Some(frame) = self.receiving.next()? {
             if frame.is_empty() {
                 is_asked = true;

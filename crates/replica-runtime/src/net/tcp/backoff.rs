@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn waits_grow_to_the_most_and_start_over() {
-        let (min, max) = (Duration::from_millis(10), Duration::from_millis(100));
+        let min = Duration::from_millis(10);
+        let max = Duration::from_millis(100);
         let mut backoff = Backoff::new(min, max);
         let waits: Vec<Duration> = (0..50).map(|_| backoff.wait()).collect();
         assert_eq!(waits[0], min);

@@ -83,7 +83,8 @@ mod tests {
             &[50, 100_000, 7, 8, 20_000, 9],
             &[2],
         ];
-        let (mut expected, mut large) = (Vec::new(), Vec::new());
+        let mut expected = Vec::new();
+        let mut large = Vec::new();
         let mut batch = Batch::default();
         for (number, pieces) in frames.into_iter().enumerate() {
             let bytes: usize = pieces.iter().sum();
@@ -102,7 +103,8 @@ mod tests {
         assert_eq!(shared.filter(|piece| large.contains(piece)).count(), 5);
         assert_eq!(batch.pieces.len(), 11, "what is small is put together");
         assert_eq!(batch.remaining(), expected.len());
-        let (mut written, mut step) = (Vec::new(), 1);
+        let mut written = Vec::new();
+        let mut step = 1;
         while batch.has_remaining() {
             let mut slices = [IoSlice::new(&[]); 3];
             let count = batch.chunks_vectored(&mut slices);

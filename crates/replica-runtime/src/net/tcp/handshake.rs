@@ -107,7 +107,8 @@ impl Hello {
         if self.cluster_name == ours {
             return Ok(());
         }
-        let (ours, theirs) = (ours.to_owned(), self.cluster_name.clone());
+        let ours = ours.to_owned();
+        let theirs = self.cluster_name.clone();
         Err(Refusal::ClusterName { ours, theirs })
     }
 }
@@ -144,7 +145,8 @@ impl Welcome {
             ));
         }
         if self.node != to {
-            let (is, wanted) = (self.node, to);
+            let is = self.node;
+            let wanted = to;
             return Err(Refusal::WrongNode { is, wanted }.into());
         }
         Ok(same_cluster(hello.cluster, self.cluster)?)

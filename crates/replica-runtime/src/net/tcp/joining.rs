@@ -162,7 +162,8 @@ async fn exchange(tcp: TcpStream, options: &TransportOptions) -> Result<BytesMut
 }
 
 fn failure(seed: &str, error: &LinkError) -> JoinError {
-    let (seed, text) = (seed.to_owned(), error.to_string());
+    let seed = seed.to_owned();
+    let text = error.to_string();
     let is_refusal = match error {
         // rustls reports a rejected certificate as invalid data.
         LinkError::Tls(cause) | LinkError::Io(cause) => cause.kind() == io::ErrorKind::InvalidData,

@@ -61,7 +61,8 @@ pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
     let mut stop = shared.stopped.clone();
     let times = shared.options.timeouts.clone();
     let mut backoff = Backoff::new(times.reconnect_min, times.reconnect_max);
-    let (cluster, versions) = (shared.cluster.subscribe(), shared.versions.subscribe());
+    let cluster = shared.cluster.subscribe();
+    let versions = shared.versions.subscribe();
     let mut dialler = Dialler {
         shared,
         to,
@@ -122,7 +123,9 @@ impl Dialler {
     }
 
     fn is_up(&self) {
-        let (shared, to, lane) = (&self.shared, self.to, self.lane);
+        let shared = &self.shared;
+        let to = self.to;
+        let lane = self.lane;
         self.peer()
             .counters
             .lane(lane)
@@ -133,7 +136,9 @@ impl Dialler {
     }
 
     fn is_down(&self, error: &LinkError) {
-        let (shared, to, lane) = (&self.shared, self.to, self.lane);
+        let shared = &self.shared;
+        let to = self.to;
+        let lane = self.lane;
         self.peer()
             .counters
             .lane(lane)
@@ -154,7 +159,8 @@ impl Dialler {
         while !self.shared.wants(self.peer()) {
             self.peer().heard_of(self.lane).await;
         }
-        let (names, mut failed) = (self.peer().addresses().candidates(), None);
+        let names = self.peer().addresses().candidates();
+        let mut failed = None;
         for name in names {
             match self.connect(&name).await {
                 Ok(greeted) => {
@@ -182,7 +188,8 @@ impl Dialler {
             .await
         {
             Ok(greeted) => {
-                let (node, lane) = (self.to.0, self.lane);
+                let node = self.to.0;
+                let lane = self.lane;
                 tracing::warn!(node, ?lane, %address, error = %dns, "DNS failed; using the peer's last good address");
                 Ok(greeted)
             }
@@ -261,7 +268,8 @@ impl Dialler {
         stop: &mut watch::Receiver<bool>,
     ) -> Result<End, LinkError> {
         let shared = Arc::clone(&self.shared);
-        let (peer, times) = (&shared.peers[&self.to], &shared.options.timeouts);
+        let peer = &shared.peers[&self.to];
+        let times = &shared.options.timeouts;
         let dead = times.dead;
         let mut writer = Writer::new(peer, self.lane, dead);
         let mut ticks = time::interval(times.heartbeat);

@@ -143,7 +143,8 @@ impl TransportOptions {
         if let Some((node, _)) = self.peers.iter().find(|(node, _)| !seen.insert(*node)) {
             return Err(TransportError::PeerTwice { node: *node });
         }
-        let (limits, times) = (&self.limits, &self.timeouts);
+        let limits = &self.limits;
+        let times = &self.timeouts;
         if u32::try_from(limits.max_frame_bytes).is_err() {
             return Err(TransportError::Frame {
                 bytes: limits.max_frame_bytes,
@@ -161,7 +162,8 @@ impl TransportOptions {
             return Err(TransportError::Zero(name));
         }
         if times.dead <= times.heartbeat {
-            let (heartbeat, dead) = (times.heartbeat, times.dead);
+            let heartbeat = times.heartbeat;
+            let dead = times.dead;
             return Err(TransportError::Heartbeat { heartbeat, dead });
         }
         Ok(())

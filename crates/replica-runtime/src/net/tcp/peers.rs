@@ -16,7 +16,8 @@ use crate::system::lock;
 impl Shared {
     /// Checks that the sender of `hello` is listed, or may connect as a guest.
     pub(super) fn check_listed(&self, hello: &Hello) -> Result<(), Refusal> {
-        let (node, peers) = (hello.node, &self.peers);
+        let node = hello.node;
+        let peers = &self.peers;
         if peers.get(node).is_some_and(|peer| self.wants(peer)) {
             return Ok(());
         }

@@ -64,7 +64,8 @@ impl Queue {
     /// Appends a frame, or counts it as dropped.
     pub(super) fn push(&self, frame: Frame, counters: &LaneCounters) {
         let mut state = lock(&self.state);
-        let (frames, bytes) = (state.frames, state.bytes);
+        let frames = state.frames;
+        let bytes = state.bytes;
         let length = frame.len();
         let fits = frames < self.max_frames && bytes.saturating_add(length) <= self.max_bytes;
         let dropped = match (state.is_open, fits || frames == 0) {
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn taken_frames_count_against_the_limit_until_they_are_written() {
-        let (queue, counters) = (Queue::new(3, 100), LaneCounters::default());
+        let queue = Queue::new(3, 100);
+        let counters = LaneCounters::default();
         queue.open();
         (0..3).for_each(|_| queue.push(frame(10), &counters));
         let mut taken = Vec::new();
@@ -148,7 +150,8 @@ mod tests {
 
     #[test]
     fn bytes_are_bounded_but_one_frame_always_fits() {
-        let (queue, counters) = (Queue::new(10, 100), LaneCounters::default());
+        let queue = Queue::new(10, 100);
+        let counters = LaneCounters::default();
         queue.open();
         queue.push(frame(500), &counters);
         queue.push(frame(1), &counters);
@@ -158,7 +161,8 @@ mod tests {
 
     #[test]
     fn a_closed_queue_holds_nothing() {
-        let (queue, counters) = (Queue::new(10, 100), LaneCounters::default());
+        let queue = Queue::new(10, 100);
+        let counters = LaneCounters::default();
         queue.push(frame(1), &counters);
         assert_eq!(counters.dropped_down.load(Relaxed), 1);
         queue.open();
@@ -172,7 +176,8 @@ mod tests {
 
     #[test]
     fn a_part_is_taken_in_order_and_the_rest_stays() {
-        let (queue, counters) = (Queue::new(10, 100), LaneCounters::default());
+        let queue = Queue::new(10, 100);
+        let counters = LaneCounters::default();
         queue.open();
         (1..=4).for_each(|bytes| queue.push(frame(bytes), &counters));
         let mut taken = Vec::new();

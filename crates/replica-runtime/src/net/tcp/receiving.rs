@@ -52,7 +52,8 @@ impl Receiving {
 
     /// Returns the buffer, with capacity for the next read.
     pub(super) fn room(&mut self) -> &mut BytesMut {
-        let (held, room) = (self.buffer.len(), self.buffer.capacity());
+        let held = self.buffer.len();
+        let room = self.buffer.capacity();
         if held <= CARRIED_BYTES && room - held < LEAST_READ_BYTES.min(self.read_bytes) {
             self.buffer.reserve(self.read_bytes);
         }
@@ -191,7 +192,8 @@ mod tests {
         ];
         for lane in Lane::ALL {
             for kept in [true, false] {
-                let (mut all, mut large) = (Vec::new(), 0);
+                let mut all = Vec::new();
+                let mut large = 0;
                 receive(lane, &stream(&lengths.repeat(3)), 10 << 20, |frame| {
                     let length = frame.len();
                     if length < OWN_BUFFER_BYTES {

@@ -34,7 +34,8 @@ pub(super) async fn connect_to_one(
         cause: io::Error::other("the host name resolves to no address"),
     };
     for candidate in addresses {
-        let (address, after) = (name.to_owned(), limit);
+        let address = name.to_owned();
+        let after = limit;
         failed = match time::timeout(limit, TcpStream::connect(candidate)).await {
             Ok(Ok(tcp)) => return Ok(tcp),
             Ok(Err(cause)) => LinkError::Connect { address, cause },

@@ -83,7 +83,8 @@ async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 
 /// Listeners on free ports, and the list of nodes with their addresses.
 async fn listeners(nodes: u32) -> (Vec<TcpListener>, Vec<(NodeId, String)>) {
-    let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut addresses = Vec::new();
     for node in 1..=nodes {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
@@ -106,7 +107,8 @@ async fn pair() -> ([TcpTransport; 2], [Records; 2]) {
 
 async fn pair_with(change: impl Fn(&mut TransportOptions)) -> ([TcpTransport; 2], [Records; 2]) {
     let (listeners, nodes) = listeners(2).await;
-    let (mut transports, mut all) = (Vec::new(), Vec::new());
+    let mut transports = Vec::new();
+    let mut all = Vec::new();
     for (node, listener) in (1..).zip(listeners) {
         let mut options = options(node, &nodes);
         change(&mut options);

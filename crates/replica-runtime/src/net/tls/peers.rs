@@ -41,7 +41,8 @@ impl PeerTls {
     /// # Errors
     /// Fails if a file cannot be read, or if the key does not belong to the certificate.
     pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
-        let (chain, trusted) = (certificates(certificate)?, trust.read()?);
+        let chain = certificates(certificate)?;
+        let trusted = trust.read()?;
         let loaded = Loaded::new(
             &trusted,
             &chain,

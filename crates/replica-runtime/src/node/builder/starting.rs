@@ -102,7 +102,8 @@ impl Builder {
 
     /// Opens the node's home, and takes the cluster-wide settings from its invitation if it has one.
     async fn prepare<V: Value>(&mut self) -> Result<Prepared, StartError> {
-        let (node, by_time) = (self.node, V::Policy::BY_TIME);
+        let node = self.node;
+        let by_time = V::Policy::BY_TIME;
         let mut config = self.config(by_time || V::Policy::EXPIRES);
         // Only a place that exists can hold an invitation. Bad settings must not create one.
         if self.join.is_none() && !self.place.may_have_data() {
@@ -137,7 +138,9 @@ impl Builder {
         // Gossip promises nothing that depends on a node's earlier data, so it needs no bootstrap.
         let named = ClusterId(XxHash3_128::oneshot(self.cluster_name.as_bytes()));
         let cluster = config.gossip.as_ref().map(|_| named);
-        let (stored, own, settings) = (config.clone(), identity.clone(), self.store);
+        let stored = config.clone();
+        let own = identity.clone();
+        let settings = self.store;
         let home = blocking(move || {
             let mut home = opened.into_home(stored, own, settings, invitation)?;
             cluster.map_or(Ok(()), |cluster| home.join(cluster))?;
@@ -157,8 +160,10 @@ impl Builder {
         opened: &Opened,
         config: &Config,
     ) -> impl Future<Output = Result<Option<Invitation>, StartError>> + use<> {
-        let (join, stored) = (self.join.take(), opened.invitation().cloned());
-        let (is_gossip, is_tcp) = (config.gossip.is_some(), self.transport.is_none());
+        let join = self.join.take();
+        let stored = opened.invitation().cloned();
+        let is_gossip = config.gossip.is_some();
+        let is_tcp = self.transport.is_none();
         let timeout = Duration::from_millis(config.request_timeout_ms);
         let options = TransportOptions {
             cluster: opened.cluster(),
@@ -338,7 +343,8 @@ async fn start_host(
     if is_member {
         return Ok(started.await?);
     }
-    let (host, failure) = (Arc::clone(host), Arc::clone(failure));
+    let host = Arc::clone(host);
+    let failure = Arc::clone(failure);
     tokio::spawn(async move {
         if let Err(error) = started.await
             && host.state() != NodeState::Stopped

@@ -110,7 +110,8 @@ impl Feeds {
             is_complete = age_ns <= next.time_ns;
             next.time_ns = next.time_ns.saturating_sub(age_ns);
         }
-        (feed.cursor, feed.silent_ticks) = (Some(next), 0);
+        feed.cursor = Some(next);
+        feed.silent_ticks = 0;
         if feed.is_needed && !is_complete {
             feed.has_gap = true;
             self.check_gaps();
@@ -168,7 +169,8 @@ impl Feeds {
     /// bring their changes here, and some may not have arrived.
     fn check_given_up(&self, previous: &Layout, layout: &Layout) {
         let is_given_up = |id| {
-            let (before, now) = (previous.owners(id), layout.owners(id));
+            let before = previous.owners(id);
+            let now = layout.owners(id);
             before.len() > 1 && before.contains(&self.node) && !now.contains(&self.node)
         };
         if layout.partitions().any(is_given_up) {

@@ -47,7 +47,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
         value: &T,
         ttl: impl Into<Option<Duration>>,
     ) -> Call<'a, bool> {
-        let (key, value) = (to_key(key), encode_checked(value));
+        let key = to_key(key);
+        let value = encode_checked(value);
         let expiry = expiry(ttl.into(), Expiry::Never);
         Call::new(&self.engine, true, move |mut call| async move {
             let step = Step::put_if(Condition::Absent, value?.0, expiry);
@@ -70,7 +71,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
     where
         T: PartialEq,
     {
-        let (key, expected, value) = (to_key(key), encode_checked(expected), encode_checked(value));
+        let key = to_key(key);
+        let expected = encode_checked(expected);
+        let value = encode_checked(value);
         let expiry = expiry(ttl.into(), Expiry::Keep);
         Call::new(&self.engine, true, move |call| async move {
             let value = value?.0;
@@ -83,7 +86,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
     where
         T: PartialEq,
     {
-        let (key, expected) = (to_key(key), encode_checked(expected));
+        let key = to_key(key);
+        let expected = encode_checked(expected);
         Call::new(&self.engine, true, |call| async {
             swap_equal(call, key, expected?, None, Expiry::Keep).await
         })
@@ -114,7 +118,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
         key: impl AsRef<[u8]>,
         mut change: impl FnMut(&mut Option<T>) -> R + Send + 'a,
     ) -> Call<'a, R> {
-        let (key, keeps_fields) = (to_key(key), !self.engine.drops_unknown_fields);
+        let key = to_key(key);
+        let keeps_fields = !self.engine.drops_unknown_fields;
         let limit = self.engine.config.max_value_bytes;
         let change = move |swap: &mut Swap| {
             let held = swap.value.as_ref();
@@ -136,7 +141,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
             if size > limit {
                 return Err(RequestError::ValueTooLarge { size, limit }.into());
             }
-            (swap.value, swap.has_changed) = (value, true);
+            swap.value = value;
+            swap.has_changed = true;
             Ok(result)
         };
         Call::new(&self.engine, true, |call| update(call, key, true, change))
@@ -181,7 +187,8 @@ impl Draft for Swap {
         call: &mut Context<'_, Register>,
         _turn: Arc<Turn>,
     ) -> Result<Option<Self>, Error> {
-        let (key, expected) = (self.key, self.expected);
+        let key = self.key;
+        let expected = self.expected;
         let found = if self.has_changed {
             swap(call, &key, expected.clone(), self.value, Expiry::Keep).await?
         } else {
@@ -231,7 +238,8 @@ async fn swap_equal<T: Serialize + DeserializeOwned + PartialEq>(
 /// Reads the value of a key at level `Linearizable`, which leaves the value on a write quorum.
 async fn latest(call: &mut Context<'_, Register>, key: &Bytes) -> Result<Option<Bytes>, Error> {
     call.check_deadline()?;
-    let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
+    let engine = Arc::clone(&call.engine);
+    let deadline = call.deadline;
     let execute = |mut request: Request<_>| async move {
         request.level = Level::Linearizable;
         engine.execute(&request, deadline).await

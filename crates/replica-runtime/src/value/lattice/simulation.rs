@@ -117,7 +117,8 @@ impl World {
 /// With a fixed ID per node, the result would be 5: node 1's old count would hide its new increment.
 #[test]
 fn increment_after_a_delete_counts_when_a_concurrent_update_brings_back_the_old_value() {
-    let ([one, two, three], mut world) = ([1, 2, 3].map(NodeId), World::new(1));
+    let [one, two, three] = [1, 2, 3].map(NodeId);
+    let mut world = World::new(1);
     (0..4).for_each(|_| world.increment(one, Level::All));
     world.simulation.network.partition(&[one, two], &[three]);
     world.increment(three, Level::One);

@@ -199,7 +199,8 @@ impl Read {
             return Err(Error::Encode("decoding it gives a different value".into()));
         }
         // Concurrent updates can merge beyond the limit, and such a value must be able to shrink.
-        let (size, limit) = (state.len(), self.max_value_bytes);
+        let size = state.len();
+        let limit = self.max_value_bytes;
         if size > limit && !is_removal(&before, &after) && size > encode(&before)?.len() {
             return Err(RequestError::ValueTooLarge { size, limit }.into());
         }

@@ -116,7 +116,8 @@ impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Pages<K, T> {
 
     /// Returns the call that reads the entries of the next page, or `None` after the last page.
     pub fn next_page(&mut self) -> Option<Call<'_, Vec<(K, T)>>> {
-        let (scan, rest) = (self.rest.clone()?, &mut self.rest);
+        let scan = self.rest.clone()?;
+        let rest = &mut self.rest;
         let step = scan.clone().into_step();
         Some(self.node.step(&self.key, step, move |reply| {
             let page = page_of(reply)?;

@@ -63,7 +63,8 @@ async fn lease_survives_restarts_and_passes_on_with_one_node_down() -> Result<()
     let before = deadline(cluster.node(3).ttl("lease").await?);
     restart_all_but_node_3(&mut cluster).await;
 
-    let (a, b) = (cluster.node(1), cluster.node(2));
+    let a = cluster.node(1);
+    let b = cluster.node(2);
     assert!(!a.put_if_absent("lease", &8, None).await?);
     assert!(!a.compare_and_set("lease", &8, &9, None).await?);
     assert!(!a.compare_and_delete("lease", &8).await?);
@@ -128,7 +129,8 @@ async fn atomic_operations_work_through_a_node_that_is_no_replica() -> Result<()
 #[tokio::test]
 async fn atomic_operation_refuses_an_idempotency_key() -> Result<(), Error> {
     let cluster = connected().await;
-    let (node, mut key) = (cluster.node(1), IdempotencyKey::random());
+    let node = cluster.node(1);
+    let mut key = IdempotencyKey::random();
     let refused = node.put_if_absent("k", &1, None).idempotent(&mut key).await;
     assert_eq!(refused, Err(RequestError::ExecuteNotOffered.into()));
     assert_eq!(node.get("k").await?, None);
@@ -138,7 +140,8 @@ async fn atomic_operation_refuses_an_idempotency_key() -> Result<(), Error> {
 #[tokio::test]
 async fn retried_put_never_undoes_a_later_compare_and_set() -> Result<(), Error> {
     let cluster = connected().await;
-    let (node, mut key) = (cluster.node(1), IdempotencyKey::random());
+    let node = cluster.node(1);
+    let mut key = IdempotencyKey::random();
     assert!(node.put_if_absent("k", &0, None).await?);
     for node in cluster.nodes() {
         let put = node.put_with_ttl("k", &1, HOUR);

@@ -41,7 +41,8 @@ impl Transport for Bus {
 
 #[tokio::test]
 async fn cluster_forms_and_serves_over_a_lossy_custom_transport() -> Result<(), Error> {
-    let (handlers, mut nodes) = (Arc::<Mutex<BTreeMap<_, _>>>::default(), Vec::new());
+    let handlers = Arc::<Mutex<BTreeMap<_, _>>>::default();
+    let mut nodes = Vec::new();
     for id in 1..=3 {
         let handlers = Arc::clone(&handlers);
         let builder = patient(id, Node::builder(id)).transport(1..=3, move |handler| {
@@ -145,7 +146,8 @@ async fn storage_that_panics_is_reported_as_failed() {
 #[tokio::test]
 async fn custom_storage_keeps_all_partitions_and_reports_its_failure() -> Result<(), Error> {
     let disks: [SharedStorage; 3] = Default::default();
-    let (first, all) = (disks[0].clone(), disks.clone());
+    let first = disks[0].clone();
+    let all = disks.clone();
     let configure = move |id, builder| {
         let builder = patient(id, builder).storage(all[id as usize - 1].clone());
         builder.configure(|config| config.partitions = 4)

@@ -20,7 +20,8 @@ async fn deadlines_survive_restarts_and_expire_with_one_node_down() -> Result<()
     }
     restart_all_but_node_3(&mut cluster).await;
 
-    let (a, b) = (cluster.node(1), cluster.node(2));
+    let a = cluster.node(1);
+    let b = cluster.node(2);
     let ttl = a.ttl("kept").await?;
     assert!(
         matches!(
@@ -87,7 +88,8 @@ async fn causal_value_survives_restarts_and_expires_with_one_node_down() -> Resu
     }
     restart_all_but_node_3(&mut cluster).await;
 
-    let (a, b) = (cluster.node(1), cluster.node(2));
+    let a = cluster.node(1);
+    let b = cluster.node(2);
     let visits = async || {
         let read = b.get("page").await.expect("a quorum");
         read.map(|(count, (visitors, _))| (count.value(), visitors.len()))

@@ -168,13 +168,15 @@ async fn with_tls_only_a_node_with_its_own_certificate_joins() -> TestResult {
     use replica_runtime::net::tls::{PeerTls, Trust};
     use std::path::Path;
 
-    let (ours, foreign) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let ours = tempfile::tempdir()?;
+    let foreign = tempfile::tempdir()?;
     let ca = make_authority(ours.path(), "replica", 1)?.certificate;
     let foreign_ca = make_authority(foreign.path(), "replica", 1)?.certificate;
     let issue = |by: &Path, id, authority: &Path| {
         let files =
             Authority::load(by).and_then(|it| it.make_node(by, "replica", NodeId(id), &[], 1));
-        let (files, revoked) = (files.expect("a certificate"), None);
+        let files = files.expect("a certificate");
+        let revoked = None;
         PeerTls::load(Trust { authority, revoked }, &files.certificate, &files.key).expect("valid")
     };
     let [first, second, third] = [1, 2, 3].map(|id| issue(ours.path(), id, &ca));

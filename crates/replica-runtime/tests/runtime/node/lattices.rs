@@ -97,7 +97,8 @@ async fn node_keeps_its_replica_id_until_it_restarts() -> Result<(), Error> {
 #[tokio::test]
 async fn cancelled_update_counts_at_most_once_and_hides_no_later_update() -> Result<(), Error> {
     let cluster = Cluster::<PnCounter>::start_with(3, patient).await;
-    let (node, mut started) = (cluster.node(1), 0);
+    let node = cluster.node(1);
+    let mut started = 0;
     for _ in 0..10 {
         let (has_read, cancel) = tokio::sync::oneshot::channel();
         let update = node.update_as("n", |counter, me| {

@@ -41,7 +41,8 @@ impl Transport for Bus {
 }
 
 fn on_bus(id: u32, network: &Network) -> Builder {
-    let (node, network) = (NodeId(id), Arc::clone(network));
+    let node = NodeId(id);
+    let network = Arc::clone(network);
     let builder = patient(id, Node::builder(id)).partitions(4);
     builder.transport([], move |handler| {
         let mut running = network.lock().expect("not poisoned");
@@ -65,7 +66,8 @@ struct Load {
 
 impl Load {
     fn add(&mut self, node: Node<PnCounter>) {
-        let (count, is_done) = (Arc::clone(&self.acknowledged), Arc::clone(&self.is_done));
+        let count = Arc::clone(&self.acknowledged);
+        let is_done = Arc::clone(&self.is_done);
         self.writers.push(tokio::spawn(async move {
             for key in (0..KEYS).cycle().take_while(|_| !is_done.load(Relaxed)) {
                 let write = node.update_as(key.to_string(), |it, me| it.increment(me, 1));
@@ -93,7 +95,8 @@ impl Load {
 
 #[tokio::test]
 async fn cluster_goes_from_1_to_3_to_5_to_4_nodes_with_no_failed_or_lost_write() -> TestResult {
-    let (network, mut load) = (Network::default(), Load::default());
+    let network = Network::default();
+    let mut load = Load::default();
     let mut nodes = vec![on_bus(1, &network).start::<PnCounter>().await?];
     nodes[0].ready().await?;
     load.add(nodes[0].clone());
@@ -187,7 +190,8 @@ async fn dead_node_is_replaced_and_its_id_is_not_reused() -> TestResult {
 async fn only_founding_node_recovers_after_it_has_lost_its_data() -> TestResult {
     let configure = |id, builder| patient(id, builder).partitions(2);
     let mut cluster = Cluster::<Text>::start_with(1, configure).await;
-    let (second, third) = (cluster.join().await, cluster.join().await);
+    let second = cluster.join().await;
+    let third = cluster.join().await;
     cluster
         .change(Change::new().add(second).add(third).replication_factor(3))
         .await?;
@@ -257,10 +261,8 @@ async fn snapshot_is_checked_against_its_layout_and_not_against_layout_0() -> Te
     let mut cluster = Cluster::<Text>::start_with(2, configure).await;
     let third = cluster.join().await;
     cluster.change(Change::new().add(third)).await?;
-    let (layout, terms) = (
-        cluster.node(1).settled().await?,
-        cluster.node(1).invite(9)?.terms,
-    );
+    let layout = cluster.node(1).settled().await?;
+    let terms = cluster.node(1).invite(9)?.terms;
     cluster.shutdown().await;
     for made_of in [1, 2, third].map(NodeId) {
         let snapshot = root.path().join(format!("snapshot-{}", made_of.0));
@@ -293,7 +295,8 @@ async fn snapshot_is_checked_against_its_layout_and_not_against_layout_0() -> Te
 #[tokio::test]
 async fn joined_node_plans_and_applies_the_addition_of_another_joined_node() -> TestResult {
     let mut cluster = Cluster::<Text>::start_with(1, patient).await;
-    let (second, third) = (cluster.join().await, cluster.join().await);
+    let second = cluster.join().await;
+    let third = cluster.join().await;
     let node = cluster.node(second);
     let plan = node.plan(Change::new().add(second).add(third)).await?;
     node.apply_plan(plan).await?;

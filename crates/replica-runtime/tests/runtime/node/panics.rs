@@ -47,7 +47,8 @@ async fn operation_that_panics_fails_through_every_node_and_changes_nothing() ->
 async fn operation_that_returns_false_changes_nothing_at_any_size() -> TestResult {
     let directory = tempfile::tempdir()?;
     let mut cluster = Cluster::<Edits<Visit>>::start_with(3, on_disk(directory.path())).await;
-    let (abandon, mut before) = (|| Visit::Abandon { panics: false }, None);
+    let abandon = || Visit::Abandon { panics: false };
+    let mut before = None;
     for visitors in SIZES {
         visit(&cluster, visitors).await?;
         before = cluster.node(1).get("k").await?;

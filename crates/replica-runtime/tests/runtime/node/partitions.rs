@@ -22,7 +22,8 @@ async fn three_default_founders_spread_their_keys_to_a_fourth_node() -> TestResu
 #[tokio::test]
 async fn default_founder_keeps_the_single_partition_of_its_directory_or_its_peers() -> TestResult {
     let root = tempfile::tempdir()?;
-    let (disk, single) = (on_disk(root.path()), on_disk(root.path()));
+    let disk = on_disk(root.path());
+    let single = on_disk(root.path());
     let single = move |id, builder| single(id, builder).partitions(1);
     let mut cluster = Cluster::<Text>::start_with(3, single).await;
     let mut writer = cluster.node(1).session();

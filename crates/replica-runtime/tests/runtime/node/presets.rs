@@ -152,7 +152,8 @@ async fn read_optimised_store_writes_to_all_replicas_and_reads_from_one() -> Tes
 #[tokio::test]
 async fn causal_store_takes_one_mebibyte_and_serves_without_a_quorum() -> TestResult {
     let mut cluster = Cluster::<Causal>::start_with(4, patient).await;
-    let (mut session, value) = (cluster.node(1).session(), vec![0xff; MIB]);
+    let mut session = cluster.node(1).session();
+    let value = vec![0xff; MIB];
     cluster
         .node(1)
         .put("k", value.clone())

@@ -41,7 +41,8 @@ async fn until_all_have(cluster: &Cluster<Text>, keys: &[&str]) {
 #[tokio::test]
 async fn restored_node_that_writes_before_it_meets_its_peer_loses_no_write() -> TestResult {
     for is_gossip in [true, false] {
-        let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let data = tempfile::tempdir()?;
+        let backup = tempfile::tempdir()?;
         let on_disk = on_disk(data.path());
         let configure = move |id, builder| {
             if is_gossip {
@@ -70,7 +71,8 @@ async fn restored_node_that_writes_before_it_meets_its_peer_loses_no_write() -> 
 
 #[tokio::test]
 async fn value_from_before_a_restore_of_all_nodes_merges_with_later_edits() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let mut cluster = Cluster::<Causal<AddWinsSet<u32>>>::start_with(3, on_disk(data.path())).await;
     cluster.node(1).edit("k", |set| set.add(1)).await?;
     copy(&mut cluster, 1..=3, &data, &backup).await?;
@@ -88,7 +90,8 @@ async fn value_from_before_a_restore_of_all_nodes_merges_with_later_edits() -> T
 #[tokio::test]
 async fn read_from_before_a_restore_of_all_nodes_replaces_no_later_sibling() -> TestResult {
     for nodes in [1, 3] {
-        let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let data = tempfile::tempdir()?;
+        let backup = tempfile::tempdir()?;
         let mut cluster = Cluster::<Siblings<u32>>::start_with(nodes, on_disk(data.path())).await;
         copy(&mut cluster, 1..=nodes, &data, &backup).await?;
         cluster.node(1).put("k", &1).await?;
@@ -111,7 +114,8 @@ async fn read_from_before_a_restore_of_all_nodes_replaces_no_later_sibling() -> 
 
 #[tokio::test]
 async fn copied_directory_costs_one_incarnation_and_a_restart_costs_none() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let mut cluster = Cluster::<Text>::start_with(1, on_disk(data.path())).await;
     for (from, to, expected) in [
         (&data, &backup, 0),
@@ -133,7 +137,8 @@ async fn copied_directory_costs_one_incarnation_and_a_restart_costs_none() -> Te
 #[tokio::test]
 async fn cluster_serves_from_snapshots_that_were_taken_in_turn_between_writes() -> TestResult {
     for nodes in [1, 3, 4] {
-        let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let data = tempfile::tempdir()?;
+        let backup = tempfile::tempdir()?;
         let mut cluster = Cluster::<Text>::start_with(nodes.min(3), on_disk(data.path())).await;
         if nodes == 4 {
             let fourth = cluster.join().await;
@@ -177,7 +182,8 @@ async fn cluster_serves_from_snapshots_that_were_taken_in_turn_between_writes() 
 
 #[tokio::test]
 async fn copies_taken_in_turn_serve_if_loss_is_accepted_before_the_nodes_meet() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let on_disk = on_disk(data.path());
     let mut cluster =
         Cluster::<Text>::start_with(3, move |id, it| on_disk(id, it).partitions(1)).await;
@@ -205,9 +211,11 @@ async fn copies_taken_in_turn_serve_if_loss_is_accepted_before_the_nodes_meet() 
 
 #[tokio::test]
 async fn shutdown_waits_for_a_running_snapshot() -> TestResult {
-    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let data = tempfile::tempdir()?;
+    let backup = tempfile::tempdir()?;
     let mut cluster = Cluster::<Text>::start_with(1, on_disk(data.path())).await;
-    let (node, path) = (cluster.node(1).clone(), backup.path().join("1"));
+    let node = cluster.node(1).clone();
+    let path = backup.path().join("1");
     for key in 0..32 {
         node.put(key.to_string(), &"v".repeat(1 << 18)).await?;
     }
@@ -224,7 +232,8 @@ async fn shutdown_waits_for_a_running_snapshot() -> TestResult {
 
 #[tokio::test]
 async fn node_without_a_directory_refuses_a_snapshot() -> TestResult {
-    let (cluster, backup) = (Cluster::<Text>::start(1).await, tempfile::tempdir()?);
+    let cluster = Cluster::<Text>::start(1).await;
+    let backup = tempfile::tempdir()?;
     let refused = cluster.node(1).snapshot(backup.path().join("1")).await;
     assert!(matches!(refused, Err(SnapshotError::NoDirectory)));
     Ok(())

@@ -98,7 +98,8 @@ fn sibling_store_shows_the_values_and_clocks_of_the_in_process_store() {
     for scenario in siblings::all() {
         let nodes = Nodes::start(scenario.nodes, |_, builder| {
             builder.configure(|config| {
-                (config.resend_ms, config.sync_interval_ms) = (NEVER_MS, NEVER_MS);
+                config.resend_ms = NEVER_MS;
+                config.sync_interval_ms = NEVER_MS;
             })
         });
         let played = siblings::play(&mut WithClocks::new(nodes), &scenario);

@@ -170,7 +170,8 @@ async fn sibling_store_keeps_concurrent_values_until_a_reader_replaces_them() ->
 /// E1, E2, E5.
 #[tokio::test]
 async fn gossip_store_converges_when_each_node_lists_only_its_predecessor() -> Result<(), Error> {
-    let (mut nodes, mut previous) = (Vec::new(), None);
+    let mut nodes = Vec::new();
+    let mut previous = None;
     for id in [7, 2, 900, 40, 5] {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let peers = previous.replace((id, listener.local_addr().expect("an address")));

@@ -34,7 +34,8 @@ async fn check_coverage(node: &Node<Text>, subscriptions: &mut [Subscription]) -
 async fn subscriptions_from_before_and_after_a_cluster_grows_report_all_keys() -> TestResult {
     let mut cluster = Cluster::<Text>::start_with(1, patient).await;
     let mut subscriptions = vec![cluster.node(1).subscribe("k")];
-    let (member, guest) = (cluster.join().await, cluster.join().await);
+    let member = cluster.join().await;
+    let guest = cluster.join().await;
     cluster.change(Change::new().add(member)).await?;
     subscriptions.extend([member, guest].map(|id| cluster.node(id).subscribe("k")));
     check_coverage(cluster.node(1), &mut subscriptions).await
@@ -45,10 +46,8 @@ async fn subscription_reports_the_outage_and_the_restart_of_a_sole_replica() -> 
     let root = tempfile::tempdir()?;
     let mut cluster = Cluster::<Text>::start_with(1, on_disk(root.path())).await;
     let guest = cluster.join().await;
-    let (mut all, mut local) = (
-        cluster.node(guest).subscribe(""),
-        cluster.node(guest).subscribe_local(""),
-    );
+    let mut all = cluster.node(guest).subscribe("");
+    let mut local = cluster.node(guest).subscribe_local("");
     cluster.node(1).put("first", &text("v")).await?;
     assert_eq!(next(&mut all).await?, "first");
     cluster.stop(1).await;
@@ -111,7 +110,9 @@ struct End(NodeId, Arc<Link>);
 
 impl Transport for End {
     fn send(&self, to: NodeId, frame: Frame) {
-        let (Self(from, link), mut frame, mut copies) = (self, frame.into_bytes().to_vec(), 1);
+        let Self(from, link) = self;
+        let mut frame = frame.into_bytes().to_vec();
+        let mut copies = 1;
         if frame[0] == 0x71 && frame[1] != *link.stamp.get_or_init(|| frame[1]) {
             copies = [1, 2, 1, 1, 1, 1, 0][link.notices.fetch_add(1, Relaxed) % 7];
             if !link.is_upgraded.load(Relaxed) {
@@ -127,7 +128,8 @@ impl Transport for End {
 
 #[tokio::test]
 async fn subscription_reports_an_old_peer_and_loses_no_key_on_a_lossy_transport() -> TestResult {
-    let (link, mut nodes) = (Arc::<Link>::default(), Vec::new());
+    let link = Arc::<Link>::default();
+    let mut nodes = Vec::new();
     for id in [1, 2] {
         let link = Arc::clone(&link);
         let builder = patient(id, Node::builder(id)).replication_factor(1);

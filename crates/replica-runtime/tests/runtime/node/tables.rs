@@ -19,7 +19,8 @@ fn numbers(count: u32) -> Batch<String, u32> {
 
 /// Returns the values of each page.
 async fn read(node: &Node<Numbers>, scan: Scan, level: Level) -> Result<Vec<Vec<u32>>, Error> {
-    let (mut pages, mut values) = (node.pages("t", scan), Vec::new());
+    let mut pages = node.pages("t", scan);
+    let mut values = Vec::new();
     while let Some(page) = pages.next_page() {
         let entries = page.level(level).await?;
         values.push(entries.into_iter().map(|(_, value)| value).collect());
@@ -75,7 +76,8 @@ async fn table_survives_restarts_and_expires_with_one_node_down() -> Result<(), 
     cluster.node(3).write("t", &batch).await?;
     restart_all_but_node_3(&mut cluster).await;
 
-    let (a, b) = (cluster.node(1), cluster.node(2));
+    let a = cluster.node(1);
+    let b = cluster.node(2);
     assert_eq!(
         read(a, Scan::range(..="100"), Level::Quorum).await?,
         [[1000, 2, 100]]
@@ -106,13 +108,12 @@ async fn session_reads_its_whole_batch_through_any_node() -> Result<(), Error> {
     let cluster = Cluster::<Table<Vec<u8>, u32>>::start_with(3, sharded).await;
     let mut session = cluster.node(1).session();
     for round in 0..9 {
-        let (writer, reader) = (
-            cluster.node(round % 3 + 1),
-            cluster.node((round + 1) % 3 + 1),
-        );
+        let writer = cluster.node(round % 3 + 1);
+        let reader = cluster.node((round + 1) % 3 + 1);
         let write = writer.write("t", Batch::new().put([0], &round).put([0xff], &round));
         write.level(Level::One).session(&mut session).await?;
-        let (mut pages, mut entries) = (reader.pages("t", Scan::all().limit(1)), Vec::new());
+        let mut pages = reader.pages("t", Scan::all().limit(1));
+        let mut entries = Vec::new();
         while let Some(page) = pages.next_page() {
             entries.extend(page.level(Level::One).session(&mut session).await?);
         }
@@ -124,7 +125,8 @@ async fn session_reads_its_whole_batch_through_any_node() -> Result<(), Error> {
 #[tokio::test]
 async fn batch_that_is_retried_or_too_large_changes_nothing() -> Result<(), Error> {
     let cluster = Cluster::<Table<String, String>>::start_with(3, patient).await;
-    let (node, mut key) = (cluster.node(1), IdempotencyKey::random());
+    let node = cluster.node(1);
+    let mut key = IdempotencyKey::random();
     node.put("t", "k", &text("first"))
         .idempotent(&mut key)
         .await?;

@@ -73,8 +73,10 @@ async fn older_node_refuses_to_drop_a_field_of_a_lattice() -> TestResult {
 #[tokio::test]
 async fn older_node_refuses_to_drop_a_field_atomically_but_can_delete() -> TestResult {
     let (cluster, old) = mixed::<LastWriterWins<Score<New>>, LastWriterWins<Score<Old>>>().await;
-    let (mut starred, mut raised) = (Score::<New>::default(), Score::default());
-    (starred.more.stars, raised.best) = (Some(0), Max::of(1));
+    let mut starred = Score::<New>::default();
+    let mut raised = Score::default();
+    starred.more.stars = Some(0);
+    raised.best = Max::of(1);
     cluster.node(1).put("k", &starred).await?;
     let update = old.update("k", |score| *score = Some(raised.clone()));
     assert_asks_for_upgrade(&old, update.await);

@@ -16,7 +16,8 @@ const POSITIONS: usize = 1_500;
 fn made(is_closed: bool) -> (Vec<u8>, Contents, Contents) {
     let medium = Medium::default();
     let mut store = started(medium.clone(), SyncPolicy::Always);
-    let (mut expected, mut before) = (Contents::new(), Contents::new());
+    let mut expected = Contents::new();
+    let mut before = Contents::new();
     for number in 0..80 {
         before.clone_from(&expected);
         commit(&mut store, number, &mut expected).expect("committed");

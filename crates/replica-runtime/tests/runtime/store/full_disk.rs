@@ -72,13 +72,15 @@ fn a_full_disk_is_reported_and_the_store_opens_again_with_all_that_was_committed
 /// The tables have no space for the commits in the log. Neither a start nor a reader needs any.
 #[test]
 fn a_store_starts_and_is_read_on_a_disk_that_is_nearly_full() {
-    let (tables, log) = (Medium::default(), Medium::default());
+    let tables = Medium::default();
+    let log = Medium::default();
     let open = || {
         let options = options(SyncPolicy::Always);
         Store::open_media(Path::new("media"), tables.clone(), log.clone(), options)
             .expect("it opens")
     };
-    let (mut store, mut expected) = (open(), Contents::new());
+    let mut store = open();
+    let mut expected = Contents::new();
     store
         .start(&[])
         .and_then(|()| store.start_log())
@@ -104,7 +106,8 @@ fn a_store_starts_and_is_read_on_a_disk_that_is_nearly_full() {
 fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_than_before() {
     for (closes, has_log) in [(true, true), (true, false), (false, true), (false, false)] {
         let directory = tempfile::tempdir().expect("a directory");
-        let (path, mut options) = (directory.path().join("store"), options(SyncPolicy::None));
+        let path = directory.path().join("store");
+        let mut options = options(SyncPolicy::None);
         // The disk counts as full, so the deletes stay in the log or the journal.
         options.reserve_bytes = u64::MAX;
         let mut store = Store::open(&path, options).expect("it opens");
@@ -130,7 +133,8 @@ fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_tha
             (store.standing(), contents(&store).expect("it is read"))
         };
         let bytes = || std::fs::metadata(&path).expect("it is there").len();
-        let (held, before) = (found(), bytes());
+        let held = found();
+        let before = bytes();
         Store::compact(&path, options).expect("it is compacted");
         assert!(bytes() < before / 4, "{} of {before}", bytes());
         assert!(!path.with_extension("log").exists());

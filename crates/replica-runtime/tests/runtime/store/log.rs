@@ -87,7 +87,8 @@ fn commit_random(
 #[test]
 fn power_loss_at_any_stage_of_a_checkpoint_leaves_every_commit() {
     let random = &mut ChaCha8Rng::seed_from_u64(7);
-    let (mut media, mut expected) = (Media::default(), Contents::new());
+    let mut media = Media::default();
+    let mut expected = Contents::new();
     let mut store = media.start(SyncPolicy::Always);
     for number in 0..300 {
         commit_random(&mut store, random, &mut expected).expect("committed");
@@ -115,7 +116,8 @@ fn power_loss_at_any_stage_of_a_checkpoint_leaves_every_commit() {
 #[test]
 fn power_loss_after_each_sync_of_a_checkpoint_leaves_every_commit() {
     for syncs in 0..6 {
-        let (media, mut expected) = (Media::default(), Contents::new());
+        let media = Media::default();
+        let mut expected = Contents::new();
         let mut store = media.start(SyncPolicy::Always);
         media.tables.fail_after(syncs);
         let failed = (0..300).find(|number| commit(&mut store, *number, &mut expected).is_err());
@@ -129,8 +131,10 @@ fn power_loss_after_each_sync_of_a_checkpoint_leaves_every_commit() {
 fn power_loss_under_a_weak_policy_leaves_the_state_after_some_commit_since_the_last_sync() {
     for policy in [NEVER, SyncPolicy::None] {
         let random = &mut ChaCha8Rng::seed_from_u64(8);
-        let (media, mut expected) = (Media::default(), Contents::new());
-        let (mut store, mut possible) = (media.start(policy), vec![Contents::new()]);
+        let media = Media::default();
+        let mut expected = Contents::new();
+        let mut store = media.start(policy);
+        let mut possible = vec![Contents::new()];
         for number in 0..100 {
             commit_random(&mut store, random, &mut expected).expect("committed");
             if number % 13 == 12 || policy == NEVER && number % 3 == 0 {
@@ -158,8 +162,10 @@ fn commit_is_one_sync_of_the_log_and_none_of_the_tables() {
 
 #[test]
 fn commits_wait_for_a_stalled_checkpoint_instead_of_overwriting_the_log() {
-    let (media, mut expected) = (Media::default(), Contents::new());
-    let (mut store, done) = (media.start(SyncPolicy::Always), AtomicU32::new(0));
+    let media = Media::default();
+    let mut expected = Contents::new();
+    let mut store = media.start(SyncPolicy::Always);
+    let done = AtomicU32::new(0);
     media.tables.hold_up(true);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -179,7 +185,8 @@ fn commits_wait_for_a_stalled_checkpoint_instead_of_overwriting_the_log() {
 #[test]
 fn failed_checkpoint_or_append_fails_the_store_and_loses_no_acknowledged_commit() {
     for fails_log in [false, true] {
-        let (media, mut expected) = (Media::default(), Contents::new());
+        let media = Media::default();
+        let mut expected = Contents::new();
         let mut store = media.start(SyncPolicy::Always);
         commit(&mut store, 0, &mut expected).expect("committed");
         if fails_log { &media.log } else { &media.tables }.fail();
@@ -193,7 +200,8 @@ fn failed_checkpoint_or_append_fails_the_store_and_loses_no_acknowledged_commit(
 
 #[test]
 fn shutdown_on_a_full_disk_is_clean_and_keeps_the_log() {
-    let (media, mut expected) = (Media::default(), Contents::new());
+    let media = Media::default();
+    let mut expected = Contents::new();
     let options = StoreOptions {
         reserve_bytes: u64::MAX,
         ..options(NEVER)
@@ -254,10 +262,10 @@ fn start_without_the_data_discards_the_log() {
 fn snapshots_during_checkpoints_each_hold_the_state_after_some_commit() {
     let directory = tempfile::tempdir().expect("a directory");
     let media = Media::default();
-    let (mut store, mut states) = (media.start(SyncPolicy::Always), vec![Contents::new()]);
-    let (reader, path) = (store.reader(), |n: u32| {
-        directory.path().join(n.to_string())
-    });
+    let mut store = media.start(SyncPolicy::Always);
+    let mut states = vec![Contents::new()];
+    let reader = store.reader();
+    let path = |n: u32| directory.path().join(n.to_string());
     std::thread::scope(|scope| {
         let snapshots = scope.spawn(|| {
             for number in 0..10 {
@@ -281,7 +289,8 @@ fn snapshots_during_checkpoints_each_hold_the_state_after_some_commit() {
 fn store_of_an_earlier_release_gets_a_log_that_version_0_1_1_reads() -> Result<(), redb::Error> {
     let record = redb::TableDefinition::<&[u8], &[u8]>::new("store");
     let open = |media: &Media| redb::Database::builder().create_with_backend(media.tables.clone());
-    let (media, mut expected) = (Media::default(), Contents::new());
+    let media = Media::default();
+    let mut expected = Contents::new();
     media.start(SyncPolicy::Always).close().expect("it closes");
     let database = open(&media)?;
     let transaction = database.begin_write()?;

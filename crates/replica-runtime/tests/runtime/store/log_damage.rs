@@ -24,7 +24,8 @@ fn put(store: &mut Store, partition: usize, key: u8) {
 /// Returns a running store, and its contents after each number of commits.
 fn running() -> (Media, Store, Vec<Contents>) {
     let media = Media::default();
-    let (mut store, mut states) = (media.start(SyncPolicy::Always), vec![Contents::new()]);
+    let mut store = media.start(SyncPolicy::Always);
+    let mut states = vec![Contents::new()];
     for key in 0..COMMITS {
         put(&mut store, 0, key);
         states.push(contents(&store).expect("it is read"));
@@ -34,7 +35,8 @@ fn running() -> (Media, Store, Vec<Contents>) {
 
 /// Opens a store with these bytes. Returns its contents, or `None` if it is reported as corrupt.
 fn open(tables: &[u8], log: &[u8]) -> Option<Contents> {
-    let (tables, log) = (Medium::holding(tables), Medium::holding(log));
+    let tables = Medium::holding(tables);
+    let log = Medium::holding(log);
     match (Media { tables, log }).open(SyncPolicy::Always) {
         Ok(store) => Some(contents(&store).expect("it is read")),
         Err(StoreError::Damaged { .. }) => None,
@@ -45,7 +47,8 @@ fn open(tables: &[u8], log: &[u8]) -> Option<Contents> {
 #[test]
 fn flipped_bit_in_any_record_is_detected_and_one_elsewhere_changes_nothing() {
     let (media, _store, states) = running();
-    let (tables, log) = (media.tables.bytes(), media.log.bytes());
+    let tables = media.tables.bytes();
+    let log = media.log.bytes();
     let records = RING..RING + usize::from(COMMITS) * RECORD;
     for at in (0..16)
         .chain(4096..4112)
@@ -62,7 +65,8 @@ fn flipped_bit_in_any_record_is_detected_and_one_elsewhere_changes_nothing() {
 fn record_that_a_power_loss_has_torn_is_rolled_back_as_a_whole() {
     let (media, _store, states) = running();
     let survived = media.after_power_loss();
-    let (tables, log) = (survived.tables.bytes(), survived.log.bytes());
+    let tables = survived.tables.bytes();
+    let log = survived.log.bytes();
     assert_eq!(open(&tables, &log).as_ref(), states.last());
     let last = RING + usize::from(COMMITS - 1) * RECORD;
     for written in last..last + RECORD {
@@ -82,7 +86,8 @@ fn record_behind_a_lost_one_never_returns_after_a_run_without_syncs() {
     let media = Media::default();
     let mut store = media.start(SyncPolicy::None);
     put(&mut store, 0, 0);
-    let (mut expected, header) = (contents(&store).expect("it is read"), media.log.bytes());
+    let mut expected = contents(&store).expect("it is read");
+    let header = media.log.bytes();
     (1..3).for_each(|key| put(&mut store, 0, key));
     drop(store);
     let kept = &header[..RING + 2 * RECORD];
@@ -96,7 +101,8 @@ fn record_behind_a_lost_one_never_returns_after_a_run_without_syncs() {
 #[test]
 fn log_that_is_missing_cut_zeroed_or_of_another_run_is_detected() {
     let (media, ..) = running();
-    let (tables, log) = (media.tables.bytes(), media.log.bytes());
+    let tables = media.tables.bytes();
+    let log = media.log.bytes();
     for length in [0, 100, RING, RING + RECORD, RING + 3 * RECORD - 1] {
         assert_eq!(open(&tables, &log[..length]), None, "{length} bytes");
     }
@@ -112,7 +118,8 @@ fn log_that_is_missing_cut_zeroed_or_of_another_run_is_detected() {
 #[test]
 fn flipped_bit_in_the_tables_never_hides_the_log() {
     let (media, _store, states) = running();
-    let (tables, log) = (media.tables.bytes(), media.log.bytes());
+    let tables = media.tables.bytes();
+    let log = media.log.bytes();
     let pages = (4096..tables.len())
         .step_by(4096)
         .filter(|at| tables[*at] != 0);
@@ -218,8 +225,10 @@ fn salvage_keeps_all_records_without_a_header_and_the_tables_without_a_log() {
 #[test]
 fn salvage_after_an_interrupted_checkpoint_never_mixes_two_states() {
     for syncs in 0..3 {
-        let (media, mut expected) = (Media::default(), Contents::new());
-        let (mut store, mut states) = (media.start(SyncPolicy::Always), vec![Contents::new()]);
+        let media = Media::default();
+        let mut expected = Contents::new();
+        let mut store = media.start(SyncPolicy::Always);
+        let mut states = vec![Contents::new()];
         media.tables.fail_after(syncs);
         while commit(&mut store, states.len() as u32, &mut expected).is_ok() {
             states.push(expected.clone());

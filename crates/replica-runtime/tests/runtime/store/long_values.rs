@@ -16,8 +16,9 @@ const WHOLE: [Option<usize>; 3] = [None, Some(10), Some(32_000)];
 /// One run of a store that gives each key a value of its length; what the store should hold then.
 fn write(path: &Path, lengths: &[Option<usize>]) -> Contents {
     let mut store = Store::open(path, options(SyncPolicy::None)).expect("it opens");
-    let ((space, partition), mut batch, mut expected) =
-        (PLACES[0], WriteBatch::default(), Contents::new());
+    let (space, partition) = PLACES[0];
+    let mut batch = WriteBatch::default();
+    let mut expected = Contents::new();
     for (key, length) in (0_u8..).zip(lengths) {
         let value = length.map(|length| {
             (0..length)
@@ -98,7 +99,8 @@ fn a_head_without_its_rest_is_damage() {
 fn a_value_just_over_a_power_of_two_takes_little_more_room_than_its_length() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("store");
-    let (count, length) = (40, 128 << 10);
+    let count = 40;
+    let length = 128 << 10;
     write(&path, &vec![Some(length); count]);
     let database = Database::open(&path).expect("a closed store");
     let stats = database

@@ -56,7 +56,8 @@ impl Medium {
     pub(crate) fn holding(bytes: &[u8]) -> Self {
         let medium = Self::default();
         let mut state = medium.state.lock().expect("not poisoned");
-        (state.volatile, state.synced) = (bytes.to_vec(), bytes.to_vec());
+        state.volatile = bytes.to_vec();
+        state.synced = bytes.to_vec();
         drop(state);
         medium
     }

@@ -145,7 +145,8 @@ fn lost_power_takes_what_the_policy_says() {
 fn under_an_interval_every_crash_leaves_what_some_sync_left() {
     let medium = Medium::default();
     let mut store = started(medium.clone(), NEVER);
-    let (mut expected, mut synced) = (Contents::new(), Contents::new());
+    let mut expected = Contents::new();
+    let mut synced = Contents::new();
     for number in 0..60 {
         commit(&mut store, number, &mut expected).expect("committed");
         if number % 7 == 6 {

@@ -200,7 +200,8 @@ fn what_an_interrupted_restore_has_left_starts_no_node_and_makes_room_for_the_ne
 fn a_restore_that_fails_at_its_last_step_leaves_no_store_in_the_way_of_the_next() {
     let place = Place::new();
     let (store, expected) = place.store(SyncPolicy::Always);
-    let (snapshot, data) = (place.path("snapshot"), place.path("data"));
+    let snapshot = place.path("snapshot");
+    let data = place.path("data");
     store.snapshot(&snapshot).expect("it is made");
     let in_the_way = data.join("node.json.new");
     fs::create_dir_all(&in_the_way).expect("it is made");

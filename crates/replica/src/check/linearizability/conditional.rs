@@ -56,7 +56,8 @@ impl<'a> Search<'a> {
     fn new(operations: &'a [(OperationId, &'a Operation)]) -> Self {
         let mut order: Vec<usize> = (0..operations.len()).collect();
         order.sort_by_key(|i| operations[*i].1.invoked);
-        let (mut completed, mut unknown) = (Vec::new(), Vec::<(usize, _)>::new());
+        let mut completed = Vec::new();
+        let mut unknown = Vec::<(usize, _)>::new();
         for i in order {
             match (&operations[i].1.call, operations[i].1.completed) {
                 (Call::WriteSibling { .. } | Call::ReadSiblings { .. }, _)
@@ -69,8 +70,8 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        let (mut needing, mut writing) =
-            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut needing = BTreeMap::<_, Vec<_>>::new();
+        let mut writing = BTreeMap::<_, Vec<_>>::new();
         for (i, (_, operation)) in operations.iter().enumerate() {
             let (needed, written) = values_of(operation);
             if let Some(needed) = needed.filter(|_| operation.completed.is_some()) {
@@ -97,8 +98,12 @@ impl<'a> Search<'a> {
             is_unobserved: false,
             done: 0,
         };
-        let (mut visited, mut configurations, mut order) = (BTreeMap::new(), 0, Vec::new());
-        let (mut prefix, mut stuck, mut most_done) = (Vec::new(), 0, None);
+        let mut visited = BTreeMap::new();
+        let mut configurations = 0;
+        let mut order = Vec::new();
+        let mut prefix = Vec::new();
+        let mut stuck = 0;
+        let mut most_done = None;
         let mut stack = vec![(start, 0, None)];
         while let Some((configuration, depth, last)) = stack.pop() {
             order.truncate(depth);
@@ -107,7 +112,8 @@ impl<'a> Search<'a> {
                 return Ok(());
             };
             if most_done < Some(configuration.done) {
-                (stuck, most_done) = (*next, Some(configuration.done));
+                stuck = *next;
+                most_done = Some(configuration.done);
                 prefix.clone_from(&order);
             }
             for (step, value) in self.choices(&configuration).into_iter().rev() {
@@ -141,7 +147,8 @@ impl<'a> Search<'a> {
             let overwrites = from.is_unobserved && matches!(operation.call, Call::Write { .. });
             apply(operation, &from.value).filter(|_| !overwrites)
         };
-        let (mut choices, mut first_end) = (Vec::new(), u64::MAX);
+        let mut choices = Vec::new();
+        let mut first_end = u64::MAX;
         let open = self.completed[from.done..].iter().copied();
         for step in open.filter(|step| !from.taken.contains(*step)) {
             let operation = self.operations[step].1;
@@ -185,10 +192,12 @@ impl<'a> Search<'a> {
             return false;
         }
         // Increments with unknown outcomes can add any amount within these bounds.
-        let (mut least, mut most) = (0, 0);
+        let mut least = 0;
+        let mut most = 0;
         for (step, _) in self.unknown.iter().filter(|(step, _)| is_open(step)) {
             if let Call::Increment { by, .. } = self.operations[*step].1.call {
-                (least, most) = (least + i128::from(by.min(0)), most + i128::from(by.max(0)));
+                least = least + i128::from(by.min(0));
+                most = most + i128::from(by.max(0));
             }
         }
         let Some(number) = number_of(value).filter(|_| least < most && value.is_some()) else {

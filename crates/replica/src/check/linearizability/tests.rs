@@ -126,9 +126,12 @@ fn keys_are_judged_alone_and_only_what_is_wrong_is_reported() {
 /// Clients of a register that takes each operation at some moment while it runs.
 fn run_register(seed: u64, clients: u64, operations: u64) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let (mut history, mut register) = (History::default(), None);
+    let mut history = History::default();
+    let mut register = None;
     let mut running: BTreeMap<u64, (OperationId, Call, bool)> = BTreeMap::new();
-    let (mut now, mut invoked, mut fresh) = (0, 0, clients);
+    let mut now = 0;
+    let mut invoked = 0;
+    let mut fresh = clients;
     let mut names: Vec<u64> = (0..clients).collect();
     while invoked < operations || !running.is_empty() {
         now += 1;
@@ -137,7 +140,8 @@ fn run_register(seed: u64, clients: u64, operations: u64) -> History {
         let Some((id, call, has_happened)) = running.remove(&client) else {
             if invoked < operations {
                 invoked += 1;
-                let (value, version) = (Some(Bytes::from(invoked.to_string())), None);
+                let value = Some(Bytes::from(invoked.to_string()));
+                let version = None;
                 let call = match rng.random_range(0..5) {
                     0..2 => Call::Write { value, version },
                     2 => Call::Write {
@@ -157,7 +161,8 @@ fn run_register(seed: u64, clients: u64, operations: u64) -> History {
         }
         let given_up = rng.random_range(0..20) == 0;
         if given_up {
-            (names[at], fresh) = (fresh, fresh + 1);
+            names[at] = fresh;
+            fresh = fresh + 1;
         }
         let call = match call {
             Call::Write { value, version } => {
@@ -309,7 +314,8 @@ fn deletes_are_used_up_by_the_reads_of_nothing_between_values() {
 /// many are linearizable and many are not.
 fn small_history(seed: u64) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let (mut history, mut written) = (History::default(), vec![None]);
+    let mut history = History::default();
+    let mut written = vec![None];
     for session in 0..rng.random_range(3..=12) {
         let invoked = rng.random_range(0..24);
         let longest = rng.random_range(1..=12);
@@ -346,7 +352,8 @@ fn small_history(seed: u64) -> History {
 
 #[test]
 fn blocks_and_the_search_give_the_same_verdict_on_random_small_histories() {
-    let (mut good, mut bad) = (0, 0);
+    let mut good = 0;
+    let mut bad = 0;
     for seed in 0..12_000 {
         let history = small_history(seed);
         let operations: Vec<(OperationId, &Operation)> = history.operations().collect();

@@ -37,22 +37,26 @@ impl Story {
 
     /// A write; "-" deletes. Its version is (time, replica).
     fn writes(self, session: u64, key: &'static str, value: &str, at: (u64, u64)) -> Self {
-        let (value, version) = (text(value), version(at.0, at.1));
+        let value = text(value);
+        let version = version(at.0, at.1);
         self.happens(session, key, Call::Write { value, version }, true)
     }
 
     fn writes_unknown(self, session: u64, key: &'static str, value: &str) -> Self {
-        let (value, version) = (text(value), None);
+        let value = text(value);
+        let version = None;
         self.happens(session, key, Call::Write { value, version }, false)
     }
 
     fn reads(self, session: u64, key: &'static str, value: &str, at: (u64, u64)) -> Self {
-        let (value, version) = (text(value), version(at.0, at.1));
+        let value = text(value);
+        let version = version(at.0, at.1);
         self.happens(session, key, Call::Read { value, version }, true)
     }
 
     fn reads_nothing(self, session: u64, key: &'static str) -> Self {
-        let (value, version) = (None, None);
+        let value = None;
+        let version = None;
         self.happens(session, key, Call::Read { value, version }, true)
     }
 
@@ -465,7 +469,8 @@ fn run_store(seed: u64, bug: Bug) -> History {
         .collect();
     let mut story = Story::default();
     for n in 0..150 {
-        let (session, other) = (rng.random_range(1..=4), rng.random_range(0..3));
+        let session = rng.random_range(1..=4);
+        let other = rng.random_range(0..3);
         let here = at[&session];
         let key = ["x", "y", "z"][rng.random_range(0..3)];
         let step = match bug {
@@ -476,7 +481,8 @@ fn run_store(seed: u64, bug: Bug) -> History {
         match step {
             0..3 => {
                 let replica = &mut replicas[here];
-                (replica.clock, replica.counter) = (replica.clock + 1, replica.counter + 1);
+                replica.clock = replica.clock + 1;
+                replica.counter = replica.counter + 1;
                 let value = (rng.random_range(0..4) > 0).then(|| Bytes::from(n.to_string()));
                 let dot = Dot::new(ReplicaId(here as u64 + 1), replica.counter);
                 let timestamp = Timestamp(replica.clock);

@@ -308,7 +308,8 @@ struct Running {
 fn run_register(seed: u64, bug: Bug) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut history = History::default();
-    let (mut state, mut past) = (BTreeMap::<Dot, Bytes>::new(), BTreeMap::<Dot, Bytes>::new());
+    let mut state = BTreeMap::<Dot, Bytes>::new();
+    let mut past = BTreeMap::<Dot, Bytes>::new();
     let mut seen = vec![CausalContext::default(); 4];
     let mut running: BTreeMap<usize, Running> = BTreeMap::new();
     for now in 0..400 {

@@ -223,7 +223,8 @@ mod tests {
 
     #[test]
     fn alarms_ring_in_order_and_before_a_later_tick() {
-        let (background, now) = (Background::<()>::default(), Moment::now());
+        let background = Background::<()>::default();
+        let now = Moment::now();
         for node in [2, 1, 1] {
             let at = now.plus(Duration::from_millis(node.into()));
             background.set_alarm(at, NodeId(node), PartitionId(0));

@@ -63,7 +63,8 @@ impl<P: Policy> NodeState<P> {
     pub(super) fn start(&mut self, mut partition: Partition<P>) {
         partition.handle_upgraded();
         partition.watch_changes(!self.subscribers.is_empty());
-        (self.partition, self.has_failed) = (Some(partition), false);
+        self.partition = Some(partition);
+        self.has_failed = false;
     }
 
     /// Returns the state machine if the node counts in the partition's quorums.
@@ -222,7 +223,8 @@ impl<P: Policy> NodeCell<P> {
 
     /// Drops the state machine, and reports the failure to waiting requests and to subscribers.
     pub(super) fn end(&self, state: &mut NodeState<P>) {
-        (state.partition, state.has_failed) = (None, true);
+        state.partition = None;
+        state.has_failed = true;
         state.ends += 1;
         state.subscribers.tell_of_failure();
         self.waiting.answer_all(&self.failed());

@@ -96,7 +96,8 @@ impl<P: Policy> Engine<P> {
             }
         }
         for cell in engine.cells() {
-            let (random, now) = (engine.random(), engine.now());
+            let random = engine.random();
+            let now = engine.now();
             let partition = Partition::bootstrap(cell.config.clone(), random, now)?;
             cell.enter().start(partition);
         }
@@ -334,7 +335,8 @@ impl<P: Policy> Engine<P> {
         if let Some(due_ms) = due_ms.filter(|due_ms| *due_ms < now_ms + SHORT_TIMER_MS) {
             // An overdue timer must not keep the background thread spinning.
             let after = Duration::from_millis(due_ms.max(now_ms + 1));
-            let (at, partition) = (self.start.plus(after), cell.config.partition);
+            let at = self.start.plus(after);
+            let partition = cell.config.partition;
             self.background.set_alarm(at, cell.node, partition);
         }
     }

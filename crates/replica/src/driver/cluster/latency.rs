@@ -30,7 +30,8 @@ impl Latency {
     }
 
     pub(super) fn draw(&self) -> Duration {
-        let (shortest, longest) = (self.range.start(), self.range.end());
+        let shortest = self.range.start();
+        let longest = self.range.end();
         // An hour in nanoseconds fits many times.
         let nanos = shortest.as_nanos() as u64..=longest.as_nanos() as u64;
         Duration::from_nanos(lock(&self.rng).random_range(nanos))

@@ -122,7 +122,8 @@ impl<P: Policy> Engine<P> {
             return Err(ApplyError::Fixed);
         }
         let (mut topology, layout) = (lock(&self.topology), self.layout());
-        let (planned_from, current) = (plan.planned_from(), layout.version());
+        let planned_from = plan.planned_from();
+        let current = layout.version();
         let is_current = planned_from == current;
         if !is_current && !plan.change().is_amendment() {
             return Err(ApplyError::Stale {
@@ -190,13 +191,15 @@ impl<P: Policy> Engine<P> {
         let Some(placing) = known.placing(cell.config.partition, unreachable) else {
             return;
         };
-        let (mut state, mut work) = (cell.enter(), Work::default());
+        let mut state = cell.enter();
+        let mut work = Work::default();
         let now = self.now();
         if let Some(former) = state.partition.take_if(|p| !p.follow(placing, now)) {
             self.queue_outputs(cell, 0, former.give_up_seat().outputs, &mut work);
         }
         if state.partition.is_none() && !state.has_failed {
-            let (config, random) = (cell.config.clone(), self.random());
+            let config = cell.config.clone();
+            let random = self.random();
             if let Some(partition) = Partition::take_seat(config, placing, false, random, now) {
                 state.start(partition);
             }

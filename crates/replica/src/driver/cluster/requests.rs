@@ -33,7 +33,8 @@ impl<P: Policy> Engine<P> {
         timeout_ms: Option<u64>,
         mut attempt: impl FnMut(Option<u64>) -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
-        let (mut result, mut start) = (attempt(timeout_ms), None);
+        let mut result = attempt(timeout_ms);
+        let mut start = None;
         while matches!(result, Err(RequestError::Moving { .. })) {
             let limit_ms = self.config.request_timeout_ms;
             let limit = Duration::from_millis(limit_ms.min(timeout_ms.unwrap_or(limit_ms)));
@@ -120,7 +121,8 @@ impl<P: Policy> Engine<P> {
             return ControlFlow::Continue(request);
         }
         state.last_request += 1;
-        let (id, ends) = (RequestId(state.last_request), state.ends);
+        let id = RequestId(state.last_request);
+        let ends = state.ends;
         work.awaited = Some((node, cell.config.partition, id));
         let now = self.now();
         match &mut state.partition {

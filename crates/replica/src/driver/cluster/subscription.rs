@@ -124,7 +124,8 @@ impl Waiting {
         }
         let missed = std::mem::take(&mut self.missed);
         if missed > 0 {
-            let (node, limit) = (queue.node, queue.limit);
+            let node = queue.node;
+            let limit = queue.limit;
             return Some(Err(SubscriptionError::Lagged {
                 node,
                 limit,
@@ -176,7 +177,8 @@ impl Queue {
     pub(super) fn fail(&self) {
         let mut waiting = lock(&self.waiting);
         waiting.forget();
-        (waiting.missed, waiting.has_failed) = (0, true);
+        waiting.missed = 0;
+        waiting.has_failed = true;
         drop(waiting);
         self.filled.notify_one();
     }

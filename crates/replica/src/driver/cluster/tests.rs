@@ -61,7 +61,8 @@ fn a_busy_node_is_not_waited_for_and_gets_its_messages_later() {
 #[test]
 fn a_panic_fails_the_node_it_happened_in_and_no_other() {
     let cluster = cluster(3);
-    let (one, three) = (cluster.node(NodeId(1)), cluster.node(NodeId(3)));
+    let one = cluster.node(NodeId(1));
+    let three = cluster.node(NodeId(3));
     assert!(
         three
             .execute(Request::new(put("a", "x"), Level::Quorum))
@@ -140,7 +141,8 @@ fn a_read_that_waits_for_one_write_is_answered_when_its_node_is_taken_down() {
     let cell = engine
         .cell(NodeId(3), PartitionId(0))
         .expect("it owns all keys");
-    let (id, read) = (RequestId(u64::MAX), Command::get("a".into()));
+    let id = RequestId(u64::MAX);
+    let read = Command::get("a".into());
     let mut state = cell.enter();
     if let Some(partition) = &mut state.partition {
         partition.handle_request(id, session.request(read, Level::One), engine.now());
@@ -162,7 +164,8 @@ fn a_message_left_while_somebody_reads_is_taken_back_by_who_left_it() {
     let cluster = cluster(3);
     let engine = &cluster.inner.engine;
     let [from, to] = [1, 3].map(|node| engine.cell(NodeId(node), PartitionId(0)));
-    let (from, to) = (from.expect("an owner"), to.expect("an owner"));
+    let from = from.expect("an owner");
+    let to = to.expect("an owner");
     let mut state = from.enter();
     let partition = state.partition.as_mut().expect("it is up");
     let put = Request::new(put("a", "x"), Level::Quorum);
@@ -304,7 +307,8 @@ fn a_node_that_owns_nothing_shows_that_it_has_failed() {
 
 #[test]
 fn a_node_that_gossips_is_recovered_however_few_it_has_heard_of() {
-    let (fanout, peers) = (1, vec![NodeId(1), NodeId(2)]);
+    let fanout = 1;
+    let peers = vec![NodeId(1), NodeId(2)];
     let builder = Cluster::builder(9)
         .configure(|config| config.gossip = Some(crate::Gossip { fanout, peers }));
     let cluster = builder.build().expect("a valid configuration");

@@ -74,7 +74,8 @@ impl<P: Policy> Engine<P> {
 
     /// Refuses a recovery that could not finish now, because too few replicas serve.
     fn check_sources(&self, machine: &Machine<P>) -> Result<(), RecoverError> {
-        let (layout, node) = (self.layout(), machine.id);
+        let layout = self.layout();
+        let node = machine.id;
         for (id, (_, assignment)) in layout.partitions().zip(layout.assignments()) {
             let state = |node| self.look(self.cell(node, id)?, Partition::state);
             let set = &assignment.set;

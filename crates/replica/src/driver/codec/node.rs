@@ -121,7 +121,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
     /// Fails if `bytes` exceeds the size limit or is not a valid message. The node's state is
     /// unchanged. The driver may drop the message or close the connection that it came from.
     pub fn handle_bytes(&mut self, from: NodeId, bytes: &[u8], now: Now) -> Result<(), CodecError> {
-        let (size, limit) = (bytes.len(), self.max_bytes);
+        let size = bytes.len();
+        let limit = self.max_bytes;
         if size > limit {
             return Err(CodecError(format!(
                 "message of {size} bytes is over the limit of {limit}"
@@ -135,7 +136,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
     /// messages and replies to send once those changes are durable.
     pub fn take_ready(&mut self) -> CodedReady<P> {
         let ready = self.node.take_ready();
-        let (mut outputs, mut unsent) = (Vec::with_capacity(ready.outputs.len()), Vec::new());
+        let mut outputs = Vec::with_capacity(ready.outputs.len());
+        let mut unsent = Vec::new();
         for output in ready.outputs {
             match output {
                 NodeOutput::Send { to, message } => match C::encode(&message) {

@@ -115,7 +115,8 @@ fn check_plan(layout: &Layout, plan: &Plan) {
 
 /// Checks that no copy could pass to a node that is emptier for its weight.
 fn check_balance(layout: &Layout) {
-    let (loads, partitions) = (loads(layout), layout.partitions.len());
+    let loads = loads(layout);
+    let partitions = layout.partitions.len();
     let limit = partitions * zone_limit(layout, layout.quorums.replication_factor as usize);
     let weight = |node: &NodeId| layout.members[node].weight as usize;
     for (to, fewer) in loads.iter().filter(|(_, load)| **load < partitions) {
@@ -220,7 +221,8 @@ proptest! {
         let plan = first(nodes, factor, 64).plan(&(1..=nodes).fold(Change::new(), zoned));
         let layout = settled(plan.expect("zones can be set").layout());
         if let Ok(plan) = layout.plan(&change(&layout, &[entry])) {
-            let (moves, minimum) = (plan.moves().len(), plan.minimum_moves());
+            let moves = plan.moves().len();
+            let minimum = plan.minimum_moves();
             prop_assert!(moves <= minimum + 2, "{moves} moves, at least {minimum}");
         }
     }

@@ -58,7 +58,8 @@ fn apportion(
         Reverse((rank(node, seats), fullness, seats >= load, node))
     };
     let mut claims: BinaryHeap<_> = (0..nodes.len()).map(|node| claim(node, 0)).collect();
-    let (mut seats, mut in_zone) = (vec![0; nodes.len()], vec![0; nodes.len()]);
+    let mut seats = vec![0; nodes.len()];
+    let mut in_zone = vec![0; nodes.len()];
     let mut left = supply.seats;
     while left > 0
         && let Some(Reverse((.., node))) = claims.pop()

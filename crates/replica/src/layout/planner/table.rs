@@ -51,7 +51,9 @@ impl Table {
         rebalanced: &BTreeSet<NodeId>,
         rows: impl Iterator<Item = Row>,
     ) -> Self {
-        let (mut ids, mut nodes, mut zones) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut ids = Vec::new();
+        let mut nodes = Vec::new();
+        let mut zones = BTreeMap::new();
         for (index, (id, member)) in members.enumerate() {
             let zone = member.zone.as_ref();
             ids.push(id);
@@ -62,7 +64,8 @@ impl Table {
                 load: 0,
             });
         }
-        let (mut sizes, mut before) = (Vec::new(), Vec::new());
+        let mut sizes = Vec::new();
+        let mut before = Vec::new();
         let mut held = vec![BTreeSet::new(); nodes.len()];
         for (partition, row) in rows.enumerate() {
             let kept = row.nodes.iter().filter_map(|id| ids.binary_search(id).ok());

@@ -19,7 +19,8 @@ pub(super) fn step(layout: &Layout, is_chosen: impl Fn(PartitionId) -> bool) -> 
         if let Phase::Copying { next } = std::mem::replace(&mut assignment.phase, Phase::Settled) {
             let former = std::mem::replace(&mut assignment.set, next);
             let seals = former.quorums().sealing() as u32;
-            (assignment.epoch, assignment.phase) = (version, Phase::Switched { former, seals });
+            assignment.epoch = version;
+            assignment.phase = Phase::Switched { former, seals };
         }
     }
     layout.remove_vacated();
@@ -278,7 +279,8 @@ fn dead_nodes_need_accepted_loss_below_the_sealing_quorum() {
             .accepts_loss
     );
     let refused = refusal(&layout, change.dead(3).replication_factor(1).accept_loss());
-    let (live, replicas) = (2, 5);
+    let live = 2;
+    let replicas = 5;
     assert_eq!(refused, PlanError::NoLayoutMajority { live, replicas });
 }
 

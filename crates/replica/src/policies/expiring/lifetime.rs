@@ -78,7 +78,8 @@ impl Lifetime {
     pub(super) fn stamp(edit: &mut Edit<'_, Self>, unix_ms: u64, first: u64) {
         let (lifetime, _, events) = edit.parts();
         let writer = events.next_dot().replica;
-        let (mut since, mut replaced) = (first, CausalContext::default());
+        let mut since = first;
+        let mut replaced = CausalContext::default();
         for (dot, event) in lifetime.0.iter().filter(|(dot, _)| dot.replica == writer) {
             if let Event::Wrote { since: earlier, .. } = event {
                 since = since.min(*earlier);

@@ -176,7 +176,9 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
         write: &Operation<W>,
         execution: &mut Execution,
     ) -> bool {
-        let (now, mut changed, mut is_abandoned) = (execution.unix_ms, false, false);
+        let now = execution.unix_ms;
+        let mut changed = false;
+        let mut is_abandoned = false;
         let ttl = edit.ttl(now);
         let replies = write.steps.iter().map(|step| {
             let mut has_effect = false;

@@ -319,7 +319,8 @@ impl Entry {
     }
 
     fn rank(&self) -> impl Ord + '_ {
-        let (write, deadline_ms) = (&self.write, self.deadline_ms());
+        let write = &self.write;
+        let deadline_ms = self.deadline_ms();
         let is_expired = self.expired_at().is_some();
         // The timestamp of the tombstone saturates, but the tombstone must still win.
         let is_final = is_expired && write.timestamp == Timestamp(u64::MAX);
@@ -423,7 +424,8 @@ impl Change {
             }
             Self::Expire => {
                 let timestamp = Timestamp(held?.write.timestamp.0.saturating_add(1));
-                let (origin, created) = (held?.origin(), timestamp.max(now));
+                let origin = held?.origin();
+                let created = timestamp.max(now);
                 (timestamp, None, Some(Extra::Expired { origin, created }))
             }
         };

@@ -54,7 +54,9 @@ impl StepResult {
     /// # Errors
     /// [`InvalidReply`] if `reply` is corrupt or comes from another policy.
     pub fn decode(reply: &Bytes) -> Result<Vec<Self>, InvalidReply> {
-        let (mut results, mut rest, mut last) = (Vec::new(), &reply[..], None);
+        let mut results = Vec::new();
+        let mut rest = &reply[..];
+        let mut last = None;
         while !rest.is_empty() {
             let index = results.len();
             let invalid = InvalidReply { index };
@@ -114,7 +116,8 @@ fn as_bytes<S: serde::Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
 }
 
 pub(super) fn encode(results: impl Iterator<Item = StepResult>) -> Bytes {
-    let (mut reply, mut last) = (Vec::new(), None::<Bytes>);
+    let mut reply = Vec::new();
+    let mut last = None::<Bytes>;
     for result in results {
         let value = match (&result.value, &last) {
             (None, _) => Value::None,

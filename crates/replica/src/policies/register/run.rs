@@ -75,7 +75,8 @@ impl Run {
             Step::Increment { by, creates } if exists || *creates => {
                 let sum = self.increment(*by);
                 result.applied = sum.is_ok();
-                (result.integer, result.error) = (sum.ok(), sum.err());
+                result.integer = sum.ok();
+                result.error = sum.err();
             }
             Step::Increment { .. } => {}
         }

@@ -156,7 +156,8 @@ impl Step {
 
     /// Creates a step that removes the deadline. It applies only if the value has one.
     pub const fn persist() -> Self {
-        let (expiry, condition) = (Expiry::Never, DeadlineCondition::Present);
+        let expiry = Expiry::Never;
+        let condition = DeadlineCondition::Present;
         Self::SetDeadline { expiry, condition }
     }
 

@@ -34,7 +34,8 @@ pub enum RegisterWrite {
 impl RegisterWrite {
     /// Creates a plain put, which removes any deadline.
     pub fn put(value: impl Into<Bytes>) -> Self {
-        let (value, timestamp) = (value.into(), None);
+        let value = value.into();
+        let timestamp = None;
         Self::Put { value, timestamp }
     }
 

@@ -216,7 +216,8 @@ impl FieldMap {
 fn add_to_own_total(entry: &mut Edit<'_, DotFun<Event>>, amount: i64) {
     let (store, delta, events) = entry.parts();
     let writer = events.next_dot().replica;
-    let (mut total, mut replaced) = (0, crdt::CausalContext::default());
+    let mut total = 0;
+    let mut replaced = crdt::CausalContext::default();
     for (dot, event) in store.iter().filter(|(dot, _)| dot.replica == writer) {
         if let Event::Total(own) = event {
             total = *own;

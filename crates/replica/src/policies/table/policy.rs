@@ -74,8 +74,10 @@ impl Policy for Table {
     }
 
     fn execute(edit: &mut Edit<'_, Cell>, write: &Operation, execution: &mut Execution) -> bool {
-        let (now, timestamp) = (execution.unix_ms, execution.timestamp);
-        let (mut changed, mut budget) = (false, Self::MAX_REPLY_BYTES);
+        let now = execution.unix_ms;
+        let timestamp = execution.timestamp;
+        let mut changed = false;
+        let mut budget = Self::MAX_REPLY_BYTES;
         let mut replies = Vec::with_capacity(write.steps().len());
         // Consecutive writes of entries share one stamp, and consecutive reads share one view.
         for steps in write.steps().chunk_by(|a, b| kind(a) == kind(b)) {
@@ -98,7 +100,8 @@ impl Policy for Table {
     }
 
     fn query(cell: &Cell, query: &Operation, unix_ms: u64) -> Bytes {
-        let (mut replies, mut budget) = (Vec::new(), Self::MAX_REPLY_BYTES);
+        let mut replies = Vec::new();
+        let mut budget = Self::MAX_REPLY_BYTES;
         read(cell, query.steps(), unix_ms, &mut budget, &mut replies);
         replies::encode(&replies)
     }

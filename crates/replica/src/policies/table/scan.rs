@@ -16,7 +16,8 @@ pub struct KeyRange {
 impl KeyRange {
     /// Creates a range from a Rust range such as `a..b`, `a..` or `..`.
     pub fn new(range: impl RangeBounds<Bytes>) -> Self {
-        let (start, end) = (range.start_bound().cloned(), range.end_bound().cloned());
+        let start = range.start_bound().cloned();
+        let end = range.end_bound().cloned();
         Self { start, end }
     }
 
@@ -134,7 +135,8 @@ impl Scan {
         let (start, end) = self.range.bounds();
         let mut entries = map.range(start, end);
         let max_bytes = (self.max_bytes as usize).min(*budget);
-        let (mut page, mut bytes) = (Page::default(), 0);
+        let mut page = Page::default();
+        let mut bytes = 0;
         while let Some((key, value)) = if self.is_reverse {
             entries.next_back()
         } else {

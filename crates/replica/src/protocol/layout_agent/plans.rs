@@ -64,8 +64,10 @@ impl LayoutAgent {
     /// Returns the version of the plan once the nodes have agreed on it.
     fn advance_plan(&mut self, open: &mut OpenPlan, now: Now) -> Result<Option<u32>, ApplyError> {
         let layout = Arc::clone(&self.known.layout);
-        let (planned_from, current) = (open.plan.planned_from(), layout.version());
-        let (timeout_ms, next) = (self.config.request_timeout_ms, open.plan.layout());
+        let planned_from = open.plan.planned_from();
+        let current = layout.version();
+        let timeout_ms = self.config.request_timeout_ms;
+        let next = open.plan.layout();
         let stale = ApplyError::Stale {
             planned_from,
             current,
@@ -80,7 +82,8 @@ impl LayoutAgent {
                 return Err(ApplyError::OutcomeUnknown { timeout_ms });
             } else if open.plan.change().is_amendment() {
                 open.plan = layout.plan(open.plan.change())?;
-                (open.resend_ms, open.attempts) = (now.elapsed_ms, 0);
+                open.resend_ms = now.elapsed_ms;
+                open.attempts = 0;
             } else {
                 return Err(stale);
             }

@@ -75,7 +75,8 @@ impl Board {
         self.ready_ms = None;
         if !was_changing {
             self.reports.clear();
-            (self.since_ms, self.due_ms) = (now.elapsed_ms, now.elapsed_ms);
+            self.since_ms = now.elapsed_ms;
+            self.due_ms = now.elapsed_ms;
         }
     }
 }
@@ -106,7 +107,8 @@ impl LayoutAgent {
     /// Sends the state of this node's seats if it has changed or was last sent long ago, and takes
     /// the next step if it is this node's turn.
     pub(crate) fn report(&mut self, mut seats: SeatReports, now: Now) {
-        let (config, layout) = (&self.config, &self.known.layout);
+        let config = &self.config;
+        let layout = &self.known.layout;
         let interval_ms = config.resend_ms.div_ceil(CHECKS_PER_RESEND);
         self.board.due_ms = now.elapsed_ms + interval_ms.min(config.sync_interval_ms);
         let own = layout.assignment(PartitionId::LAYOUT);
@@ -122,7 +124,8 @@ impl LayoutAgent {
             can_step: self.store.is_serving(),
             seats,
         };
-        let (node, previous) = (config.node, self.board.reports.get(&config.node));
+        let node = config.node;
+        let previous = self.board.reports.get(&config.node);
         let is_due = now.elapsed_ms >= self.board.sent_ms + config.sync_interval_ms;
         if is_due || previous.is_none_or(|(_, previous)| report.differs_from(previous)) {
             self.board.sent_ms = now.elapsed_ms;

@@ -131,7 +131,8 @@ impl Store {
     }
 
     pub(super) fn handle_storage_failure(&mut self, error: &StorageError) {
-        (self.has_failed, self.confirmed) = (true, None);
+        self.has_failed = true;
+        self.confirmed = None;
         if let Some(partition) = &mut self.partition {
             partition.handle_storage_failure(error, &[]);
         }
@@ -168,7 +169,8 @@ impl Store {
 
     /// Takes the messages of the replica, and notes the result of its request.
     pub(super) fn take_messages(&mut self) -> Vec<(NodeId, Header, Envelope<RegisterCell>)> {
-        let (mut outputs, mut messages) = (Vec::new(), Vec::new());
+        let mut outputs = Vec::new();
+        let mut messages = Vec::new();
         let Some(partition) = &mut self.partition else {
             return messages;
         };

@@ -102,7 +102,8 @@ fn mapped<P: Policy>(
     let mut cell = |cell: &P::Cell| P::map_values(cell.clone(), map);
     Ok(match listing {
         Listing::Key(listing) => {
-            let (key, claim) = (listing.key().clone(), listing.claim().clone());
+            let key = listing.key().clone();
+            let claim = listing.claim().clone();
             let covered = listing.covered().iter().copied();
             Listing::Key(KeyListing::new(key, cell(listing.cell()), claim, covered)?)
         }
@@ -111,7 +112,8 @@ fn mapped<P: Policy>(
                 .cells()
                 .iter()
                 .map(|(key, held)| (key.clone(), cell(held)));
-            let (interval, known) = (listing.interval().clone(), Arc::clone(listing.known()));
+            let interval = listing.interval().clone();
+            let known = Arc::clone(listing.known());
             Listing::Interval(IntervalListing::new(interval, cells.collect(), known)?)
         }
     })
@@ -189,7 +191,8 @@ mod tests {
         let claim = Claim::Context(Arc::new((1..=2).map(dot).collect()));
         let listing = KeyListing::new(bytes("key"), cell, claim, [dot(2)]).expect("valid");
         let shared = Arc::new(Listing::Key(listing));
-        let (partition, listing) = (PartitionId(0), Arc::clone(&shared));
+        let partition = PartitionId(0);
+        let listing = Arc::clone(&shared);
         let envelope = of_partition(Message::Repair { listing });
         let message = MessageOf::<MultiValue>::Partition {
             partition,

@@ -126,8 +126,10 @@ impl<P: Policy> Forwards<P> {
                 let asked = pending.owners[pending.asked];
                 owners.retain(|owner| *owner != own && *owner != asked);
                 owners.insert(0, asked);
-                (pending.owners, pending.asked) = (owners, 0);
-                (pending.refusals, pending.has_moved) = (0, true);
+                pending.owners = owners;
+                pending.asked = 0;
+                pending.refusals = 0;
+                pending.has_moved = true;
             }
         }
     }
@@ -247,7 +249,8 @@ impl<P: Policy> Forwards<P> {
         if is_refusal && pending.has_moved && !pending.is_doubtful {
             let left_ms = pending.deadline_ms.saturating_sub(now.elapsed_ms);
             pending.forwarded.timeout_ms = Some(left_ms);
-            let (request, forwarded) = (pending.request, pending.forwarded);
+            let request = pending.request;
+            let forwarded = pending.forwarded;
             return Some(Next::StartAgain { request, forwarded });
         }
         let result = result.map_err(|error| pending.as_far_as_known(error));
@@ -279,7 +282,8 @@ impl<P: Policy> Forwards<P> {
             return Some(pending.send(number, self.boot_id, now));
         }
         let pending = self.pending.remove(&number)?;
-        let (request, partition) = (pending.request, pending.partition);
+        let request = pending.request;
+        let partition = pending.partition;
         let may_take_effect = true;
         let result = Err(RequestError::Unreachable {
             partition,

@@ -56,7 +56,8 @@ impl<P: Policy> Node<P> {
     /// the progress of `follower`. Takes constant time if no layout change is running.
     pub fn lead<Q: Policy>(&mut self, follower: &mut Node<Q>, now: Now) {
         if self.is_report_due(now) {
-            let (mut seats, theirs) = (self.seat_reports(), follower.seat_reports());
+            let mut seats = self.seat_reports();
+            let theirs = follower.seat_reports();
             for (partition, seat) in &mut seats {
                 seat.include(theirs.get(partition));
             }

@@ -12,7 +12,8 @@ impl<P: Policy> Node<P> {
     /// [`is_awaited`](Self::is_awaited) returns `true`.
     #[doc(alias = "graceful shutdown")]
     pub fn handle_leave(&mut self) {
-        let (node, nodes) = (self.config.node, self.config.nodes);
+        let node = self.config.node;
+        let nodes = self.config.nodes;
         let others: Vec<NodeId> = match self.layout().filter(|layout| layout.version() > 0) {
             Some(layout) => layout.members().map(|(member, _)| member).collect(),
             None if self.config.replication_factor < nodes => (1..=nodes).map(NodeId).collect(),

@@ -149,12 +149,14 @@ impl<P: Policy> Node<P> {
         if !matches!(route, Route::Wait) && yields_until_ms.is_none() {
             return self.send_along(route, origin, partition, request, now);
         }
-        let (pending, limit) = (self.waiting.queue.len(), self.config.max_pending);
+        let pending = self.waiting.queue.len();
+        let limit = self.config.max_pending;
         if pending >= limit {
             return self.reply_to(origin, Err(RequestError::Overloaded { pending, limit }));
         }
         let waiter = self.waiter(origin, request, follows_forwards, now);
-        let (key, limits) = (waiter.request.command.key(), &mut self.waiting.yield_limits);
+        let key = waiter.request.command.key();
+        let limits = &mut self.waiting.yield_limits;
         if let Some(until_ms) = limits.get(key).copied().or(yields_until_ms) {
             let patience_ms = (waiter.deadline_ms - now.elapsed_ms) / YIELD_DIVISOR;
             let until_ms = until_ms.min(now.elapsed_ms + patience_ms);
@@ -181,7 +183,8 @@ impl<P: Policy> Node<P> {
         self.waiting.due_ms = None;
         let limits = std::mem::take(&mut self.waiting.yield_limits);
         for mut waiter in std::mem::take(&mut self.waiting.queue) {
-            let (origin, partition) = (waiter.origin, waiter.partition);
+            let origin = waiter.origin;
+            let partition = waiter.partition;
             let Some(left_ms @ 1..) = waiter.deadline_ms.checked_sub(now.elapsed_ms) else {
                 self.reply_to(origin, Err(RequestError::Moving { partition }));
                 continue;

@@ -134,7 +134,8 @@ impl<P: Policy> Serving<P> {
             Some(None) => Served::Pending,
             // Either the reply was evicted, or the write was delayed and never executed.
             None if forgotten.is_some_and(|last| number <= last) => {
-                let (denied, owners) = (0, 1);
+                let denied = 0;
+                let owners = 1;
                 Served::Answered(Err(RequestError::OutcomeUnknown { denied, owners }))
             }
             None => {

@@ -167,7 +167,8 @@ impl<P: Policy> Node<P> {
     /// Checks a configuration whose node may have been added after layout 0.
     fn check_first_layout(config: &Config) -> Result<(), ConfigError> {
         if !(1..=MAX_NODES).contains(&config.node.0) {
-            let (node, nodes) = (config.node, MAX_NODES);
+            let node = config.node;
+            let nodes = MAX_NODES;
             return Err(ConfigError::UnknownNode { node, nodes });
         }
         Partition::<P>::check_config(&Config {

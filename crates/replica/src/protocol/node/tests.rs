@@ -64,7 +64,8 @@ fn get(key: &Bytes, level: Level) -> Request {
 /// Delivers messages until none is in flight. Returns the clients' replies and the kinds of the
 /// messages.
 fn run(nodes: &mut [Node]) -> (BTreeMap<u64, Reply>, Vec<&'static str>) {
-    let (mut replies, mut kinds) = (BTreeMap::new(), Vec::new());
+    let mut replies = BTreeMap::new();
+    let mut kinds = Vec::new();
     loop {
         let outputs: Vec<_> = (1..)
             .zip(&mut *nodes)
@@ -272,7 +273,8 @@ fn storage_of_another_number_of_partitions_or_an_unknown_format_is_refused() {
     };
     let (_, batch) = node(config(4)).take_ready().persist.remove(0);
     let refused = |partitions, change: fn(&mut Vec<u8>)| {
-        let (mut batch, mut store) = (batch.clone(), MemoryStorage::default());
+        let mut batch = batch.clone();
+        let mut store = MemoryStorage::default();
         change(batch.changes[0].2.as_mut().expect("the state"));
         store.commit(&batch).expect("memory does not fail");
         let restored = Partition::<Lww>::restore(config(partitions), &store, 7, at(0));
@@ -340,10 +342,8 @@ fn a_suspicion_turns_questions_to_others_and_gives_nothing_up() {
 fn a_request_goes_to_an_owner_that_can_be_reached() {
     let mut node = node(config(1));
     let (_, other) = owned_and_not(&node);
-    let (owners, key) = (
-        node.placement().owners(other),
-        key_of(&node.placement(), other),
-    );
+    let owners = node.placement().owners(other);
+    let key = key_of(&node.placement(), other);
     let first_asked = |node: &mut Node| {
         node.handle_request(RequestId(1), get(&key, Level::One), at(0));
         match &node.take_ready().outputs[..] {
@@ -420,7 +420,8 @@ fn a_partition_whose_storage_fails_takes_back_what_it_has_said_and_the_others_go
     let placement = node.placement();
     let [failing, sound] = [0, 1].map(PartitionId);
     let keys = [failing, sound].map(|partition| key_of(&placement, partition));
-    let (asker, number) = (NodeId(2), 77);
+    let asker = NodeId(2);
+    let number = 77;
     let forward = |node: &mut Node| {
         let message = NodeMessage::Forward {
             number,
@@ -438,7 +439,8 @@ fn a_partition_whose_storage_fails_takes_back_what_it_has_said_and_the_others_go
     node.handle_storage_failure(failing, &error, dropped);
     let told = |node: &mut Node| {
         let outputs = node.take_ready().outputs.into_iter();
-        let (mut clients, mut peers) = (BTreeSet::new(), 0);
+        let mut clients = BTreeSet::new();
+        let mut peers = 0;
         for output in outputs {
             match output {
                 NodeOutput::Reply {
@@ -471,7 +473,8 @@ fn a_partition_whose_storage_fails_takes_back_what_it_has_said_and_the_others_go
 #[test]
 fn requests_go_around_an_owner_whose_storage_has_failed() {
     let mut nodes: Vec<Node> = (1..=4).map(|number| node(config(number))).collect();
-    let (partition, placement) = (owned_and_not(&nodes[0]).1, nodes[0].placement());
+    let partition = owned_and_not(&nodes[0]).1;
+    let placement = nodes[0].placement();
     let first = &mut nodes[placement.owners(partition)[0].0 as usize - 1];
     first.handle_storage_failure(
         partition,
@@ -548,7 +551,9 @@ fn a_write_that_is_sent_again_while_the_disk_of_its_owner_fills_or_empties_is_ma
         };
         let owner = to.0 as usize - 1;
         for is_full in is_full {
-            let (node, free, reserve) = (to, 0, 1);
+            let node = to;
+            let free = 0;
+            let reserve = 1;
             let refusal = is_full.then_some(RequestError::NoRoom {
                 node,
                 free,
@@ -605,7 +610,8 @@ fn forward_from_a_non_member_or_for_a_foreign_partition_is_ignored() {
 
 #[test]
 fn storage_is_refused_by_a_node_that_would_never_write_to_it() {
-    let (config, store) = (|| Config::new(NodeId(1), 3), MemoryStorage::default());
+    let config = || Config::new(NodeId(1), 3);
+    let store = MemoryStorage::default();
     let results = [
         Node::<Lww>::restore(config(), |_| None, 7, at(0)).map(drop),
         Node::<Lww>::recover_with(config(), |_| Some(&store), 7, at(0)).map(drop),

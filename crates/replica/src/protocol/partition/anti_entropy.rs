@@ -195,7 +195,8 @@ pub(super) fn missing_entries<P: Policy>(
     cx: &mut Context<P>,
     remote: &Knowledge<Bytes>,
 ) -> (Vec<StoreListing<P::Cell>>, Extent) {
-    let (mut listings, mut covered) = (Vec::new(), CausalContext::default());
+    let mut listings = Vec::new();
+    let mut covered = CausalContext::default();
     let mut budget = budget(&cx.config);
     for delta in cx.local.missing_deltas(remote) {
         if budget.bytes == 0 {

@@ -83,7 +83,9 @@ impl BallotLog {
         }
         let later = self.entries.range((key.clone(), time, ReplicaId(0))..);
         // `heir` is the latest event that derives from the write.
-        let (mut heir, mut skipping, mut is_excluded) = (dot, Vec::new(), false);
+        let mut heir = dot;
+        let mut skipping = Vec::new();
+        let mut is_excluded = false;
         for (ballot, entry) in later.take_while(|((other, ..), _)| other == key) {
             match &entry.outcome {
                 // The tombstone of an expired write is directly above the write.

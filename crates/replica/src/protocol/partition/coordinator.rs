@@ -174,7 +174,8 @@ impl<P: Policy> Coordinator<P> {
         let timer = Timer::new(cx, timeout_ms);
         match command {
             Command::Get { key } => {
-                let (request, query) = (id, None);
+                let request = id;
+                let query = None;
                 self.start_read(cx, Reader { request, query }, key, level, floor, timer);
             }
             Command::Execute { key, write, mode } => {

@@ -36,7 +36,8 @@ impl<P: Policy> Partition<P> {
         if !listings.all(|listing| cx.members.is_written_by_replicas(listing)) {
             return false;
         }
-        let (view, is_confirmed) = (&envelope.view, self.lifecycle.is_confirmed());
+        let view = &envelope.view;
+        let is_confirmed = self.lifecycle.is_confirmed();
         let admission = cx.members.merge_view(&cx.config, from, view, is_confirmed);
         if !self.apply_admission(admission) {
             return false;
@@ -105,7 +106,8 @@ impl<P: Policy> Partition<P> {
     /// Handles a message that only a node with a replica ID may send.
     fn dispatch_identified(&mut self, from: NodeId, envelope: Envelope<P::Cell>) {
         let Some(sender) = envelope.from else { return };
-        let (cx, is_ready) = (&mut self.cx, self.lifecycle.is_ready());
+        let cx = &mut self.cx;
+        let is_ready = self.lifecycle.is_ready();
         match envelope.message {
             Message::Write {
                 dot,
@@ -151,7 +153,8 @@ impl<P: Policy> Partition<P> {
                 operation,
             } => {
                 let operation = operation.map(|a| (a, envelope.view == *cx.members.view()));
-                let (listing, reads) = (listing.as_deref(), &mut self.coordinator.reads);
+                let listing = listing.as_deref();
+                let reads = &mut self.coordinator.reads;
                 if reads.note_reply(cx, from, read, listing, operation) {
                     if let Some(listing) = listing {
                         self.join(listing);

@@ -45,7 +45,8 @@ impl TombstoneGc {
         time: Timestamp,
         is_serving: bool,
     ) -> TombstoneReport {
-        let (own, base) = (cx.local.id(), cx.local.knowledge().base());
+        let own = cx.local.id();
+        let base = cx.local.knowledge().base();
         let view = open_writers(&cx.members);
         let clock = cx.local.clock().last();
         // If clients supply the timestamps, the clock is the horizon. Zero means it was never set.
@@ -131,7 +132,8 @@ fn open_writers(members: &Membership) -> OwnerView {
 /// incarnation number is one above the highest recorded one, so a gap reveals an incarnation.
 /// A leaver makes no promises, so it is listed too.
 fn with_unknown_incarnations<P: Policy>(cx: &Context<P>) -> Vec<NodeId> {
-    let (view, retired) = (cx.members.view(), cx.members.retired_by_all());
+    let view = cx.members.view();
+    let retired = cx.members.retired_by_all();
     let is_known = |position, number| {
         let mut all = view.incarnations();
         all.any(|(p, id)| p == position && incarnation_number(id) == number)

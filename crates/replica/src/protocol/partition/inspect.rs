@@ -179,7 +179,8 @@ impl<P: Policy> Partition<P> {
 
     /// Returns a snapshot of this partition's state, sizes and counters, for monitoring.
     pub fn status(&self) -> Status {
-        let (cx, replica) = (&self.cx, self.replica());
+        let cx = &self.cx;
+        let replica = self.replica();
         let lacks = |(node, base)| (node, replica.lacking(base).event_count());
         Status {
             node: cx.config.node,

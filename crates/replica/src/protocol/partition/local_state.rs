@@ -139,7 +139,8 @@ impl<P: Policy> LocalState<P> {
     /// Returns whether `remote` has an event with this node's replica ID that this node did not
     /// issue.
     pub(super) fn lacks_own_events_of(&self, remote: &Knowledge<Bytes>) -> bool {
-        let (own, last) = (self.id(), self.replica.own_counter());
+        let own = self.id();
+        let last = self.replica.own_counter();
         let mut beyond = remote.exceptions().map(|(_, beyond)| beyond);
         own != NO_ID
             && (remote.base().last_counter(own) > last
@@ -167,7 +168,9 @@ impl<P: Policy> LocalState<P> {
     ) -> bool {
         let exceptions = self.knowledge().exception_count();
         let step = self.step_of(listing);
-        let (mut untracked, mut changed, mut has_changed) = (Vec::new(), Vec::new(), false);
+        let mut untracked = Vec::new();
+        let mut changed = Vec::new();
+        let mut has_changed = false;
         let joined = self.replica.join_and_see(listing, |key, change, cell| {
             if let Some(timestamp) = P::time_of(cell) {
                 counters.times_ahead += u64::from(self.clock.observe(timestamp, now).is_err());

@@ -173,7 +173,8 @@ impl<P: Policy> Partition<P> {
     }
 
     fn encode_state(&self) -> Vec<u8> {
-        let (cx, config) = (&self.cx, &self.cx.config);
+        let cx = &self.cx;
+        let config = &self.cx.config;
         let stored = Stored {
             format: if self.is_upgraded() {
                 FORMAT_UPGRADED
@@ -210,9 +211,12 @@ impl<P: Policy> Partition<P> {
         storage: &dyn Storage,
         identity: Identity,
     ) -> Result<bool, StorageError> {
-        let (mut stored, mut seat, mut ranges) = (None, None, Vec::new());
+        let mut stored = None;
+        let mut seat = None;
+        let mut ranges = Vec::new();
         let mut copied = None;
-        let (mut operations, mut deltas) = (Vec::new(), StoredDeltas::<P::Cell>::default());
+        let mut operations = Vec::new();
+        let mut deltas = StoredDeltas::<P::Cell>::default();
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
                 stored = Some(self.decode_state(bytes)?);
@@ -249,7 +253,8 @@ impl<P: Policy> Partition<P> {
         let restored = MapReplica::restore(stored.id, entries, stored.knowledge.into_owned(), log)
             .map_err(|e| StorageError::new("reading the stored map", e))?;
         let cx = &mut self.cx;
-        let (time, hash_seed) = (stored.clock.last(), cx.hash_seed());
+        let time = stored.clock.last();
+        let hash_seed = cx.hash_seed();
         cx.local.restore(restored, &stored.closed, time, hash_seed);
         for (key, numbers) in rows {
             cx.local.note_restored_deltas(&key, numbers);

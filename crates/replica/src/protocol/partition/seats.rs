@@ -49,7 +49,8 @@ impl<P: Policy> Partition<P> {
             partition.cx.assign(placing.version, assignment);
         }
         partition.note_surroundings(placing);
-        let (cx, lifecycle) = (&mut partition.cx, &mut partition.lifecycle);
+        let cx = &mut partition.cx;
+        let lifecycle = &mut partition.lifecycle;
         match cx.members.role_of(cx.config.node)? {
             Role::Learner => lifecycle.start_copying(cx),
             Role::Owner if is_new => lifecycle.bootstrap(cx),
@@ -129,7 +130,8 @@ impl<P: Policy> Partition<P> {
 
     /// Returns what the nodes that take the steps of a change need to know about this seat.
     pub(crate) fn seat_report(&self) -> SeatReport {
-        let (members, replica) = (&self.cx.members, self.replica());
+        let members = &self.cx.members;
+        let replica = self.replica();
         let state = match (self.state(), self.lifecycle.tenure().copy) {
             (State::Up, _) => SeatState::Serving,
             (State::Copying, Some(copy)) => SeatState::Copying {
@@ -160,7 +162,8 @@ impl<P: Policy> Partition<P> {
     #[must_use]
     pub(crate) fn follow(&mut self, placing: Placing<'_>, now: Now) -> bool {
         self.cx.now = now;
-        let (members, node) = (&self.cx.members, self.cx.config.node);
+        let members = &self.cx.members;
+        let node = self.cx.config.node;
         let has_later = members
             .seating()
             .is_some_and(|s| s.version > placing.version);
@@ -215,7 +218,8 @@ impl<P: Policy> Partition<P> {
         envelope: Envelope<P::Cell>,
         now: Now,
     ) {
-        let (own, message) = (self.epoch(), &envelope.message);
+        let own = self.epoch();
+        let message = &envelope.message;
         if matches!(message, Message::Hint(_)) {
             self.handle_message(from, envelope, now);
         } else if epoch > own || (epoch == own && self.awaits_entry() && needs_service(message)) {

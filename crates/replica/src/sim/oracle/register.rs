@@ -46,7 +46,8 @@ impl Oracle<Register> for RegisterOracle {
     /// Checks that each key holds the winner among the entries that the replica has seen. If the
     /// winner is a tombstone, the key may be absent.
     fn check_node(&self, partition: &Partition<Register>) -> Result<(), String> {
-        let (node, replica) = (partition.config().node, partition.replica());
+        let node = partition.config().node;
+        let replica = partition.replica();
         let invariants = replica.check_invariants();
         invariants.map_err(|violation| format!("{node}: {violation}"))?;
         for (key, entries) in &self.by_key {

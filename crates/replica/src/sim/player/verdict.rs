@@ -110,7 +110,8 @@ impl<P: Simulated> Player<P> {
             self.ask_for_what_is_open();
             converged = self.simulation.run_rounds(settle_ms).1;
         }
-        let (mut named, mut live_rounds) = (NamedWrites::default(), 0);
+        let mut named = NamedWrites::default();
+        let mut live_rounds = 0;
         if converged {
             self.check_changes();
             self.workload.note_converged(&mut self.simulation);

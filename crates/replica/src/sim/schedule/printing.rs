@@ -134,7 +134,8 @@ impl fmt::Display for Schedule {
         for line in config {
             writeln!(f, "    {line}")?;
         }
-        let (system, seed) = (self.system, self.seed);
+        let system = self.system;
+        let seed = self.seed;
         writeln!(
             f,
             "    let mut schedule = Schedule::new(System::{system:?}, {seed}, node);"
@@ -165,7 +166,8 @@ struct Printed<'a>(&'a Step);
 impl fmt::Display for Printed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let write = |name: &str, node: &NodeId, key: &Bytes, value: Option<&Bytes>| {
-            let (key, value) = (literal(key), value.map(literal));
+            let key = literal(key);
+            let value = value.map(literal);
             let value = value.map_or("None".into(), |value| format!("Some({value})"));
             format!("{name} {{ node: {node:?}, key: {key}, value: {value} }}")
         };

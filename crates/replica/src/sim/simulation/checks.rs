@@ -60,13 +60,15 @@ impl<P: Simulated> Simulation<P> {
     /// serving with the same causal context. Returns the statistics of each interval, and whether
     /// the cluster converged.
     pub fn run_rounds(&mut self, limit_ms: u64) -> (Vec<Round>, bool) {
-        let (end_ms, mut rounds) = (self.now_ms + limit_ms, Vec::new());
+        let end_ms = self.now_ms + limit_ms;
+        let mut rounds = Vec::new();
         loop {
             let settled = self.is_settled();
             if settled || self.now_ms >= end_ms {
                 return (rounds, settled);
             }
-            let (bytes, messages) = (self.bytes, self.messages);
+            let bytes = self.bytes;
+            let messages = self.messages;
             self.run_for(self.config.node.sync_interval_ms);
             rounds.push(Round {
                 behind: self.owners_behind(),

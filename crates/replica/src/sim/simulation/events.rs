@@ -58,7 +58,8 @@ impl<P: Simulated> Simulation<P> {
     }
 
     pub(super) fn input(&mut self, node: NodeId, feed: impl FnOnce(&mut Node<P>, Now)) {
-        let (now, hedges) = (self.now_of(node), self.batches_and_hedges());
+        let now = self.now_of(node);
+        let hedges = self.batches_and_hedges();
         if let Some(up) = self.nodes.get_mut(&node).and_then(|n| n.node.as_mut()) {
             up.hedge_reads(hedges);
             feed(up, now);

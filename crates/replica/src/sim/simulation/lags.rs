@@ -81,7 +81,8 @@ impl Lags {
                 timestamp,
                 ..
             } => {
-                let (event, timestamp) = (*event, *timestamp);
+                let event = *event;
+                let timestamp = *timestamp;
                 self.acknowledged
                     .entry(asked.key)
                     .or_default()

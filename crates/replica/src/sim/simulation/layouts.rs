@@ -62,7 +62,8 @@ impl Layouts {
             counts.layout_partition_switches += u64::from(switches && !is_of_keys);
             counts.switches_with_requests += u64::from(switches && busy.contains(&partition));
             counts.switches_with_faults += u64::from(switches && has_faults);
-            let (from, to) = (old.set.quorums(), new.set.quorums());
+            let from = old.set.quorums();
+            let to = new.set.quorums();
             counts.quorum_changes += u64::from(is_of_keys && from != to);
             let has_stopped = old.stage() == Stage::Copying && new.is_settled() && !switches;
             counts.copies_cancelled += u64::from(has_stopped);
@@ -164,7 +165,9 @@ impl<P: Simulated> Simulation<P> {
         if self.layouts.is_none() || self.nodes.contains_key(&node) {
             return;
         }
-        let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_at(0));
+        let config = self.node_config(node);
+        let random = self.rng.random();
+        let now = self.now_at(0);
         let started = open((config, Start::Recover), &Disk::new(), random, now);
         self.nodes.insert(node, SimNode::new());
         self.run_on(node, started.expect("a valid configuration"));
@@ -229,7 +232,8 @@ impl<P: Simulated> Simulation<P> {
     /// Runs until the first node has adopted a new layout, or for at most `ms`.
     pub(in crate::sim) fn await_layout(&mut self, ms: u64) {
         let version = |simulation: &Self| simulation.layout().map(|layout| layout.version());
-        let (end_ms, before) = (self.now_ms + ms, version(self));
+        let end_ms = self.now_ms + ms;
+        let before = version(self);
         while version(self) == before {
             if !self.step(end_ms) {
                 self.now_ms = end_ms;

@@ -79,7 +79,8 @@ impl<P: Simulated> SimNode<P> {
     pub(super) fn commit_all(&mut self, ready: &mut NodeReady<P>) -> bool {
         let adopts = self.has_new_layout();
         let committed = self.next_adoption.take_if(|_| adopts).unwrap_or(u8::MAX);
-        let (mut is_durable, mut skips_rest) = (true, false);
+        let mut is_durable = true;
+        let mut skips_rest = false;
         for (at, (partition, batch)) in ready.persist.iter().enumerate() {
             if skips_rest || committed >> (at % 8) & 1 == 0 {
                 self.next_fault = Some(CommitFault::Gone);
@@ -140,7 +141,9 @@ impl<P: Simulated> Simulation<P> {
         // The queued inputs of a paused node are lost.
         drop(self.end_pause(node));
         let failed = self.nodes.get_mut(&node).and_then(|n| {
-            (n.next_fault, n.next_adoption, n.has_failed) = (None, None, false);
+            n.next_fault = None;
+            n.next_adoption = None;
+            n.has_failed = false;
             n.node.take()
         });
         if let Some(layouts) = &mut self.layouts {
@@ -157,7 +160,9 @@ impl<P: Simulated> Simulation<P> {
 
     /// Restarts `node` with an empty disk, so that it must recover its data from other replicas.
     pub fn recover(&mut self, node: NodeId) {
-        let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_of(node));
+        let config = self.node_config(node);
+        let random = self.rng.random();
+        let now = self.now_of(node);
         let recovered = match self.layouts {
             Some(_) => open((config, Start::Recover), &Disk::new(), random, now),
             None => Node::recover(config, random, now).map_err(Into::into),
@@ -195,7 +200,9 @@ impl<P: Simulated> Simulation<P> {
     }
 
     fn start_with(&mut self, node: NodeId, start: Start) -> Result<(), StorageError> {
-        let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_of(node));
+        let config = self.node_config(node);
+        let random = self.rng.random();
+        let now = self.now_of(node);
         let Some(sim_node) = self.nodes.get_mut(&node) else {
             return Ok(());
         };
@@ -254,7 +261,8 @@ impl<P: Simulated> Simulation<P> {
             sim_node.restarts += 1;
             sim_node.checked.clear();
             sim_node.counters.clear();
-            (sim_node.wakes_at, sim_node.layout) = (None, None);
+            sim_node.wakes_at = None;
+            sim_node.layout = None;
         }
         self.after_input(node);
         self.connect(node);

@@ -160,7 +160,8 @@ impl<P: Simulated> Simulation<P> {
             pause.held.push(Held::Request { id, request });
             return None;
         }
-        let (pending, limit) = (pause.held.len(), MAX_HELD);
+        let pending = pause.held.len();
+        let limit = MAX_HELD;
         self.note_reply(id, Err(RequestError::Overloaded { pending, limit }));
         None
     }
@@ -197,7 +198,8 @@ mod tests {
     fn a_paused_node_does_nothing_and_then_everything_at_once() {
         let mut simulation = cluster();
         simulation.pause(NODE);
-        let (through_it, beside_it) = (put(&mut simulation, NODE), put(&mut simulation, NodeId(1)));
+        let through_it = put(&mut simulation, NODE);
+        let beside_it = put(&mut simulation, NodeId(1));
         simulation.run_for(1_000);
         assert!(simulation.is_paused(NODE));
         assert_eq!(simulation.take_reply(through_it), None);

@@ -46,8 +46,10 @@ impl Model for Atomic {
 
     fn draw(&mut self, draw: &mut Draw<'_, RegisterCell>) -> (CommandOf<Self>, Call) {
         self.written += VALUE_STEP;
-        let (new, held) = (Bytes::from(self.written.to_string()), draw.held.value());
-        let (version, returns_old) = (None, draw.rng.random_bool(0.8));
+        let new = Bytes::from(self.written.to_string());
+        let held = draw.held.value();
+        let version = None;
+        let returns_old = draw.rng.random_bool(0.8);
         let write = |value| Call::Write { value, version };
         let swap = |expected, value| compare_and_set(expected, value, returns_old);
         let choice = draw
@@ -90,7 +92,8 @@ impl Model for Atomic {
             Call::Read { value, .. } => *value = result.value,
             // The value that a failed comparison returns says more than the failure.
             Call::CompareAndSet { .. } if !result.applied && result.value.is_some() => {
-                let (value, version) = (result.value, None);
+                let value = result.value;
+                let version = None;
                 *call = Call::Read { value, version };
             }
             Call::CompareAndSet { applied, .. } => *applied = result.applied,

@@ -181,7 +181,8 @@ impl<M: Model> Clients<M> {
                     return Some(next);
                 }
                 self.moment += 1;
-                (record.completed, record.latest_ms) = (Some(self.moment), self.latest_ms);
+                record.completed = Some(self.moment);
+                record.latest_ms = self.latest_ms;
                 if let Outcome::Executed { took_effect, .. } = outcome {
                     record.may_take_effect = took_effect;
                 }
@@ -258,7 +259,8 @@ impl<M: Model> Clients<M> {
 impl<M: Model> Workload<M::Policy> for Clients<M> {
     fn set_up(&mut self, schedule: &Schedule) {
         let session = Session::new(schedule.node.placement(), Guarantees::default());
-        (self.sessions, self.idle) = (vec![session; SESSIONS], (0..SESSIONS).collect());
+        self.sessions = vec![session; SESSIONS];
+        self.idle = (0..SESSIONS).collect();
         self.mixes = schedule.mixes && !schedule.seed.is_multiple_of(3);
         if M::ROTATES_KEYS && schedule.seed % 13 < 9 {
             self.key_lifetime = 3 + schedule.seed % 13;
@@ -270,7 +272,8 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
     }
 
     fn start(&mut self, simulation: &mut Simulation<M::Policy>, task: Task) {
-        let (node, is_trial) = (task.node, matches!(task.kind, Kind::Trial { .. }));
+        let node = task.node;
+        let is_trial = matches!(task.kind, Kind::Trial { .. });
         let level = match task.kind {
             Kind::Trial { level, .. } => level,
             _ => match simulation.rng().random_range(0..10) {
@@ -284,7 +287,8 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
         } else {
             self.rotate(task.key)
         };
-        let (mut held, unix_ms) = (simulation.held(&key), simulation.unix_ms());
+        let mut held = simulation.held(&key);
+        let unix_ms = simulation.unix_ms();
         let rng = simulation.rng();
         let uses_session =
             M::USES_SESSIONS && !is_trial && !self.idle.is_empty() && rng.random_bool(0.5);
@@ -346,7 +350,8 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
 
     fn note_converged(&mut self, simulation: &mut Simulation<M::Policy>) {
         self.wait_for_replies(simulation);
-        let (node, level) = (first_node(simulation), Level::All);
+        let node = first_node(simulation);
+        let level = Level::All;
         let kind = Kind::Trial { client: 0, level };
         for key in self.keys() {
             self.start(simulation, Task::new(node, key, Operation::Get, kind));
@@ -362,7 +367,8 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
     }
 
     fn check(&mut self, simulation: &mut Simulation<M::Policy>, _: &[Bytes]) -> Vec<String> {
-        let (mut found, keys) = (std::mem::take(&mut self.violations), self.keys());
+        let mut found = std::mem::take(&mut self.violations);
+        let keys = self.keys();
         for key in &keys {
             let records: Vec<_> = self.records.iter().filter(|r| r.key == *key).collect();
             match self.model.judge(&records) {
@@ -389,7 +395,10 @@ fn first_node<P: Simulated>(simulation: &Simulation<P>) -> NodeId {
 
 impl<A: Debug> fmt::Display for Record<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (action, key, node, level) = (&self.action, &self.key, self.node, self.level);
+        let action = &self.action;
+        let key = &self.key;
+        let node = self.node;
+        let level = self.level;
         write!(f, "{action:?} of {key:?} through {node} at level {level:?}")?;
         if let Some(session) = self.session {
             write!(f, " in session {session}")?;

@@ -51,8 +51,10 @@ impl Model for ExpiringRegisters {
 
     fn draw(&mut self, draw: &mut Draw<'_, RegisterCell>) -> (CommandOf<Self>, Effect) {
         self.written += 1;
-        let (key, value) = (draw.key.clone(), self.written.to_string());
-        let (deadline_ms, mut effect) = (draw_deadline(draw), Effect::default());
+        let key = draw.key.clone();
+        let value = self.written.to_string();
+        let deadline_ms = draw_deadline(draw);
+        let mut effect = Effect::default();
         let mut choice = draw
             .rng
             .random_range(if draw.is_trial { 0..1 } else { 0..12 });
@@ -61,7 +63,8 @@ impl Model for ExpiringRegisters {
         if draw.puts(EXTENSION) {
             choice = 5;
         } else if !draw.is_trial && draw.held.dot().is_none() {
-            (draw.operation, choice) = (Operation::Put(Bytes::new()), 1);
+            draw.operation = Operation::Put(Bytes::new());
+            choice = 1;
         }
         let write = match (&draw.operation, choice) {
             (Operation::Get, _) => {
@@ -82,7 +85,8 @@ impl Model for ExpiringRegisters {
         match (&write, write.steps()) {
             (RegisterWrite::Put { .. }, _) => effect.adds.push(self.written),
             (_, [Step::Put { .. }]) => {
-                (effect.adds, effect.deadline_ms) = (vec![self.written], Some(deadline_ms));
+                effect.adds = vec![self.written];
+                effect.deadline_ms = Some(deadline_ms);
             }
             (_, [Step::SetDeadline { expiry: new, .. }]) => {
                 effect.deadline_ms = Some(if *new == expiry { deadline_ms } else { NEVER });

@@ -81,7 +81,9 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
     }
 
     fn start(&mut self, cluster: &mut Cluster, task: Task) {
-        let (node, key, operation) = (task.node, task.key, task.operation);
+        let node = task.node;
+        let key = task.key;
+        let operation = task.operation;
         if let Kind::Trial { .. } = task.kind {
             let kind = match operation {
                 Operation::Get => Request::Read,
@@ -91,7 +93,8 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
             return self.direct.push(cluster.ask(node, request), false);
         }
         self.follow_processes(cluster);
-        let (rng, ledger) = (cluster.rng(), &mut self.ledger);
+        let rng = cluster.rng();
+        let ledger = &mut self.ledger;
         let index = rng.random_range(0..self.users.len());
         match operation {
             // Writes to other keys leave gaps between the dots of the document's chunks.

@@ -28,7 +28,8 @@ impl Workload<Lww> for Linearizable {
             task.operation = Operation::Put(self.written.to_string().into());
         }
         let request = Request::new(task.command(), Level::Linearizable);
-        let (client, call) = (task.node.0 as usize, call_of(&task));
+        let client = task.node.0 as usize;
+        let call = call_of(&task);
         self.recorder.send(simulation, &task, client, request, call);
         self.poll(simulation);
     }

@@ -21,7 +21,8 @@ pub(in crate::sim) struct Majority {
 
 impl Workload<Lww> for Majority {
     fn start(&mut self, simulation: &mut Simulation, task: Task) {
-        let (node, command) = (task.node, task.command());
+        let node = task.node;
+        let command = task.command();
         let level = match task.kind {
             Kind::Plain if self.mixes => match simulation.rng().random_range(0..100) {
                 0..30 if task.is_read() => Level::One,

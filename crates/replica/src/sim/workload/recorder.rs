@@ -60,8 +60,10 @@ impl<P: Simulated> Recorder<P> {
         request: Request<P::Write>,
         call: Call,
     ) {
-        let (moment, session) = (self.tick(), SessionId(client as u64));
-        let (node, key) = (Some(task.node), task.key.clone());
+        let moment = self.tick();
+        let session = SessionId(client as u64);
+        let node = Some(task.node);
+        let key = task.key.clone();
         let invoked = Invoked {
             id: (self.history).invoke(session, node, key.clone(), call.clone(), moment),
             client,
@@ -120,7 +122,8 @@ impl Recorder<Lww> {
         result: &Answer<Lww>,
         amend: impl FnOnce(Version) -> Option<Version>,
     ) {
-        let (moment, mut call) = (self.tick(), invoked.call.clone());
+        let moment = self.tick();
+        let mut call = invoked.call.clone();
         match (result, &mut call) {
             (Err(error), _) => return self.note_failure(invoked, error),
             (
@@ -147,7 +150,8 @@ impl Recorder<Lww> {
 
 /// Returns the call that records `task` in the history of a last-writer-wins store.
 pub(super) fn call_of(task: &Task) -> Call {
-    let (value, version) = (task.value(), None);
+    let value = task.value();
+    let version = None;
     if task.is_read() {
         Call::Read { value, version }
     } else {

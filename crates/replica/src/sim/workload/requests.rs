@@ -142,7 +142,8 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
     pub(super) fn poll(&mut self, simulation: &mut Simulation<P>) -> Vec<Reply<P, T>> {
         let mut replies = Vec::new();
         for (name, named) in &mut self.writes {
-            let (mut open, mut answer) = (Vec::new(), None);
+            let mut open = Vec::new();
+            let mut answer = None;
             for (ticket, attempt, node) in named.open.drain(..) {
                 let outcome = match simulation.take_reply(ticket) {
                     None => {
@@ -320,7 +321,8 @@ impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
         };
         self.tally.retries += u64::from(named.attempts > 0);
         named.attempts += 1;
-        let (at_ms, partition) = (simulation.now_ms(), named.partition);
+        let at_ms = simulation.now_ms();
+        let partition = named.partition;
         self.asks.push(Ask {
             at_ms,
             name,

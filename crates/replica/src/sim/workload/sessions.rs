@@ -74,7 +74,8 @@ impl Sessions {
         if hands_over && at != other && !self.sessions[other].is_busy {
             let token = self.sessions[other].session.token().clone();
             self.sessions[at].session.token_mut().join(&token);
-            let (given, taken) = (self.recorder.tick(), self.recorder.tick());
+            let given = self.recorder.tick();
+            let taken = self.recorder.tick();
             self.recorder.history.hand_over(check::HandOver {
                 from: SessionId(other as u64),
                 given,
@@ -195,7 +196,8 @@ mod tests {
     #[test]
     fn a_delete_with_a_name_is_in_the_history_with_its_version() {
         let config = SimConfig::new(Config::new(NodeId(1), 3), 1);
-        let (mut simulation, mut workload) = (Simulation::new(config), Sessions::default());
+        let mut simulation = Simulation::new(config);
+        let mut workload = Sessions::default();
         let delete = Task::new(NodeId(2), "a".into(), Operation::Delete, Kind::Named(1));
         workload.start(&mut simulation, delete);
         simulation.run_for(1_000);

@@ -75,7 +75,8 @@ impl Added {
         held: &Store,
         counts: bool,
     ) -> (Option<Change>, Effect) {
-        let (last, rng) = (self.0.entry(draw.key.clone()).or_default(), &mut *draw.rng);
+        let last = self.0.entry(draw.key.clone()).or_default();
+        let rng = &mut *draw.rng;
         let is_full = counts && *last >= MAX_INCREMENTS && !draw.is_trial;
         let mut effect = Effect::default();
         let change = match draw.operation {
@@ -116,7 +117,8 @@ impl Model for LargeSets {
     const ROTATES_KEYS: bool = false;
 
     fn draw(&mut self, draw: &mut Draw<'_, Store>) -> (CommandOf<Self>, Effect) {
-        let (key, held) = (draw.key.clone(), std::mem::take(&mut draw.held));
+        let key = draw.key.clone();
+        let held = std::mem::take(&mut draw.held);
         let (change, mut effect) = self.0.draw(draw, &held, false);
         let Some(change) = change else {
             return (Command::get(key), effect);
@@ -153,7 +155,8 @@ pub(in crate::sim) struct ExpiringSets {
 
 impl ExpiringSets {
     pub(in crate::sim) fn new(seed: u64) -> Self {
-        let (added, counts) = (Added::default(), seed % 4 == 1);
+        let added = Added::default();
+        let counts = seed % 4 == 1;
         Self { added, counts }
     }
 }
@@ -163,10 +166,12 @@ impl Model for ExpiringSets {
     type Action = Effect;
 
     fn draw(&mut self, draw: &mut Draw<'_, CellOf<Self>>) -> (CommandOf<Self>, Effect) {
-        let (key, held) = (draw.key.clone(), std::mem::take(&mut draw.held));
+        let key = draw.key.clone();
+        let held = std::mem::take(&mut draw.held);
         let deadline_ms = draw_deadline(draw);
         let expire = KeyStep::Expire(Expiry::AtUnixMs(deadline_ms), Condition::Always);
-        let (is_lease, is_extension) = (draw.puts(LEASE), draw.puts(EXTENSION));
+        let is_lease = draw.puts(LEASE);
+        let is_extension = draw.puts(EXTENSION);
         let is_free = !draw.is_trial && !is_lease && !is_extension;
         if is_free && held.is_bottom() {
             draw.operation = Operation::Put(Bytes::new());

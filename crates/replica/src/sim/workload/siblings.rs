@@ -36,7 +36,8 @@ impl Siblings {
         task: &Task,
         level: Level,
     ) -> (Request<SiblingWrite>, Call) {
-        let (key, write) = (task.key.clone(), task.value());
+        let key = task.key.clone();
+        let write = task.value();
         if task.is_read() {
             let siblings = Vec::new();
             let call = Call::ReadSiblings { siblings };
@@ -72,7 +73,10 @@ impl Siblings {
     /// Records a successful reply. `is_own` is whether its dot is that of the write.
     fn answered(&mut self, invoked: Invoked, outcome: Outcome<MvCell<Bytes>>, is_own: bool) {
         let moment = self.recorder.tick();
-        let (id, key, level, mut call) = (invoked.id, invoked.key, invoked.level, invoked.call);
+        let id = invoked.id;
+        let key = invoked.key;
+        let level = invoked.level;
+        let mut call = invoked.call;
         match (outcome, &mut call) {
             (Outcome::Read { cell, seen, .. }, Call::ReadSiblings { siblings }) => {
                 *siblings = siblings_of(&cell);

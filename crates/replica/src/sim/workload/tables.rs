@@ -41,7 +41,9 @@ impl Model for Tables {
     const ROTATES_KEYS: bool = false;
 
     fn draw(&mut self, draw: &mut Draw<'_, CellOf<Self>>) -> (CommandOf<Self>, Effect) {
-        let (key, rng, mut effect) = (draw.key.clone(), &mut *draw.rng, Effect::default());
+        let key = draw.key.clone();
+        let rng = &mut *draw.rng;
+        let mut effect = Effect::default();
         let steps = match draw.operation {
             Operation::Put(_) => {
                 self.batches += 1;

@@ -43,11 +43,13 @@ impl Default for Limits {
 
 impl Limits {
     pub(super) const fn check_content(&self, key: &str, value: &[u8]) -> Result<(), UpdateError> {
-        let (size, limit) = (key.len(), self.max_key_bytes);
+        let size = key.len();
+        let limit = self.max_key_bytes;
         if size > limit {
             return Err(UpdateError::KeyTooLarge { size, limit });
         }
-        let (size, limit) = (value.len(), self.max_value_bytes);
+        let size = value.len();
+        let limit = self.max_value_bytes;
         if size > limit {
             return Err(UpdateError::ValueTooLarge { size, limit });
         }
@@ -55,7 +57,8 @@ impl Limits {
     }
 
     pub(super) const fn check_message(&self, message: &[u8]) -> Result<(), UpdateError> {
-        let (size, limit) = (message.len(), self.max_message_bytes);
+        let size = message.len();
+        let limit = self.max_message_bytes;
         if size > limit {
             return Err(UpdateError::MessageTooLarge { size, limit });
         }

@@ -25,7 +25,8 @@ impl Queue {
     ) -> Result<(), UpdateError> {
         let messages = self.messages.len() + 1;
         let bytes = self.bytes.saturating_add(size);
-        let (max_messages, max_bytes) = (limits.max_queued_messages, limits.max_queued_bytes);
+        let max_messages = limits.max_queued_messages;
+        let max_bytes = limits.max_queued_bytes;
         if messages <= max_messages && bytes <= max_bytes {
             return Ok(());
         }

@@ -32,7 +32,8 @@ fn state_of(node: &Node) -> (Vec<u64>, usize, Vec<Vec<u8>>) {
 #[test]
 fn an_id_that_is_none_of_the_stores_is_an_error() {
     let refused = Node::<Postcard>::with_limits(3, 3, SMALL).map(|_| ());
-    let (node_id, total_nodes) = (3, 3);
+    let node_id = 3;
+    let total_nodes = 3;
     assert_eq!(
         refused,
         Err(UnknownNode {
@@ -98,7 +99,8 @@ fn writes_that_nobody_takes_are_refused_beyond_the_limit_and_none_is_lost() {
 #[test]
 fn messages_are_refused_by_their_number_and_by_their_bytes() {
     let node = small();
-    let (size, limit) = (101, 100);
+    let size = 101;
+    let limit = 100;
     let too_long = Err(UpdateError::MessageTooLarge { size, limit });
     assert_eq!(node.deliver(vec![0; 101]), too_long);
     for _ in 0..3 {
@@ -148,7 +150,8 @@ fn made_up_clocks_do_not_fill_a_key() {
     let node = small();
     assert_eq!(node.receive(update([0, 1, 0], "a")), Ok(true));
     assert_eq!(node.receive(update([0, 0, 1], "b")), Ok(true));
-    let (versions, limit) = (2, 2);
+    let versions = 2;
+    let limit = 2;
     let full = Err(UpdateError::TooManyVersions { versions, limit });
     let other = update([0, 1, 0], "another under the same clock");
     assert_eq!(
@@ -210,7 +213,9 @@ fn everything_that_is_held_comes_in_pages_too() {
     }
     let all = node.all_messages().expect("they have bytes");
     assert_eq!(all.len(), 6);
-    let (mut found, mut after, mut pages) = (Vec::new(), None::<String>, 0);
+    let mut found = Vec::new();
+    let mut after = None::<String>;
+    let mut pages = 0;
     loop {
         let page = node
             .messages_after(after.as_deref(), 1)

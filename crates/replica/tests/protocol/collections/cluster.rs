@@ -55,7 +55,8 @@ fn large_table_is_written_and_paged_through_different_nodes() {
         run(&cluster, 2, [Step::DeleteRange(range)]),
         [Reply::Count(750)]
     );
-    let (mut scan, mut keys) = (Some(Scan::new(KeyRange::new(..)).limit(64)), Vec::new());
+    let mut scan = Some(Scan::new(KeyRange::new(..)).limit(64));
+    let mut keys = Vec::new();
     for node in [1, 2, 3, 1] {
         let this = scan.take().expect("250 entries take four pages");
         let Some(Reply::Page(page)) = run(&cluster, node, [Step::Scan(this.clone())]).pop() else {

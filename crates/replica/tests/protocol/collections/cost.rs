@@ -155,7 +155,8 @@ fn work<S: Clear>(size: u32, batch: u32, change: Change<S>) -> u64 {
         });
         Expiring::set_deadline(cell, 1, 100, Condition::Always)
     });
-    let (mut receiver, mut known) = (full.store().clone(), full.context().clone());
+    let mut receiver = full.store().clone();
+    let mut known = full.context().clone();
     drop(full);
     // The first round builds the indexes.
     for round in 0..=8 {
@@ -195,7 +196,8 @@ fn work<S: Clear>(size: u32, batch: u32, change: Change<S>) -> u64 {
 /// A search takes 2.5 times as many comparisons in 100,000 keys as in 100; a scan takes 1,000 times
 /// as many.
 fn check<S: Clear>(batch: u32, change: Change<S>) {
-    let (small, large) = (work(100, batch, change), work(100_000, batch, change));
+    let small = work(100, batch, change);
+    let large = work(100_000, batch, change);
     assert!(small > 0 && large <= 3 * small, "{small} and {large}");
 }
 
@@ -226,7 +228,8 @@ fn change_of_a_map_does_not_depend_on_its_size() {
             map.update(Item(n), |dots| {
                 let (store, delta, events) = dots.parts();
                 let dot = events.mint();
-                (store.0, delta.0) = (DotSet::from_iter([dot]), DotSet::from_iter([dot]));
+                store.0 = DotSet::from_iter([dot]);
+                delta.0 = DotSet::from_iter([dot]);
             })
         } else {
             map.remove(&Item(n))

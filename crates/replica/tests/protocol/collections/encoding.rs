@@ -32,7 +32,8 @@ fn check_damaged<P: Policy>(write: &P::Write, expire: &P::Write) {
     let cell = settle(&mut sites);
     let bytes = postcard::to_stdvec(&cell).expect("a cell encodes");
     assert_eq!(postcard::from_bytes(&bytes), Ok(cell));
-    let (mut accepted, mut refused) = (0, 0);
+    let mut accepted = 0;
+    let mut refused = 0;
     for bytes in damaged(&bytes) {
         let forged = postcard::from_bytes::<P::Cell>(&bytes).ok();
         let Some(forged) = forged.filter(|cell| cell.validate().is_ok()) else {
@@ -109,7 +110,8 @@ fn table_cell_has_a_fixed_encoding() {
     let bytes = postcard::to_stdvec(&a.cell()).expect("a cell encodes");
     let put = [1, b'k', 1, 1, 1, 0, 7, 1, b'v'];
     let total = [1, b'n', 1, 1, 2, 1, 6];
-    let (stamp, mark) = ([1, 3, 0, 7, 1], [0, 1, 1, 100, 1, 1, 3]);
+    let stamp = [1, 3, 0, 7, 1];
+    let mark = [0, 1, 1, 100, 1, 1, 3];
     assert_eq!(
         bytes,
         [&[2][..], &put, &total, &[2], &stamp, &mark].concat()

@@ -265,7 +265,8 @@ proptest! {
     fn expiry_agrees_with_reads_and_never_removes_a_later_write(actions in actions()) {
         let mut sites = Site::<Records>::three();
         // The writes that no delete has seen, and that no deadline follows.
-        let (mut safe, mut last_deadline) = (BTreeSet::new(), 0);
+        let mut safe = BTreeSet::new();
+        let mut last_deadline = 0;
         for (now, (at, action)) in (1_u64..).zip(actions) {
             let (mut count, mut members) = sites[at].read(now);
             match action {
@@ -286,7 +287,8 @@ proptest! {
                 Action::Delete => {
                     sites[at].step(DELETE, now);
                     safe.retain(|time| !members.contains(time));
-                    (count, members) = (None, vec![]);
+                    count = None;
+                    members = vec![];
                 }
                 Action::Expire => sites[at].expire(now),
                 Action::SendTo(to) => send(&mut sites, at, to),

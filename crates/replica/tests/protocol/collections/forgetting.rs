@@ -80,7 +80,8 @@ impl Search {
 
     /// Tries every next operation. All replicas have seen the operations in `stable`.
     fn extend(&mut self, stable: View) -> Result<(), String> {
-        let (length, has_forget) = (self.history.len(), stable != 0);
+        let length = self.history.len();
+        let has_forget = stable != 0;
         if length == self.depth {
             self.histories_with_forget += usize::from(has_forget);
             return Ok(());
@@ -125,7 +126,8 @@ impl Search {
 
     fn try_next(&mut self, writer: u64, kind: Kind, at: usize, stable: View) -> Result<(), String> {
         let (seen, state) = &self.states[at];
-        let (seen, position) = (*seen, self.history.len());
+        let seen = *seen;
+        let position = self.history.len();
         let more_stable = match (kind, self.expected(seen)) {
             (Kind::Add, _) | (Kind::Reset, Some(_)) => Some(0),
             (Kind::Forget, None) => self.stable_for_forget(seen, state),
@@ -153,7 +155,8 @@ impl Search {
         for at in 0..known {
             let (view, state) = &self.states[at];
             if view & seen == seen {
-                let (view, by_delta) = (view | 1 << position, state.clone().joined(&delta));
+                let view = view | 1 << position;
+                let by_delta = state.clone().joined(&delta);
                 let by_state = state.clone().joined(replica.state());
                 let total = Count::total(by_delta.store());
                 if by_delta != by_state || total != self.expected(view) {
@@ -206,7 +209,8 @@ fn plain_and_restarting_adds_count_alike_in_any_mixture() {
                 _ => Count::add_restarting,
             };
             b.join(&a.change(|n| add(0)(n, 10))).expect("distinct IDs");
-            let (reset, more) = (b.change(Count::reset), a.change(|n| add(1)(n, 1)));
+            let reset = b.change(Count::reset);
+            let more = a.change(|n| add(1)(n, 1));
             a.join(&reset).expect("distinct IDs");
             b.join(&more).expect("distinct IDs");
             assert_eq!((Count::total(&a), Count::total(&b)), (Some(1), Some(1)));

@@ -294,7 +294,8 @@ proptest! {
     fn replicas_agree_with_a_model_of_individual_puts(
         rounds in vec((0..3_usize, 1..6_u64, vec(write(), 0..4), 0..3_usize), 1..20),
     ) {
-        let (mut sites, mut models) = (Site::<Table>::three(), vec![Model::default(); 3]);
+        let mut sites = Site::<Table>::three();
+        let mut models = vec![Model::default(); 3];
         let mut values = (0..).map(|n: u32| Bytes::from(n.to_string()));
         for (at, timestamp, batch, to) in rounds {
             let (steps, replies): (Vec<_>, Vec<_>) = (batch.iter().zip(&mut values))

@@ -57,10 +57,12 @@ impl<P: Policy> Cluster<P> {
     /// Replaces the oldest replica with a new node, and returns the new node.
     pub(crate) fn replace_oldest(&mut self) -> NodeId {
         let replicas = self.replicas();
-        let (old, new) = (replicas[0], NodeId(replicas[2].0 + 1));
+        let old = replicas[0];
+        let new = NodeId(replicas[2].0 + 1);
         self.start(new, Start::Recover);
         self.deliver();
-        let (now, node) = (self.now(), self.nodes.get_mut(&replicas[1]).unwrap());
+        let now = self.now();
+        let node = self.nodes.get_mut(&replicas[1]).unwrap();
         let plan = node
             .layout()
             .unwrap()
@@ -74,7 +76,8 @@ impl<P: Policy> Cluster<P> {
 
     /// Runs `request` at the node `id`. No time passes, so no message may get lost.
     pub(crate) fn request(&mut self, id: NodeId, request: Request<P::Write>) -> Outcome<P::Cell> {
-        let (now, node) = (self.now(), self.nodes.get_mut(&id).unwrap());
+        let now = self.now();
+        let node = self.nodes.get_mut(&id).unwrap();
         node.handle_request(RequestId(1), request, now);
         self.deliver();
         self.replies.pop().expect("the request needs no timer")
@@ -137,7 +140,8 @@ impl<P: Policy> Cluster<P> {
             ..Config::new(id, 3)
         };
         self.starts += 1;
-        let (now, random) = (self.now(), self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let now = self.now();
+        let random = self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut node = Node::open(config, start, |_| None, random, now).unwrap();
         if self.is_upgraded {
             node.handle_upgraded();

@@ -28,7 +28,8 @@ fn write_key(world: &mut World, name: char, number: usize) -> RequestId {
 
 #[test]
 fn cluster_goes_from_one_to_three_to_five_to_four_nodes_without_a_failed_request() {
-    let (mut world, mut writes) = (with_partitions(1, 4), Vec::new());
+    let mut world = with_partitions(1, 4);
+    let mut writes = Vec::new();
     for change in [
         Change::new().add(2).add(3).replication_factor(3),
         Change::new().add(4).add(5),

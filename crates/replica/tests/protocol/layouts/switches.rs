@@ -220,7 +220,8 @@ fn partition_settles_only_after_the_leaver_has_handed_over_its_writes() {
 // names_stay_behind
 #[test]
 fn retry_in_the_new_epoch_finds_a_write_that_the_old_one_acknowledged() {
-    let (mut world, key) = (World::new(3), OperationId::new(7));
+    let mut world = World::new(3);
+    let key = OperationId::new(7);
     world.prepare(EVERYONE, &to_abd());
     let request = Request::new(put("once"), Level::Quorum);
     let first = world.complete("AC", request.clone().named(key));
@@ -233,7 +234,8 @@ fn retry_in_the_new_epoch_finds_a_write_that_the_old_one_acknowledged() {
 // vouching_goes_on
 #[test]
 fn new_epoch_does_not_report_a_write_of_a_dead_leaver_as_not_executed() {
-    let (mut world, key) = (World::new(3), OperationId::new(7));
+    let mut world = World::new(3);
+    let key = OperationId::new(7);
     world.prepare(EVERYONE, &to_abd());
     let request = Request::new(put("once"), Level::Quorum);
     world.submit('C', request.clone().named(key));

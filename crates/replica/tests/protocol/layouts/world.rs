@@ -244,7 +244,8 @@ impl World {
 
     /// Starts to apply `change` through one node.
     pub(crate) fn propose(&mut self, name: char, change: &Change) -> RequestId {
-        let (id, plan) = (self.next_id(), self.layout(name).plan(change));
+        let id = self.next_id();
+        let plan = self.layout(name).plan(change);
         let plan = plan.expect("the change is possible");
         self.input(name, |node, now| node.handle_plan(id, plan, now));
         id

@@ -46,10 +46,8 @@ fn run(nodes: u32, clock: ClockKind, clients: &[Client]) -> Vec<usize> {
         checks_every_step: false,
         ..SimConfig::new(config, 1)
     });
-    (
-        simulation.network.min_latency_ms,
-        simulation.network.max_latency_ms,
-    ) = (2, 3);
+    simulation.network.min_latency_ms = 2;
+    simulation.network.max_latency_ms = 3;
     let ask = |simulation: &mut Simulation<Register>, client: &Client, done: usize, floor| {
         let write = client.requests[done % client.requests.len()].clone();
         let request = Request::new(write.into_command(KEY), Level::Quorum);

@@ -85,7 +85,8 @@ proptest! {
             let expected = old[at].edit(0, None, |edit| Lww::apply(edit, &write, time));
             let (event, results) = new[at].execute(&write.into(), time.0, 0);
             prop_assert_eq!((encode(&event), results), (encode(&expected), vec![]));
-            let (theirs, mine) = (old[at].list_key(0), new[at].0.list_key(0));
+            let theirs = old[at].list_key(0);
+            let mine = new[at].0.list_key(0);
             old[to].join(&convert(&mine).unwrap()).unwrap();
             new[to].0.join(&convert(&theirs).unwrap()).unwrap();
             let cell = |at: usize| old[at].map().get(&0).cloned().unwrap_or_default();
@@ -173,7 +174,8 @@ fn malformed_reply_is_rejected_with_the_index_of_the_result() {
 
 #[test]
 fn reply_to_many_reads_contains_the_value_once() {
-    let (mut site, value) = (Site::new(1), Bytes::from(vec![7; 100_000]));
+    let mut site = Site::new(1);
+    let value = Bytes::from(vec![7; 100_000]);
     let _put = site.write(RegisterWrite::put(value.clone()), 1);
     let reply = Register::query(&site.cell(), &RegisterWrite::Steps(vec![Step::Get; 100]), 0);
     assert!(reply.len() < value.len() + 1_000, "{}", reply.len());

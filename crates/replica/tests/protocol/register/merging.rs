@@ -12,7 +12,8 @@ type Change = dyn Fn(&mut Site) -> Event;
 
 /// Two replicas that hold "old", with the timestamp 5 and the deadline 100.
 fn pair() -> (Site, Site) {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let mut a = Site::new(1);
+    let mut b = Site::new(2);
     b.receive(&a.write(Step::put("old", Expiry::At(100)), 5));
     (a, b)
 }
@@ -26,8 +27,10 @@ fn race(one: impl Fn(&mut Site) -> Event, other: impl Fn(&mut Site) -> Event) ->
         assert_eq!(a.cell(), b.cell());
         a.cell()
     };
-    let ((a, b), (c, d)) = (pair(), pair());
-    let (cell, swapped) = (merge(a, b), merge(d, c));
+    let (a, b) = pair();
+    let (c, d) = pair();
+    let cell = merge(a, b);
+    let swapped = merge(d, c);
     let contents = |cell: &RegisterCell| (cell.value().cloned(), cell.deadline_ms());
     assert_eq!(contents(&cell), contents(&swapped));
     cell
@@ -62,7 +65,8 @@ fn latest_of_concurrent_deadlines_wins() {
 
 #[test]
 fn next_put_or_delete_wins_over_amendment_and_expiry() {
-    let (extend, cut_short) = (amend(Expiry::At(200)), amend(Expiry::At(0)));
+    let extend = amend(Expiry::At(200));
+    let cut_short = amend(Expiry::At(0));
     let changes: [&Change; 3] = [&extend, &cut_short, &expire];
     for change in changes {
         let cell = race(change, |site| site.write(RegisterWrite::put("z"), 6));

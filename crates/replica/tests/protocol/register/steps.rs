@@ -118,7 +118,9 @@ proptest! {
     fn batches_of_steps_match_the_model(
         batches in vec((vec(steps(), 1..4), 0..3_u64, any::<bool>(), any::<bool>()), 1..10),
     ) {
-        let (mut site, mut peer, mut model) = (Site::new(1), Site::new(2), Model::default());
+        let mut site = Site::new(1);
+        let mut peer = Site::new(2);
+        let mut model = Model::default();
         let mut now = 0;
         for (time, (batch, pause, rewrites, expires)) in (1..).step_by(2).zip(batches) {
             now += pause;
@@ -160,7 +162,8 @@ proptest! {
         let first = Step::put(value, Expiry::After(ttl));
         let write: RegisterWrite = [first].iter().chain(rest.steps()).cloned().collect();
         prop_assert_eq!(write.mode(), Mode::Blind);
-        let (mut empty, mut used) = (Site::new(1), Site::new(2));
+        let mut empty = Site::new(1);
+        let mut used = Site::new(2);
         let _before = used.execute(&before, 1, 0);
         prop_assert_eq!(empty.execute(&write, 5, 1).1, used.execute(&write, 5, 1).1);
         prop_assert_eq!(visible(&empty, 1), visible(&used, 1));
@@ -171,7 +174,8 @@ proptest! {
 
 #[test]
 fn mode_is_the_weakest_that_is_correct() {
-    let (put, expire) = (Step::put("v", Expiry::Never), Step::expire(Expiry::At(9)));
+    let put = Step::put("v", Expiry::Never);
+    let expire = Step::expire(Expiry::At(9));
     let cases = [
         (vec![], Mode::Read),
         (vec![Step::Get, Step::Exists], Mode::Read),

@@ -272,7 +272,8 @@ fn coordinator_that_has_waited_for_long_starts_as_soon_as_the_key_is_free() {
 fn three_coordinators_beside_a_slow_replica_do_not_block_each_other_for_ever() {
     for offset_ms in (20..100).step_by(10) {
         let mut bench: Registers = Bench::durable(4, |config| {
-            (config.resend_ms, config.request_timeout_ms) = (200, 5_000);
+            config.resend_ms = 200;
+            config.request_timeout_ms = 5_000;
             config.clock = ClockKind::Hybrid {
                 drift_bound_ms: 1_000,
             };

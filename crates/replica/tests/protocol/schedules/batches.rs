@@ -37,7 +37,8 @@ impl Nodes {
     fn put(&mut self, node: usize, key: &str, value: &[u8]) {
         self.requests += 1;
         let put = Command::put(key.to_owned().into(), Bytes::copy_from_slice(value));
-        let (id, request) = (RequestId(self.requests), Request::new(put, Level::Quorum));
+        let id = RequestId(self.requests);
+        let request = Request::new(put, Level::Quorum);
         self.nodes[node - 1].handle_request(id, request, Now::default());
     }
 

@@ -54,7 +54,8 @@ fn answer(bench: &mut Bench, to: u32) -> (Extent, bool) {
 #[test]
 fn only_a_complete_answer_of_one_who_serves_brings_promises() {
     let mut bench = Bench::new(3, |config| {
-        (config.chunk_keys, config.max_log_events) = (1, 2);
+        config.chunk_keys = 1;
+        config.max_log_events = 2;
     });
     for key in ["a", "b"] {
         bench.write_one(A, key, Some("v"));
@@ -444,7 +445,8 @@ fn where_a_write_that_was_answered_has_lost_the_one_that_waits_for_it_is_minted_
 #[test]
 fn a_drop_of_acknowledgements_counts_no_answers_that_stay() {
     let mut bench = Bench::new(5, |config| {
-        (config.write_quorum, config.read_quorum) = (5, 1);
+        config.write_quorum = 5;
+        config.read_quorum = 1;
     });
     bench.nudge(E, 9);
     bench.write_one(E, K, Some("newer"));
@@ -457,7 +459,8 @@ fn a_drop_of_acknowledgements_counts_no_answers_that_stay() {
     bench.talk(&[B, C, D, E]);
     assert_eq!(bench.node(A).counters().acknowledgements_dropped, 0);
     let envelope = question(&bench, C, false);
-    let (from, to) = (C, A);
+    let from = C;
+    let to = A;
     bench.arrive(Flight { from, to, envelope });
     assert_eq!(bench.node(A).counters().acknowledgements_dropped, 1);
 }
@@ -466,7 +469,8 @@ fn a_drop_of_acknowledgements_counts_no_answers_that_stay() {
 #[test]
 fn a_transfer_of_a_serving_node_goes_on_where_it_has_stopped() {
     let mut bench = Bench::new(3, |config| {
-        (config.chunk_keys, config.max_log_events) = (1, 1);
+        config.chunk_keys = 1;
+        config.max_log_events = 1;
     });
     const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     for key in KEYS {

@@ -167,7 +167,8 @@ fn who_comes_back_under_its_name_takes_over_no_clock_from_far_ahead() {
         config.clock = ClockKind::Hybrid {
             drift_bound_ms: BOUND_MS,
         };
-        (config.durable, config.restart_patience_ms) = (true, 5_000);
+        config.durable = true;
+        config.restart_patience_ms = 5_000;
     });
     bench.set_clock(A, FAR_MS);
     bench.write_one(A, "k", Some("far"));

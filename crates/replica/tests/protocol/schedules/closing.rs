@@ -396,7 +396,8 @@ fn what_a_reader_has_kept_is_never_called_lost() {
 fn what_a_chunk_has_brought_of_the_dead_is_in_the_base_before_anybody_is_answered() {
     for (is_recovering, is_transferring) in [(false, false), (true, false), (true, true)] {
         let mut bench = Bench::new(3, |config| {
-            (config.durable, config.restart_patience_ms) = (true, 5_000);
+            config.durable = true;
+            config.restart_patience_ms = 5_000;
         });
         bench.settle();
         if is_transferring {

@@ -98,7 +98,8 @@ fn a_copy_of_a_confirmation_counts_once() {
 #[test]
 fn a_failed_write_says_who_holds_it_and_who_has_something_later() {
     let mut bench = Bench::new(5, |config| {
-        (config.write_quorum, config.read_quorum) = (5, 1);
+        config.write_quorum = 5;
+        config.read_quorum = 1;
     });
     bench.nudge(E, 9);
     bench.write_one(E, K, Some("newer"));
@@ -110,7 +111,9 @@ fn a_failed_write_says_who_holds_it_and_who_has_something_later() {
     assert_eq!(bench.node(E).counters().superseded_answers, 1);
     assert_eq!(bench.node(B).counters().superseded_answers, 0);
     bench.pass(A, 100);
-    let (answered, needed, may_take_effect) = (3, 5, true);
+    let answered = 3;
+    let needed = 5;
+    let may_take_effect = true;
     let error = RequestError::Deadline {
         answered,
         needed,

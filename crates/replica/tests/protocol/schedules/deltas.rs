@@ -87,7 +87,8 @@ fn run_bytes(bench: &mut Sets, matches: impl Fn(&SetFlight) -> bool) -> usize {
 fn concurrent_writes_cost_the_same_bytes_in_a_small_and_a_large_set() {
     let [small, large] = [100, 5_000].map(|members| {
         let mut bench = filled(members);
-        let (before, mut sent) = (bench.committed_bytes, 0);
+        let before = bench.committed_bytes;
+        let mut sent = 0;
         for round in 0..10 {
             for node in [A, B, C] {
                 add(&mut bench, node, 10_000 + 3 * round + node);
@@ -182,7 +183,8 @@ fn every_state_is_restored_from_stored_deltas() {
 #[test]
 fn write_beyond_the_size_limit_changes_nothing_in_place() {
     let mut bench: Sets = Bench::durable(3, |config| {
-        (config.max_value_bytes, config.max_cell_bytes) = (1_000, 3_200);
+        config.max_value_bytes = 1_000;
+        config.max_cell_bytes = 3_200;
     });
     write(&mut bench, A, Change::Add(0..199));
     let refused = write(&mut bench, A, Change::Add(199..201));
@@ -231,7 +233,8 @@ fn range_of_events_is_restored_from_one_row_and_removed_with_it() {
 #[test]
 fn value_above_half_of_the_limit_is_rarely_weighed() {
     let mut bench: Sets = Bench::durable(3, |config| {
-        (config.max_value_bytes, config.max_cell_bytes) = (2_000, 40_000);
+        config.max_value_bytes = 2_000;
+        config.max_cell_bytes = 40_000;
     });
     write(&mut bench, A, Change::Add(0..2_000));
     bench.run(|_| true);
@@ -261,10 +264,8 @@ fn events_of_several_keys_in_one_batch_are_restored_with_their_keys() {
         let put = Command::put(format!("key {}", id / 2 % 300).into(), "v".into());
         node.handle_request(RequestId(id), Request::new(put, Level::One), now);
     }
-    let (batch, mut disk) = (
-        node.take_batch().expect("changes"),
-        MemoryStorage::default(),
-    );
+    let batch = node.take_batch().expect("changes");
+    let mut disk = MemoryStorage::default();
     assert!(batch.changes.len() < 310, "{}", batch.changes.len());
     disk.commit(&batch).expect("it is in memory");
     let restored: Partition = Partition::restore(config, &disk, 2, now)

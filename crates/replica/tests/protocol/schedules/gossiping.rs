@@ -10,7 +10,8 @@ const K: &str = "k";
 /// Six nodes, each of which tells two others.
 fn bench() -> Bench {
     Bench::new(6, |config| {
-        let (fanout, peers) = (2, Vec::new());
+        let fanout = 2;
+        let peers = Vec::new();
         config.gossip = Some(Gossip { fanout, peers });
     })
 }
@@ -50,7 +51,8 @@ fn who_knows_the_same_says_nothing_and_who_does_not_asks() {
 #[test]
 fn logs_are_trimmed_by_their_size() {
     let mut bench = Bench::new(3, |config| {
-        let (fanout, peers) = (1, Vec::new());
+        let fanout = 1;
+        let peers = Vec::new();
         config.gossip = Some(Gossip { fanout, peers });
         config.max_log_events = 1;
     });
@@ -91,9 +93,11 @@ fn nobody_speaks_for_another() {
 #[test]
 fn a_node_that_has_to_give_up_its_name_takes_another() {
     let mut bench = Bench::new(3, |config| {
-        let (fanout, peers) = (2, Vec::new());
+        let fanout = 2;
+        let peers = Vec::new();
         config.gossip = Some(Gossip { fanout, peers });
-        (config.durable, config.restart_patience_ms) = (true, 5_000);
+        config.durable = true;
+        config.restart_patience_ms = 5_000;
     });
     bench.write_one(A, "a", Some("v"));
     bench.run(|_| true);
@@ -120,7 +124,8 @@ fn a_node_that_has_to_give_up_its_name_takes_another() {
 #[test]
 fn a_node_that_is_in_no_list_is_asked_for_what_its_log_names_no_more() {
     let mut bench = Bench::new(3, |config| {
-        let (fanout, peers) = (1, vec![NodeId(A)]);
+        let fanout = 1;
+        let peers = vec![NodeId(A)];
         config.gossip = Some(Gossip { fanout, peers });
         config.max_log_events = 1;
     });

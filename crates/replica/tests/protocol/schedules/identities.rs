@@ -96,7 +96,8 @@ fn a_node_whose_place_was_taken_goes_on_as_another() {
     assert!(!bench.is_up(A));
     // What it has acknowledged itself counts no more than what another of the dead has.
     for (request, acknowledged) in pending.into_iter().zip([0, 1]) {
-        let (needed, may_take_effect) = (2, acknowledged == 0);
+        let needed = 2;
+        let may_take_effect = acknowledged == 0;
         let error = RequestError::NoMajority {
             acknowledged,
             needed,
@@ -399,7 +400,8 @@ fn a_store_of_another_place_is_refused_by_name() {
 #[test]
 fn acknowledgements_of_the_dead_are_dropped_one_by_one() {
     let mut bench = Bench::new(5, |config| {
-        (config.write_quorum, config.read_quorum) = (5, 1);
+        config.write_quorum = 5;
+        config.read_quorum = 1;
     });
     bench.put(A, K, "v");
     bench.run(|f| f.among(&[A, B, C]));

@@ -233,10 +233,8 @@ fn what_is_learnt_after_the_write_back_is_not_returned() {
             .for_each(|f| bench.arrive(f));
         bench.run(|f| f.to == A);
         bench.lose_all();
-        let (returned, later) = (
-            bench.read(read).map(str::to_owned),
-            linearizable(&mut bench, B, &[B, D, E]),
-        );
+        let returned = bench.read(read).map(str::to_owned);
+        let later = linearizable(&mut bench, B, &[B, D, E]);
         assert_eq!((returned.as_deref(), later), (Some("first"), Some("first")));
         assert_eq!(bench.settled(K), Some("second"));
     }
@@ -279,7 +277,9 @@ fn a_linearizable_read_fails_by_the_owners_that_hold_what_it_would_return() {
     bench.deliver(|f| f.among(&[A, D]));
     bench.lose_all();
     bench.pass(A, 1_000);
-    let (answered, needed, may_take_effect) = (2, 3, false);
+    let answered = 2;
+    let needed = 3;
+    let may_take_effect = false;
     let error = RequestError::Deadline {
         answered,
         needed,
@@ -359,7 +359,8 @@ fn at_equal_times_the_same_value_wins_in_every_order() {
 #[test]
 fn writes_that_wait_for_events_of_two_writers_are_all_sent_again() {
     let mut bench = Bench::new(3, |config| {
-        (config.clock, config.resend_ms) = (ClockKind::Caller, 100);
+        config.clock = ClockKind::Caller;
+        config.resend_ms = 100;
     });
     let own = put_when(&mut bench, A, "first", 10);
     bench.lose_all();
@@ -680,7 +681,8 @@ fn a_quorum_write_and_a_linearizable_write_of_one_key_at_once() {
             bench.nudge(C, 9);
             bench.write_one(C, K, Some("z"));
             bench.lose_all();
-            let (one, two) = (levels[usize::from(swapped)], levels[usize::from(!swapped)]);
+            let one = levels[usize::from(swapped)];
+            let two = levels[usize::from(!swapped)];
             let writes = [
                 bench.put_at(first, K, "x", one),
                 bench.put_at(second, K, "y", two),
@@ -701,7 +703,8 @@ fn a_quorum_write_and_a_linearizable_write_of_one_key_at_once() {
 fn two_owners(write_quorum: u32, read_quorum: u32) -> (Bench, u32, u32) {
     let bench = Bench::new(3, |config: &mut Config| {
         config.replication_factor = 2;
-        (config.write_quorum, config.read_quorum) = (write_quorum, read_quorum);
+        config.write_quorum = write_quorum;
+        config.read_quorum = read_quorum;
     });
     let owners = bench.owners();
     (bench, owners[0], owners[1])
@@ -714,7 +717,9 @@ fn one_owner_of_two_that_acknowledges_alone() {
     assert!(bench.is_written(write), "W is 1");
     bench.lose_all();
     let refused = bench.get_at(x, K, Level::Linearizable);
-    let (k, w, r) = (2, 1, 2);
+    let k = 2;
+    let w = 1;
+    let r = 2;
     assert_eq!(
         bench.failure(refused),
         &RequestError::LevelNotOffered { k, w, r }
@@ -754,7 +759,9 @@ fn two_owners_of_two_that_acknowledge_together() {
     // A linearizable read needs both, though it asks one.
     bench.hint(x, y, false);
     let refused = bench.get_at(x, K, Level::Linearizable);
-    let (acknowledged, needed, may_take_effect) = (1, 2, false);
+    let acknowledged = 1;
+    let needed = 2;
+    let may_take_effect = false;
     let error = RequestError::NoMajority {
         acknowledged,
         needed,

@@ -17,7 +17,8 @@ use crate::support::{Bench, Flight};
 /// A cluster that holds something, whose nodes wait 5 s for others when they come back.
 fn begun() -> Bench {
     let mut bench = Bench::new(3, |config| {
-        (config.durable, config.restart_patience_ms) = (true, 5_000);
+        config.durable = true;
+        config.restart_patience_ms = 5_000;
     });
     let write = bench.put(A, "k", "v");
     bench.run(|_| true);
@@ -54,7 +55,8 @@ fn say_lived(bench: &mut Bench, to: u32, position: u32, id: ReplicaId) {
 
 /// C shows a node an event that another is said to have minted.
 fn say_minted(bench: &mut Bench, to: u32, dot: Dot) {
-    let (key, value) = (Bytes::from_static(b"forged"), Bytes::from_static(b"lie"));
+    let key = Bytes::from_static(b"forged");
+    let value = Bytes::from_static(b"lie");
     let cell = StoredCell::entry(dot, Timestamp(1), Some(value));
     let listing = KeyListing::new(key, cell, Claim::Itself, [dot]).expect("a valid one");
     let listing = Arc::new(Listing::Key(listing));
@@ -96,7 +98,8 @@ fn lies_about_all_others_leave_them_their_data_and_their_places() {
             assert_eq!(bench.node(node).counters().names_given_up, 1, "{way}");
             assert!(bench.is_up(node), "node {node} after {way}");
         }
-        let (read, write) = (bench.get(A, "k"), bench.put(B, "j", "w"));
+        let read = bench.get(A, "k");
+        let write = bench.put(B, "j", "w");
         bench.run(honest);
         assert_eq!(bench.read(read), Some("v"));
         assert!(bench.is_written(write));
@@ -169,7 +172,8 @@ fn a_context_with_a_writer_that_is_no_owner_is_refused() {
         of_key(StoredCell::default(), Claim::Context(context), &[]),
         Listing::Interval(of_all.expect("a valid one")),
     ] {
-        let (view, listing) = (bench.node(C).view().clone(), Arc::new(listing));
+        let view = bench.node(C).view().clone();
+        let listing = Arc::new(listing);
         say(&mut bench, A, view, Message::Repair { listing });
         assert_eq!(bench.node(A).replica().knowledge(), &known);
     }
@@ -257,7 +261,8 @@ fn who_takes_a_new_name_writes_above_the_clocks_of_the_others() {
 /// `is_restarted`: before anybody has answered it.
 fn check_new_name(is_restarted: bool) {
     let mut bench = Bench::new(3, |config| {
-        (config.durable, config.restart_patience_ms) = (true, 5_000);
+        config.durable = true;
+        config.restart_patience_ms = 5_000;
         config.clock = ClockKind::Hybrid { drift_bound_ms: 50 };
     });
     // Before the others have told it the time.

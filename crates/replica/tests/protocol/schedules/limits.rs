@@ -33,14 +33,16 @@ fn keys_and_values_are_as_long_as_their_limits_and_no_longer() {
     let mut bench = bench(|config| (config.max_key_bytes, config.max_value_bytes) = (3, 5));
     let fits = bench.ask(A, write(b"key", b"value"));
     assert!(bench.is_written(fits));
-    let (size, limit) = (4, 3);
+    let size = 4;
+    let limit = 3;
     let long_key = RequestError::KeyTooLarge { size, limit };
     let get = Request::new(Command::get(Bytes::from_static(b"long")), Level::One);
     for request in [write(b"long", b""), get] {
         let refused = bench.ask(A, request);
         assert_eq!(bench.failure(refused), &long_key);
     }
-    let (size, limit) = (6, 5);
+    let size = 6;
+    let limit = 5;
     let long_value = RequestError::ValueTooLarge { size, limit };
     let refused = bench.ask(A, write(b"key", b"values"));
     assert_eq!(bench.failure(refused), &long_value);
@@ -51,7 +53,8 @@ fn a_token_leads_a_lamport_clock_by_so_much_and_no_more() {
     let mut bench = bench(|config| config.max_token_lead = 10);
     bench.nudge(A, 100);
     let refused = bench.ask(A, write(b"k", b"v").after(since(111)));
-    let (lead, limit) = (11, 10);
+    let lead = 11;
+    let limit = 10;
     let ahead = RequestError::TokenAhead { lead, limit };
     assert_eq!(bench.failure(refused), &ahead);
     let taken = bench.ask(A, write(b"k", b"v").after(since(110)));
@@ -126,7 +129,8 @@ fn timestamps_are_brought_where_they_are_taken_and_nowhere_else() {
 #[test]
 fn a_store_that_gossips_answers_at_level_one_only() {
     let mut bench = bench(|config| {
-        let (fanout, peers) = (1, Vec::new());
+        let fanout = 1;
+        let peers = Vec::new();
         config.gossip = Some(Gossip { fanout, peers });
     });
     for level in [Level::Quorum, Level::All, Level::Linearizable] {
@@ -174,7 +178,8 @@ fn writes_and_reads_that_wait_count_towards_one_limit() {
     let mut pending = vec![bench.put(A, K, "v"), bench.get(A, K), bench.get(A, "other")];
     assert_eq!(bench.node(A).status().pending, 3);
     let refused = bench.put(A, K, "w");
-    let (count, limit) = (3, 3);
+    let count = 3;
+    let limit = 3;
     let overloaded = RequestError::Overloaded {
         pending: count,
         limit,
@@ -205,7 +210,8 @@ fn a_delete_needs_no_room_for_a_value() {
 
 /// A value that takes 20 bytes in a cell, by an author who has read so much; `None` for all that the node has.
 fn sibling(context: Option<CausalContext>) -> Request<SiblingWrite> {
-    let (key, write) = (K.into(), SiblingWrite::Put("four".into()));
+    let key = K.into();
+    let write = SiblingWrite::Put("four".into());
     Request::new(
         Command::Write {
             key,
@@ -225,7 +231,8 @@ fn siblings_at(bench: &Bench<MultiValue>, node: u32) -> usize {
 #[test]
 fn siblings_pile_up_to_their_limit_and_can_be_replaced_beyond_it() {
     let mut bench = Bench::<MultiValue>::with_policy(3, |config| {
-        (config.max_cell_bytes, config.max_value_bytes) = (40, 4);
+        config.max_cell_bytes = 40;
+        config.max_value_bytes = 4;
     });
     let blind = || sibling(Some(CausalContext::default()));
     for node in [A, A, B, B] {
@@ -234,7 +241,8 @@ fn siblings_pile_up_to_their_limit_and_can_be_replaced_beyond_it() {
     }
     let known = bench.node(A).replica().knowledge().clone();
     let refused = bench.ask(A, blind());
-    let (size, limit) = (60, 40);
+    let size = 60;
+    let limit = 40;
     assert_eq!(
         bench.failure(refused),
         &RequestError::CellTooLarge { size, limit }
@@ -256,7 +264,8 @@ fn siblings_pile_up_to_their_limit_and_can_be_replaced_beyond_it() {
 #[test]
 fn one_value_fits_a_key_whatever_the_limit_of_cells() {
     let mut bench = Bench::<MultiValue>::with_policy(3, |config| {
-        (config.max_cell_bytes, config.max_value_bytes) = (1, 4);
+        config.max_cell_bytes = 1;
+        config.max_value_bytes = 4;
     });
     let taken = bench.ask(A, sibling(None));
     assert!(bench.is_written(taken));

@@ -18,7 +18,8 @@ fn is_question(flight: &Flight) -> bool {
 /// What is not answered is asked again after 100 ms.
 fn bench(nodes: u32) -> Bench {
     Bench::new(nodes, |config| {
-        (config.resend_ms, config.request_timeout_ms) = (100, 1 << 40);
+        config.resend_ms = 100;
+        config.request_timeout_ms = 1 << 40;
     })
 }
 

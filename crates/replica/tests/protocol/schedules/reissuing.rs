@@ -175,11 +175,13 @@ fn put_that_wins_a_tie_with_a_ballot_and_is_then_taken_succeeds() {
 
 /// Runs puts and takes with messages in a random order, and returns the values that were taken.
 fn taken_in_a_race(seed: u64) -> Vec<Bytes> {
-    let (mut rng, nodes) = (ChaCha8Rng::seed_from_u64(seed), 3 + (seed % 3) as u32);
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let nodes = 3 + (seed % 3) as u32;
     let mut bench: Registers = Bench::with_policy(nodes, |config| {
         config.resend_ms = 50;
     });
-    let (mut puts, mut takes) = (Vec::new(), Vec::new());
+    let mut puts = Vec::new();
+    let mut takes = Vec::new();
     for step in 0..20_000 {
         let node = rng.random_range(1..=nodes);
         let mut requests = puts.iter().chain(&takes);
@@ -206,7 +208,8 @@ fn taken_in_a_race(seed: u64) -> Vec<Bytes> {
 
 #[test]
 fn racing_puts_all_succeed_and_each_is_taken_at_most_once() {
-    let (seeds, mut count) = (200, 0);
+    let seeds = 200;
+    let mut count = 0;
     for seed in 0..seeds {
         let mut taken = taken_in_a_race(seed);
         taken.sort_unstable();

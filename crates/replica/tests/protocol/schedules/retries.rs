@@ -40,7 +40,8 @@ type Counters = CausalValue<Add>;
 /// Counters; what is not answered is asked again. All have heard of each other.
 fn counters(nodes: u32, change: impl FnOnce(&mut Config)) -> Bench<Counters> {
     let mut bench = Bench::with_policy(nodes, |config| {
-        (config.resend_ms, config.request_timeout_ms) = (100, 10_000);
+        config.resend_ms = 100;
+        config.request_timeout_ms = 10_000;
         change(config);
     });
     bench.settle();
@@ -164,7 +165,8 @@ fn of_two_retries_at_once_one_is_carried_out() {
 fn a_linearizable_write_that_is_still_asking_is_not_carried_out_beside_its_retry() {
     let level = Level::Linearizable;
     let mut bench: Bench = Bench::new(3, |config| {
-        (config.resend_ms, config.request_timeout_ms) = (100, 10_000);
+        config.resend_ms = 100;
+        config.request_timeout_ms = 10_000;
     });
     bench.settle();
     let write = || Request::new(put(K, "v"), level);
@@ -271,7 +273,8 @@ fn an_attempt_that_still_waits_writes_nothing_again_above_what_came_after_its_re
 #[test]
 fn where_quorums_do_not_meet_a_retry_says_that_something_else_has_won() {
     let mut bench: Bench = Bench::new(3, |config| {
-        (config.write_quorum, config.read_quorum) = (1, 2);
+        config.write_quorum = 1;
+        config.read_quorum = 2;
     });
     let write = || Request::new(put(K, "v"), Level::Quorum);
     let first = bench.ask(A, write().named(ONE));
@@ -293,7 +296,8 @@ fn where_quorums_do_not_meet_a_retry_says_that_something_else_has_won() {
 #[test]
 fn where_quorums_do_not_meet_a_write_that_nothing_has_won_over_has_taken_effect() {
     let mut bench: Bench = Bench::new(5, |config| {
-        (config.write_quorum, config.read_quorum) = (2, 2);
+        config.write_quorum = 2;
+        config.read_quorum = 2;
     });
     let write = bench.ask(A, Request::new(put(K, "v"), Level::Quorum).named(ONE));
     bench.run(|f| f.among(&[A, B]));
@@ -364,7 +368,8 @@ fn a_retry_answers_what_came_before_its_last_questions_also_where_it_has_lost() 
 #[test]
 fn pipelined_writes_are_each_found_although_one_acknowledgement_has_answered_both() {
     let mut bench = counters(3, |_| ());
-    let (two, ids) = (OperationId::new(2), [ONE, OperationId::new(2)]);
+    let two = OperationId::new(2);
+    let ids = [ONE, OperationId::new(2)];
     let first = bench.ask(A, add(5).named(ONE));
     // What tells of the first event alone is lost.
     bench.lose_all();
@@ -490,7 +495,8 @@ fn who_comes_back_without_data_remembers_what_its_sources_remember() {
 #[test]
 fn what_others_remember_does_not_push_out_what_one_owner_alone_does() {
     let mut bench = counters(3, |config| {
-        (config.durable, config.operation_memory) = (true, 2);
+        config.durable = true;
+        config.operation_memory = 2;
         config.restart_patience_ms = u64::MAX;
     });
     for name in [2, 3] {
@@ -515,7 +521,8 @@ fn what_others_remember_does_not_push_out_what_one_owner_alone_does() {
 fn an_event_that_is_lost_for_good_answers_no_retry() {
     for node in [B, C] {
         let mut bench = counters(3, |config| {
-            (config.durable, config.restart_patience_ms) = (true, 1 << 40);
+            config.durable = true;
+            config.restart_patience_ms = 1 << 40;
         });
         let disk = bench.disk(B);
         bench.ask(A, add(5).named(ONE));
@@ -577,7 +584,8 @@ fn what_the_dead_have_still_sent_is_not_carried_out_beside_a_retry() {
 
 #[test]
 fn what_an_owner_said_before_it_lost_its_data_does_not_bind_who_comes_after_it() {
-    let (d, e) = (4, 5);
+    let d = 4;
+    let e = 5;
     let mut bench = counters(5, |config| config.request_timeout_ms = 1 << 40);
     let again = bench.ask(B, add(5).retry_of(ONE));
     // A does not know it, and undertakes not to begin it; the others are not asked yet.
@@ -629,7 +637,8 @@ fn a_store_that_remembers_nothing_refuses_names() {
 #[test]
 fn the_oldest_operation_is_forgotten_when_there_are_more_than_are_remembered() {
     let mut bench = counters(3, |config| {
-        (config.durable, config.operation_memory) = (true, 2);
+        config.durable = true;
+        config.operation_memory = 2;
     });
     for id in 1..=3 {
         let written = bench.ask(A, add(1).named(OperationId::new(id)));

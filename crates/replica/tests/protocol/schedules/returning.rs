@@ -43,7 +43,8 @@ fn who_has_come_back_says_how_many_have_to_confirm_it() {
     let mut bench = Bench::new(5, |config| {
         config.durable = true;
         config.restart_patience_ms = 1 << 40;
-        (config.write_quorum, config.read_quorum) = (4, 2);
+        config.write_quorum = 4;
+        config.read_quorum = 2;
     });
     bench.write_one(A, K, Some("v"));
     let disk = bench.disk(A);
@@ -182,7 +183,8 @@ fn a_source_that_loses_its_data_is_one_no_longer() {
         clock: Timestamp::default(),
         message: Message::WrittenBack { read: 0 },
     };
-    let (from, to) = (A, C);
+    let from = A;
+    let to = C;
     bench.arrive(Flight { from, to, envelope });
     assert_eq!(bench.node(C).status().recovery, Some((0, 2)));
 }

@@ -11,7 +11,8 @@ use crate::support::Bench;
 /// Nodes with disks that wait until others confirm what they have.
 fn patient(nodes: u32, change: impl FnOnce(&mut Config)) -> Bench {
     let mut bench = Bench::new(nodes, |config| {
-        (config.durable, config.restart_patience_ms) = (true, u64::MAX);
+        config.durable = true;
+        config.restart_patience_ms = u64::MAX;
         change(config);
     });
     bench.settle();
@@ -321,7 +322,8 @@ fn an_operator_lets_a_node_serve_that_waits_for_others() {
 fn who_is_the_only_owner_has_nobody_to_wait_for() {
     let mut bench = Bench::new(3, |config| {
         *config = config.clone().with_owners(1);
-        (config.durable, config.restart_patience_ms) = (true, u64::MAX);
+        config.durable = true;
+        config.restart_patience_ms = u64::MAX;
     });
     let owner = bench.owners()[0];
     let write = bench.put(owner, "k", "v");

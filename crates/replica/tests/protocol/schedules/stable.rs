@@ -40,7 +40,8 @@ fn stable(bench: &Bench, node: u32) -> &CausalContext {
 
 #[test]
 fn a_token_asks_for_what_one_owner_lacks_and_for_nothing_else() {
-    let (mut bench, mut session) = (Bench::new(3, |_| ()), session(3));
+    let mut bench = Bench::new(3, |_| ());
+    let mut session = session(3);
     let write = bench.put_at(A, K, "old", Level::One);
     note(&bench, &mut session, write);
     assert_eq!(asked(&session).event_count(), 1, "nobody else has it");
@@ -73,7 +74,8 @@ fn a_token_asks_for_what_one_owner_lacks_and_for_nothing_else() {
 /// they have it. A still remembers that the old B had it.
 #[test]
 fn an_incarnation_that_came_back_unheard_of_is_not_taken_for_the_one_before() {
-    let (mut bench, mut session) = (Bench::new(5, |_| ()), session(5));
+    let mut bench = Bench::new(5, |_| ());
+    let mut session = session(5);
     let write = bench.put_at(A, K, "v", Level::One);
     note(&bench, &mut session, write);
     bench.run(|f| f.goes(A, B));
@@ -108,7 +110,8 @@ fn an_incarnation_that_came_back_unheard_of_is_not_taken_for_the_one_before() {
 /// What was pruned is known to whoever comes back, also where the one that pruned it is gone.
 #[test]
 fn who_comes_back_after_the_prune_covers_what_was_pruned() {
-    let (mut bench, mut session) = (Bench::new(5, |_| ()), session(5));
+    let mut bench = Bench::new(5, |_| ());
+    let mut session = session(5);
     let write = bench.put(A, K, "v");
     bench.settle();
     note(&bench, &mut session, write);
@@ -128,7 +131,8 @@ fn who_comes_back_after_the_prune_covers_what_was_pruned() {
 /// Closing counts all that a dead writer could have written as known. What is lost is not stable by that.
 #[test]
 fn what_is_lost_stays_in_the_token_until_the_session_gives_it_up() {
-    let (mut bench, mut session) = (Bench::new(3, |_| ()), session(3));
+    let mut bench = Bench::new(3, |_| ());
+    let mut session = session(3);
     let kept = bench.put(C, K, "kept");
     bench.run(|_| true);
     note(&bench, &mut session, kept);

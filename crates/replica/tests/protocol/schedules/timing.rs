@@ -18,7 +18,8 @@ const NOBODY: [u32; 0] = [];
 /// Three nodes that send again after 100 ms, and compare what they know after 10 s.
 fn resending() -> Bench {
     Bench::new(3, |config| {
-        (config.resend_ms, config.sync_interval_ms) = (100, 10_000);
+        config.resend_ms = 100;
+        config.sync_interval_ms = 10_000;
         config.request_timeout_ms = 5_000;
     })
 }
@@ -48,7 +49,8 @@ const fn late(answered: usize, needed: usize, may_take_effect: bool) -> RequestE
 #[test]
 fn nodes_that_start_together_take_turns_and_are_due_when_something_is() {
     let mut bench = Bench::new(3, |config| {
-        (config.resend_ms, config.request_timeout_ms) = (60, 1_000);
+        config.resend_ms = 60;
+        config.request_timeout_ms = 1_000;
     });
     let due = |bench: &Bench, node| bench.node(node).deadline();
     assert_eq!(
@@ -158,7 +160,8 @@ fn a_read_asks_the_silent_again_and_everybody_if_a_session_waits() {
 #[test]
 fn a_write_back_is_sent_again_to_those_that_have_not_confirmed() {
     let mut bench = Bench::new(5, |config| {
-        (config.resend_ms, config.sync_interval_ms) = (100, 10_000);
+        config.resend_ms = 100;
+        config.sync_interval_ms = 10_000;
     });
     bench.write_one(A, K, Some("v"));
     bench.lose_all();

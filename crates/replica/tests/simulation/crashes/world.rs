@@ -59,7 +59,8 @@ impl World {
         let new_disk = || FaultyStorage::new(MemoryStorage::default()).expect("an empty disk");
         let mut bench = Bench::bootstrap(config, mode, new_disk);
         // The invariants need not hold on disks that break their contract.
-        (bench.checks, bench.max_deliveries) = (false, FLOOD);
+        bench.checks = false;
+        bench.max_deliveries = FLOOD;
         for disk in bench.disks.values_mut() {
             disk.flush().expect("memory takes everything");
         }

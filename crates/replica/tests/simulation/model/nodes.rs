@@ -152,9 +152,11 @@ impl Nodes {
     pub(crate) fn new(nodes: u32, durable: bool, is_before_upgrade: bool) -> Self {
         let mut config = Config::new(NodeId(1), nodes);
         // Nothing is sent again by itself and nothing times out: what is lost stays lost.
-        (config.resend_ms, config.request_timeout_ms) = (1 << 40, 1 << 40);
+        config.resend_ms = 1 << 40;
+        config.request_timeout_ms = 1 << 40;
         // The disk is the latest: there is nothing to be confirmed by others.
-        (config.durable, config.restart_patience_ms) = (durable, 0);
+        config.durable = durable;
+        config.restart_patience_ms = 0;
         Self {
             config,
             is_before_upgrade,
@@ -239,7 +241,8 @@ impl Nodes {
 
     /// Whether a session that has seen `more` has seen all that one with `less` has.
     pub(crate) fn includes(&self, more: Seen, less: Seen) -> bool {
-        let (more, less) = (&self.floors[more as usize], &self.floors[less as usize]);
+        let more = &self.floors[more as usize];
+        let less = &self.floors[less as usize];
         more.context >= less.context
     }
 
@@ -265,7 +268,8 @@ impl Nodes {
         origin: (NodeState, Input),
         ready: Ready,
     ) -> Step {
-        let (mut sent, mut answers) = (Vec::new(), Vec::new());
+        let mut sent = Vec::new();
+        let mut answers = Vec::new();
         for output in ready.outputs {
             match output {
                 Output::Send { to, envelope } => {
@@ -306,7 +310,8 @@ impl Nodes {
             node: id,
             ..self.config.clone()
         };
-        let (random, now) = ((u64::from(id.0) << 8 | life) << 32, Now::default());
+        let random = (u64::from(id.0) << 8 | life) << 32;
+        let now = Now::default();
         let partition = match life {
             0 => Partition::bootstrap(config, random, now),
             _ => Partition::recover(config, random, now),
@@ -339,7 +344,8 @@ impl Nodes {
     }
 
     fn replay(&self, state: NodeState) -> Live {
-        let (mut inputs, mut at) = (Vec::new(), state);
+        let mut inputs = Vec::new();
+        let mut at = state;
         while let Some((before, input)) = self.states[at as usize].origin {
             inputs.push(input);
             at = before;
@@ -502,7 +508,8 @@ impl Nodes {
             let Output::Send { to, envelope } = output else {
                 continue;
             };
-            let (from, to) = (NodeId(from as u32 + 1), to.0 as usize - 1);
+            let from = NodeId(from as u32 + 1);
+            let to = to.0 as usize - 1;
             let Live { partition, now, .. } = &mut live[to];
             partition.handle_message(from, envelope, *now);
             let outputs = partition.take_ready().outputs;

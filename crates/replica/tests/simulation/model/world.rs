@@ -197,10 +197,8 @@ impl World {
         let this = &mut state.clients[client];
         let mut nodes = self.nodes();
         let before = nodes.time_of(this.seen);
-        let (is_write, is_value) = (
-            result == RegisterRet::WriteOk,
-            matches!(result, RegisterRet::ReadOk(Some(_))),
-        );
+        let is_write = result == RegisterRet::WriteOk;
+        let is_value = matches!(result, RegisterRet::ReadOk(Some(_)));
         if self.scenario.sessions {
             let is_later = if is_write {
                 time > before
@@ -216,7 +214,8 @@ impl World {
         if this.began_after_delete && is_value {
             state.wrong = Some(Wrong::DeletedValueCameBack);
         }
-        (this.waits, this.done) = (false, this.done + 1);
+        this.waits = false;
+        this.done = this.done + 1;
         state.deleted |= self.scenario.deletes_for_good && operation.call == Call::Delete;
         let noted = state.history.on_return(client, result).is_ok();
         assert!(noted, "client {client} was waiting");
@@ -236,7 +235,8 @@ impl World {
         assert!(noted, "client {client} was idle");
         let deleted = state.deleted;
         let this = &mut state.clients[client];
-        (this.waits, this.began_after_delete) = (true, deleted);
+        this.waits = true;
+        this.began_after_delete = deleted;
         let input = Input::Asks(client as u64, operation, this.seen);
         let sent = self.feed(state, operation.node, input);
         let queries = sent.iter().filter(|p| self.nodes().is_query(**p)).count();

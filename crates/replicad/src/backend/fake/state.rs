@@ -117,7 +117,8 @@ impl State {
         }
         self.check_failure(&key)?;
         let seen = self.seen.clone();
-        let (mut effect, mut took_effect) = (None, true);
+        let mut effect = None;
+        let mut took_effect = true;
         let mut timestamp = None;
         match operation {
             Operation::Get => {

@@ -42,7 +42,8 @@ impl<P: Policy> Scratch<P> {
                 (P::query(cell, write, execution.unix_ms), false)
             }
             _ => {
-                let (write, mut changed) = (command.written().expect("a write"), false);
+                let write = command.written().expect("a write");
+                let mut changed = false;
                 execution.timestamp.0 += 1;
                 let _delta = (self.replica).change(|it| changed = P::execute(it, write, execution));
                 (execution.reply.clone(), changed)
@@ -68,7 +69,8 @@ impl Scratch<Records> {
 
 impl State {
     pub(super) fn execute(&mut self, request: StepRequest) -> Result<Executed, StepError> {
-        let (key, space) = (&request.key, request.steps.space());
+        let key = &request.key;
+        let space = request.steps.space();
         if space == Space::Strings && self.conflict == ConflictPolicy::Siblings {
             return Err(StepError::Siblings);
         }
@@ -83,7 +85,9 @@ impl State {
             return Err(RequestError::TimestampNeeded.into());
         }
         if self.impairments.contains(&Impairment::DiskFull) && request.steps.adds_data() {
-            let (node, free, reserve) = (replica::NodeId(1), 0, 1);
+            let node = replica::NodeId(1);
+            let free = 0;
+            let reserve = 1;
             return Err(RequestError::NoRoom {
                 node,
                 free,
@@ -156,7 +160,8 @@ impl State {
     fn on_record(&mut self, key: &Bytes, steps: Vec<RecordStep>, limit: usize) -> (Bytes, bool) {
         let mut scratch = Scratch::<Records>::new(self.unix_ms);
         let Typed { counter, members } = self.records.remove(key).unwrap_or_default();
-        let (members, hash) = (members.into_iter().flatten(), self.hashes.remove(key));
+        let members = members.into_iter().flatten();
+        let hash = self.hashes.remove(key);
         if let Some(value) = counter {
             scratch.run(RecordStep::CounterAdd(value));
         }

@@ -233,7 +233,8 @@ impl Reader {
         } else {
             b"SSCAN"
         };
-        let (mut cursor, mut bytes) = (Bytes::from_static(b"0"), 0);
+        let mut cursor = Bytes::from_static(b"0");
+        let mut bytes = 0;
         loop {
             let reply = self.server.scan(&[command, key], &cursor).await?;
             let Some((next, items)) = reply.page() else {
@@ -285,7 +286,8 @@ impl Reader {
 
     /// Rejects the entries that the cluster could not store faithfully.
     async fn check(&mut self, keys: &[Bytes], found: &mut [Found]) -> Result<(), ServerError> {
-        let (limit, mut asked) = (self.limits.value_bytes, Vec::new());
+        let limit = self.limits.value_bytes;
+        let mut asked = Vec::new();
         for (at, key) in keys.iter().enumerate() {
             let Found::Entry(entry) = &found[at] else {
                 continue;

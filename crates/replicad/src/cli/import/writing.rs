@@ -32,7 +32,8 @@ pub(super) async fn write(
     limits: Limits,
     replaces: bool,
 ) -> Result<Vec<Outcome>, ServerError> {
-    let (mut outcomes, mut written) = (Vec::new(), Vec::new());
+    let mut outcomes = Vec::new();
+    let mut written = Vec::new();
     for (at, key) in keys.iter().enumerate() {
         outcomes.push(match decide(key, &new[at], &old[at], limits, replaces) {
             Err(outcome) => outcome,

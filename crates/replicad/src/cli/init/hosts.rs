@@ -111,7 +111,8 @@ impl Place {
 
 /// Gives each host its ports. A loopback host that is repeated without a port gets the next one.
 pub(super) fn place(hosts: &[Host]) -> Result<Vec<Place>, HostError> {
-    let (mut places, mut taken) = (Vec::<Place>::new(), BTreeSet::new());
+    let mut places = Vec::<Place>::new();
+    let mut taken = BTreeSet::new();
     for Host { name, port } in hosts {
         // Programs differ in whether `localhost` means IPv4 or IPv6.
         let host = if name == "localhost" {

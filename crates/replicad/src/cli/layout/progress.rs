@@ -80,7 +80,8 @@ pub(super) async fn wait(
 
 async fn watch(target: &Target, version: u32) -> Result<(LayoutStatus, Layout), CliError> {
     let mut report = Report::new();
-    let (mut client, mut outage) = (None, None::<Instant>);
+    let mut client = None;
+    let mut outage = None::<Instant>;
     loop {
         let polled = time::timeout(POLL_TIMEOUT, poll(target, &mut client)).await;
         match polled.unwrap_or_else(|_| Err(CliError::other("the node does not reply"))) {
@@ -178,7 +179,8 @@ impl Report {
     }
 
     fn show(&mut self, status: &LayoutStatus) {
-        let (copying, switched) = (status.copying, status.switched);
+        let copying = status.copying;
+        let switched = status.switched;
         let message = format!("{copying} partitions copying, {switched} switched");
         self.bar.set_message(message);
         self.bar.set_position(status.percent.into());

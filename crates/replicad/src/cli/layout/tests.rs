@@ -87,7 +87,8 @@ async fn plan_over_the_argument_limit_is_applied_once_and_then_stale() {
         max_value_bytes: 400,
         ..Limits::default()
     };
-    let (served, directory) = (Served::new(limits).await, tempfile::tempdir());
+    let served = Served::new(limits).await;
+    let directory = tempfile::tempdir();
     let path = directory.as_ref().expect("a directory").path().join("plan");
     let planned = run(&served, &format!("{ADD} --out {}", path.display())).await;
     assert_eq!((planned, version(&served)), (Ok(()), 0));

@@ -21,7 +21,9 @@ pub(in crate::cli) fn pieces(words: Vec<&[u8]>, max_bytes: usize) -> Vec<Vec<&[u
         _ => return vec![words],
     };
     let (head, items) = words.split_at(2);
-    let (mut pieces, mut piece, mut bytes) = (Vec::new(), head.to_vec(), 0);
+    let mut pieces = Vec::new();
+    let mut piece = head.to_vec();
+    let mut bytes = 0;
     for item in items.chunks(width) {
         let size: usize = item.iter().map(|word| word.len()).sum();
         let is_full = bytes + size > max_bytes || piece.len() >= PIECE_ARGUMENTS;

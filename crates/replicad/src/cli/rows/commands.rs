@@ -23,10 +23,12 @@ pub(super) fn read(
     sink: Sink<'_>,
 ) -> io::Result<()> {
     let mut script = Script::new(options, sink);
-    let (mut number, mut is_resp) = (0, false);
+    let mut number = 0;
+    let mut is_resp = false;
     while let Some(&first) = lines.input.fill_buf()?.first() {
         if first == b'*' {
-            (number, is_resp) = (number + 1, true);
+            number = number + 1;
+            is_resp = true;
             let words = resp_command(&mut lines.input, lines.max_bytes);
             script.command(number, words.map_err(|error| at(number, error))?)?;
             continue;
@@ -63,7 +65,9 @@ fn inline_command(line: &[u8], limit: usize) -> Result<Words, String> {
 /// Reads a command in RESP encoding. Any flaw is an error, because the start of the next command
 /// is then unknown.
 fn resp_command(input: &mut impl BufRead, limit: usize) -> io::Result<Words> {
-    let (count, mut words, mut size) = (length(input, b'*')?, Vec::new(), 0_usize);
+    let count = length(input, b'*')?;
+    let mut words = Vec::new();
+    let mut size = 0_usize;
     if count == 0 {
         // A server sends no reply to it.
         return Err(invalid("the command is an empty array"));
@@ -77,7 +81,8 @@ fn resp_command(input: &mut impl BufRead, limit: usize) -> io::Result<Words> {
         if size > limit {
             return Err(invalid(too_large("command", limit)));
         }
-        let (mut word, expected) = (Vec::new(), length.saturating_add(2));
+        let mut word = Vec::new();
+        let expected = length.saturating_add(2);
         if input.take(expected as u64).read_to_end(&mut word)? < expected {
             return Err(invalid(TRUNCATED));
         }
@@ -120,7 +125,10 @@ struct Dump {
 impl Dump {
     fn marker(&mut self, marker: Marker) -> Result<(), String> {
         match (marker, self.commands.take()) {
-            (Marker::Begin, None) => (self.commands, self.is_possible) = (Some(0), true),
+            (Marker::Begin, None) => {
+                self.commands = Some(0);
+                self.is_possible = true;
+            }
             (Marker::Begin, Some(read)) => return Err(incomplete(read)),
             (Marker::End(written), Some(read)) if written == read => {}
             (Marker::End(written), Some(read)) => {

@@ -64,7 +64,8 @@ impl<R: BufRead> Lines<R> {
         } else {
             &mut self.input
         };
-        let (mut text, mut length) = (Vec::new(), 0_usize);
+        let mut text = Vec::new();
+        let mut length = 0_usize;
         loop {
             let chunk = input.fill_buf()?;
             let found = chunk.iter().position(is_line_end);

@@ -53,8 +53,11 @@ pub(super) fn next(
         Ok(text) => (parser.line(text, first.end), text.len()),
         Err(reason) => (Parsed::Bad(reason.clone()), 0),
     };
-    let (fields_in_first, limit) = (parser.fields.len(), lines.max_bytes);
-    let (mut taken, mut overlong, mut last_line) = (Vec::new(), None, first.number);
+    let fields_in_first = parser.fields.len();
+    let limit = lines.max_bytes;
+    let mut taken = Vec::new();
+    let mut overlong = None;
+    let mut last_line = first.number;
     let flaw = loop {
         match parsed {
             Parsed::Complete => break None,
@@ -108,7 +111,8 @@ pub(super) fn infer_separator(sample: &[u8], options: &ReadOptions) -> io::Resul
             separator,
             is_literal: options.literal,
         };
-        let (mut lines, mut rows) = (Lines::new(whole_lines(sample), usize::MAX), 0_usize);
+        let mut lines = Lines::new(whole_lines(sample), usize::MAX);
+        let mut rows = 0_usize;
         for _ in 0..SAMPLE_RECORDS {
             match next(&mut lines, dialect)? {
                 Some(record) if record.is_obvious_header() => return Ok(separator),
@@ -123,7 +127,8 @@ pub(super) fn infer_separator(sample: &[u8], options: &ReadOptions) -> io::Resul
         counts.push((rows, separator));
     }
     counts.sort_by_key(|(rows, _)| std::cmp::Reverse(*rows));
-    let ((most, best), (second_most, second)) = (counts[0], counts[1]);
+    let (most, best) = counts[0];
+    let (second_most, second) = counts[1];
     match most {
         0 if sample.trim_ascii().is_empty() => Ok(best),
         0 => Err(invalid(

@@ -131,7 +131,8 @@ fn buffered(input: impl Read + Send + 'static) -> Input {
 
 /// Returns the start of `input`, and a reader of all of `input`.
 fn peek(mut input: impl Read + Send + 'static, needs_sample: bool) -> io::Result<(Vec<u8>, Input)> {
-    let (mut sample, mut length) = (vec![0; SAMPLE_BYTES], 0);
+    let mut sample = vec![0; SAMPLE_BYTES];
+    let mut length = 0;
     while length < SAMPLE_BYTES {
         let read = match input.read(&mut sample[length..]) {
             Ok(0) => break,
@@ -247,7 +248,8 @@ impl Decoding {
     }
 
     fn malformed(&self) -> io::Error {
-        let (line, encoding) = (self.line, self.decoder.encoding());
+        let line = self.line;
+        let encoding = self.decoder.encoding();
         let advice = if encoding == UTF_8 {
             "name the encoding, as in --encoding windows-1252, or pass --encoding binary to \
                  store the bytes unchanged"

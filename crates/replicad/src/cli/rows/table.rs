@@ -139,7 +139,8 @@ struct Tally {
 impl Tally {
     /// Counts a row and returns the new count.
     fn add(&mut self, line: u64) -> u64 {
-        (self.rows, self.line) = (self.rows + 1, line);
+        self.rows = self.rows + 1;
+        self.line = line;
         self.rows
     }
 }
@@ -258,7 +259,8 @@ impl Table {
 
     /// Checks that a record has a key and a value. A flaw in a later column does not matter.
     fn check(&mut self, record: &Record) -> Result<(), String> {
-        let (columns, needed) = (record.fields.len(), self.key.max(self.value) + 1);
+        let columns = record.fields.len();
+        let needed = self.key.max(self.value) + 1;
         if columns < needed {
             return Err(match (&record.flaw, columns, self.dialect.separator) {
                 (Some(flaw), ..) => flaw.clone(),
@@ -287,7 +289,8 @@ impl Table {
     }
 
     fn pair(&mut self, mut record: Record) -> Result<(Vec<u8>, Vec<u8>), String> {
-        let (key, value) = (&record.fields[self.key], &record.fields[self.value]);
+        let key = &record.fields[self.key];
+        let value = &record.fields[self.value];
         self.decoded.quoted += u64::from(key.is_quoted) + u64::from(value.is_quoted);
         let key = key.bytes.clone();
         let value = record.fields.swap_remove(self.value).bytes;

@@ -133,7 +133,8 @@ impl Configured {
         };
         let listed = settings.own_entry().and_then(|own| own.client.clone());
         let name = node_name(settings.node_id(), &settings.cluster.name);
-        let (peers, clients) = (settings.tls.peers, settings.tls.clients);
+        let peers = settings.tls.peers;
+        let clients = settings.tls.clients;
         let uses_tls = clients.cert.is_some();
         let has_one_certificate = uses_tls && clients.cert == peers.cert;
         Ok(Self {
@@ -204,10 +205,8 @@ mod tests {
 
     #[test]
     fn flags_override_the_environment_which_overrides_only_its_own_file() {
-        let (own, all) = (
-            "db2:7001 node-2.replicad.replicad",
-            "ADDRESS=e:1 TLS_CA=ca PASSWORD=env",
-        );
+        let own = "db2:7001 node-2.replicad.replicad";
+        let all = "ADDRESS=e:1 TLS_CA=ca PASSWORD=env";
         for (flags, variables, expected) in [
             ("", "", "127.0.0.1:7001 plain none"),
             ("", all, "e:1 e env"),

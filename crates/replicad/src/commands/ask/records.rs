@@ -175,7 +175,8 @@ pub(in crate::commands) async fn remove_hidden(
         let (rest, later) = RecordRead::after(asker, key, seen)
             .summary(asker, key)
             .await?;
-        (seen, age) = (later, Age::Unknown);
+        seen = later;
+        age = Age::Unknown;
         if !rest.kinds.has_record() {
             break;
         }

@@ -65,7 +65,8 @@ impl Asker {
         mut request: StepRequest,
         select: fn(StepResults) -> Option<Vec<T>>,
     ) -> Pending<T> {
-        let (space, is_write) = (request.steps.space(), request.steps.is_write());
+        let space = request.steps.space();
+        let is_write = request.steps.is_write();
         if let Some(guarantees) = &self.guarantees {
             let seen = lock(guarantees);
             if let Some(error) = &seen.full {
@@ -87,7 +88,8 @@ impl Asker {
         request.share = self.share.upgrade();
         // A failed node reports its storage error, although it does not start the write.
         let may_write = is_write && !backend.has_failed();
-        let (asker, key) = (self.clone(), request.key.clone());
+        let asker = self.clone();
+        let key = request.key.clone();
         let pending = backend.submit_steps(request);
         Box::pin(async move {
             let failed = |error| errors::step_error(&error, may_write);

@@ -36,7 +36,8 @@ pub(in crate::commands) fn start(
     budget: Budget,
     combine: impl FnOnce(Vec<Reply>) -> Reply + Send + 'static,
 ) -> Started {
-    let (mut runs, mut positions) = (Vec::<KeyRun>::new(), BTreeMap::new());
+    let mut runs = Vec::<KeyRun>::new();
+    let mut positions = BTreeMap::new();
     let mut group = |(key, op): (bytes::Bytes, Op)| {
         let position = *positions.entry(key).or_insert_with_key(|key| {
             runs.push(KeyRun::new(session.asker(), key.clone()));
@@ -85,7 +86,8 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
             under_way: Arc::clone(&session.under_way),
         };
         window.fill();
-        let (plans, combine) = (self.plans, self.combine);
+        let plans = self.plans;
+        let combine = self.combine;
         let reply = Started::waiting(async move {
             let mut results = Vec::new();
             while let Some(of_key) = window.next().await {
@@ -129,7 +131,8 @@ impl Window {
             && let Some(mut run) = self.waiting.next()
         {
             let path = self.path.unwrap_or_else(|| run.path());
-            let (kind, key) = (run.kind(path), run.key().clone());
+            let kind = run.kind(path);
+            let key = run.key().clone();
             let share = run.asker.share.upgrade();
             let weight = run.ops.iter().map(weight).sum::<usize>().max(1);
             self.weight += weight;

@@ -100,7 +100,8 @@ impl PlainRun {
 
     /// Checks the key's type in one replica's copy, and executes a step on the set.
     fn on_set(self, step: RecordStep) -> Result<Started, Reply> {
-        let (asker, key) = (&self.asker, &self.key);
+        let asker = &self.asker;
+        let key = &self.key;
         let is_replica = asker.shared.backend.owns(key);
         if is_replica {
             check_set(asker.shared.backend.contents(key))?;
@@ -244,7 +245,8 @@ fn query(set: &Members, step: &RecordStep, limit: usize) -> Result<RecordReply, 
 /// The router passes only reads, and unconditional puts and deletes without a deadline.
 pub(super) fn string_steps(asker: &Asker, key: &Bytes, steps: Vec<Step>) -> Pending<StepResult> {
     let read = asker.ask(key, Operation::Get);
-    let (asker, key) = (asker.clone(), key.clone());
+    let asker = asker.clone();
+    let key = key.clone();
     Box::pin(async move {
         let StoreAnswer::Values {
             mut values,
@@ -254,7 +256,8 @@ pub(super) fn string_steps(asker: &Asker, key: &Bytes, steps: Vec<Step>) -> Pend
         else {
             return Err(errors::mismatch());
         };
-        let (mut results, mut write) = (Vec::new(), None);
+        let mut results = Vec::new();
+        let mut write = None;
         for step in steps {
             let mut result = StepResult::default();
             result.applied = !values.is_empty();
@@ -262,10 +265,14 @@ pub(super) fn string_steps(asker: &Asker, key: &Bytes, steps: Vec<Step>) -> Pend
                 Step::Get if values.len() > 1 => return Err(errors::siblings(values.len())),
                 Step::Get => result.value = values.first().cloned(),
                 Step::Put { value, .. } => {
-                    (result.applied, values) = (true, vec![value.clone()]);
+                    result.applied = true;
+                    values = vec![value.clone()];
                     write = Some(Operation::put(value));
                 }
-                Step::Delete { .. } => (values, write) = (Vec::new(), Some(Operation::delete())),
+                Step::Delete { .. } => {
+                    values = Vec::new();
+                    write = Some(Operation::delete());
+                }
                 _ => {}
             }
             results.push(result);

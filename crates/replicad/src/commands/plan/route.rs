@@ -213,7 +213,8 @@ impl Router {
             && let Some(data_type) = DataType::created_by(&step)
         {
             let zero = std::ptr::eq(data_type, &counters::TYPE).then_some(0);
-            (self.record, self.expiry) = ((data_type, zero), Some(Expiry::Never));
+            self.record = (data_type, zero);
+            self.expiry = Some(Expiry::Never);
             self.settle(Home::Record);
         }
         match &step {
@@ -279,7 +280,8 @@ impl Router {
                 self.round.records.extend(RecordStep::IF_COUNTER);
                 let slot = self.on_record(record_step(step));
                 if self.home == Home::Absent {
-                    (self.home, self.is_certain) = (Home::Record, false);
+                    self.home = Home::Record;
+                    self.is_certain = false;
                 }
                 Some(slot)
             }
@@ -303,7 +305,8 @@ impl Router {
     }
 
     const fn settle(&mut self, home: Home) {
-        (self.home, self.is_certain) = (home, true);
+        self.home = home;
+        self.is_certain = true;
     }
 }
 
@@ -415,7 +418,10 @@ fn of_record(op: &Op, rules: Rules, result: RecordResult) -> OpResult {
     match (op, reply) {
         (Op::Collection(_), reply) => outcome.collection = Some(reply),
         (_, RecordReply::Flag(applied)) => outcome.applied = applied,
-        (_, RecordReply::Integer(sum)) => (outcome.applied, outcome.integer) = (true, Some(sum)),
+        (_, RecordReply::Integer(sum)) => {
+            outcome.applied = true;
+            outcome.integer = Some(sum);
+        }
         (_, RecordReply::Summary(record)) => {
             if matches!(op, Op::String(_)) && !record.kinds.is_empty() {
                 let sum = record.counter.ok_or_else(|| wrong_kind(record.kinds))?;
@@ -426,7 +432,8 @@ fn of_record(op: &Op, rules: Rules, result: RecordResult) -> OpResult {
             }
             outcome.data_type = DataType::of(record.kinds);
             outcome.applied = outcome.data_type.is_some();
-            (outcome.deadline_ms, outcome.ttl_ms) = (record.deadline_ms, record.ttl_ms);
+            outcome.deadline_ms = record.deadline_ms;
+            outcome.ttl_ms = record.ttl_ms;
         }
         _ => return Err(errors::mismatch()),
     }

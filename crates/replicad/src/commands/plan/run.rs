@@ -82,7 +82,8 @@ impl KeyRun {
 
     /// Chooses the path from the operations and from the local replica.
     pub(super) fn path(&self) -> Path {
-        let (ops, level) = (&self.ops, self.rules.level);
+        let ops = &self.ops;
+        let level = self.rules.level;
         let backend = &self.asker.shared.backend;
         // At any other level, the local replica may have missed an acknowledged write.
         if level == Level::One
@@ -306,7 +307,8 @@ impl KeyRun {
     /// Deletes the record if a concurrent write has left the local replica with both a string and
     /// a record. The record would otherwise appear when the string expires.
     async fn settle_type_conflict(&self) {
-        let (asker, key) = (&self.asker, &self.key);
+        let asker = &self.asker;
+        let key = &self.key;
         let kinds = asker.shared.backend.kinds(key);
         if kinds.string && kinds.has_record() && self.rules.level != Level::One {
             // The command itself has succeeded, and the record stays hidden if this fails.

@@ -53,7 +53,8 @@ fn a_scan_of_a_large_collection_returns_each_lasting_element_once() {
         let mut c = Real::replica();
         let all: String = (0..600).map(|n| format!(" m{n:03}{value}")).collect();
         c.script(&format!("{add} k{all} => 600"));
-        let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+        let mut cursor = "0".to_owned();
+        let mut found = Vec::new();
         for page in 0..3 {
             let Reply::Array(reply) = c.run(&scan.replace("CURSOR", &cursor)) else {
                 panic!("a page is an array");
@@ -83,7 +84,8 @@ fn limits_on_collections_and_their_replies_are_named() {
         "HSET h a 12345678 b 12345678 => 2; HGETALL h => -ERR the reply is over the limit of 10
          HSET h a 123456789 => -ERR value of 9 bytes; SETEX k 1 123456789 => -ERR value of 9 bytes",
     );
-    let (size, limit) = (11, 10);
+    let size = 11;
+    let limit = 10;
     let error = RequestError::CellTooLarge { size, limit };
     c.node.state().failures.insert(b'h', error);
     let error = c.error("HSET h c v");

@@ -67,8 +67,13 @@ const UPGRADED_WRITES: [&str; 24] = [
 #[rustfmt::skip]
 fn node_errors(may_take_effect: bool) -> Vec<(RequestError, &'static str)> {
     use RequestError as E;
-    let (node, partition, size, limit) = (NodeId(1), PartitionId(0), 2, 1);
-    let (ahead_ms, bound_ms, needed) = (2, 1, 2);
+    let node = NodeId(1);
+    let partition = PartitionId(0);
+    let size = 2;
+    let limit = 1;
+    let ahead_ms = 2;
+    let bound_ms = 1;
+    let needed = 2;
     vec![
         (E::NoMajority { acknowledged: 1, needed, may_take_effect }, "NOREPLICAS"),
         (E::Unreachable { partition, may_take_effect }, "NOREPLICAS"),
@@ -173,7 +178,8 @@ fn with_each_type() -> Connection {
 
 #[test]
 fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
-    let (pending, limit) = (1, 1);
+    let pending = 1;
+    let limit = 1;
     let contents = |c: &Connection| {
         let state = c.node.state();
         let records = (state.records.clone(), state.hashes.clone());
@@ -195,7 +201,8 @@ fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
                 c.node.state().forwards = forwards;
                 c.node.state().failing = Some((failing, error.clone()));
                 let reply = c.run(&with_context(line));
-                let (is_error, reply) = (matches!(reply, Reply::Error(_)), script::text(&reply));
+                let is_error = matches!(reply, Reply::Error(_));
+                let reply = script::text(&reply);
                 if c.node.state().failing.is_some() {
                     assert!(failing > 0 && !is_error, "{line}: {reply}");
                     break;
@@ -213,7 +220,8 @@ fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
 #[test]
 fn an_unknown_outcome_of_a_later_key_makes_the_whole_command_uncertain() {
     let mut c = Connection::new();
-    let (pending, limit) = (1, 1);
+    let pending = 1;
+    let limit = 1;
     c.node.state().failures.extend([
         (b'a', RequestError::Overloaded { pending, limit }),
         (b'b', RequestError::NodeFailedUnderWrite(NodeId(2))),
@@ -239,7 +247,8 @@ fn a_write_is_uncertain_if_the_node_stops_before_replying() {
 #[test]
 fn a_write_to_a_node_whose_storage_had_already_failed_is_not_uncertain() {
     let mut c = Connection::new();
-    let (node, cause) = (NodeId(1), "EIO".into());
+    let node = NodeId(1);
+    let cause = "EIO".into();
     let error = RequestError::StorageFailed { node, cause };
     c.node.state().failures.insert(b'k', error);
     c.node.state().failed.push(node);

@@ -104,19 +104,15 @@ fn a_transaction_that_reads_many_small_members_stays_within_the_reply_limit() {
             max_reply_bytes: LIMIT,
             ..Limits::default()
         };
-        let (mut c, mut lines) = (
-            Real::replica_with(limits, ClientOptions::default()),
-            Vec::new(),
-        );
+        let mut c = Real::replica_with(limits, ClientOptions::default());
+        let mut lines = Vec::new();
         for key in 0..keys {
             c.run(&format!("SADD {key} {members}"));
             lines.push(before.replace('#', &key.to_string()));
             lines.extend(vec![format!("SMEMBERS {key}"); 400 / keys]);
         }
-        let (lines, mut reply) = (
-            Vec::from_iter(lines.iter().map(String::as_str)),
-            Reply::Null,
-        );
+        let lines = Vec::from_iter(lines.iter().map(String::as_str));
+        let mut reply = Reply::Null;
         let heap = allocation_counter::measure(|| reply = c.transaction(&lines));
         assert!(heap.bytes_max < 2 * LIMIT as u64, "{before}: {heap:?}");
         let Reply::Array(replies) = reply else {

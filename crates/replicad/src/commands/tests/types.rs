@@ -247,7 +247,8 @@ fn before_the_upgrade_a_value_that_was_written_is_said_to_be_though_the_owner_co
     let Started::Waiting(mut reply) = c.start("SET k v") else {
         panic!("there is nothing to wait for")
     };
-    let (pending, limit) = (1, 1);
+    let pending = 1;
+    let limit = 1;
     c.node.state().held[1].1 = Err(RequestError::Overloaded { pending, limit });
     while c.node.release() {}
     let reply = poll(&mut reply);
@@ -271,7 +272,8 @@ fn before_the_upgrade_an_increment_that_was_made_is_said_to_be_though_its_sum_co
     assert_eq!(poll(&mut reply), None);
     let level = c.node.state().submitted.last().map(|look| look.level);
     assert_eq!(level, Some(Level::One), "it takes no quorum");
-    let (pending, limit) = (1, 1);
+    let pending = 1;
+    let limit = 1;
     c.node.state().held[0].1 = Err(RequestError::Overloaded { pending, limit });
     assert!(c.node.release());
     let reply = poll(&mut reply);

@@ -239,7 +239,8 @@ mod tests {
 
     /// Whether the write did anything, and what.
     fn made(replica: &mut Replica, write: &TypedWrite) -> (bool, Effect) {
-        let (write, mut did) = (MadeWrite::from(write.clone()), false);
+        let write = MadeWrite::from(write.clone());
+        let mut did = false;
         let _delta = replica.change(|record| did = write.apply(record));
         let told = write.told.0.get().cloned();
         (did, told.expect("it is made"))

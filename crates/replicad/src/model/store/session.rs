@@ -61,7 +61,8 @@ impl StoreSession {
         text: &[u8],
     ) -> Result<Self, InvalidSession> {
         if text.len() > Self::MAX_TEXT_BYTES {
-            let (bytes, limit) = (text.len(), Self::MAX_TEXT_BYTES);
+            let bytes = text.len();
+            let limit = Self::MAX_TEXT_BYTES;
             return Err(InvalidSession::TooLong { bytes, limit });
         }
         let point = text.iter().position(|byte| *byte == b'.');
@@ -103,7 +104,8 @@ impl StoreSession {
     /// Adds the session's causal dependencies to the `floor` of a request.
     #[must_use]
     pub fn follow(&self, mut request: StoreRequest) -> StoreRequest {
-        let (space, is_write) = (request.operation.space(), request.operation.is_write());
+        let space = request.operation.space();
+        let is_write = request.operation.is_write();
         request
             .floor
             .join(&self.floor(space, &request.key, is_write));
@@ -130,7 +132,8 @@ impl StoreSession {
         operation: &Operation,
         answer: &StoreAnswer,
     ) -> Result<(), TokenTooLarge> {
-        let (space, is_write) = (operation.space(), operation.is_write());
+        let space = operation.space();
+        let is_write = operation.is_write();
         self.note_seen(space, key, is_write, answer.seen(), answer.stable())
     }
 
@@ -189,7 +192,8 @@ mod tests {
     #[test]
     fn each_space_has_its_own_floor_and_both_go_through_text() {
         let mut session = StoreSession::new(placement(), placement());
-        let (get, add) = (Operation::Get, Operation::Add { members: vec![] });
+        let get = Operation::Get;
+        let add = Operation::Add { members: vec![] };
         let values = StoreAnswer::Values {
             values: vec![],
             timestamp: None,

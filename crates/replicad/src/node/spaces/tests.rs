@@ -32,7 +32,8 @@ impl Cluster {
                 clock: ClockKind::Lamport,
                 ..Config::new(NodeId(id), nodes).with_owners(3)
             };
-            let (random, now) = (u64::from(id), Self::at(0));
+            let random = u64::from(id);
+            let now = Self::at(0);
             let start = Start::Bootstrap;
             let strings = Node::open(config.clone(), start, |_| None, random, now).expect("valid");
             let types = Node::open_following(&strings, config, start, |_| None, random, now);
@@ -85,9 +86,12 @@ impl Cluster {
 
     /// Delivers all messages through their encoding, and returns the last reply to a client.
     fn deliver(&mut self) -> Option<Result<Done, RequestError>> {
-        let (mut reply, mut idle, mut from) = (None, 0, 0);
+        let mut reply = None;
+        let mut idle = 0;
+        let mut from = 0;
         while idle < self.nodes.len() {
-            let (mut outputs, mut batches) = (Vec::new(), Vec::new());
+            let mut outputs = Vec::new();
+            let mut batches = Vec::new();
             self.nodes[from].lead(Self::at(self.elapsed_ms));
             self.nodes[from].take_outputs(&mut outputs);
             self.nodes[from].take_batches(Flush::All, &mut batches);
@@ -115,16 +119,15 @@ impl Cluster {
         };
         self.frames.push(frame);
         if self.isolated.is_none_or(|node| node != from && node != to) {
-            let (from, admission) = (
-                self.nodes[from].node(),
-                Admission::at(Self::at(self.elapsed_ms)),
-            );
+            let from = self.nodes[from].node();
+            let admission = Admission::at(Self::at(self.elapsed_ms));
             self.nodes[to].handle_message(from, (message, None), admission);
         }
     }
 
     fn execute(&mut self, node: usize, job: Job) -> Result<Done, RequestError> {
-        (self.requests, self.stored_bytes) = (self.requests + 1, 0);
+        self.requests = self.requests + 1;
+        self.stored_bytes = 0;
         self.frames.clear();
         let admission = Admission::at(Self::at(self.elapsed_ms));
         self.nodes[node].handle_request(RequestId(self.requests), job, admission)?;
@@ -141,10 +144,8 @@ impl Cluster {
 
     /// Returns whether the operation found out that the key has no record.
     fn probe(&mut self, node: usize, operation: Operation, level: Level, floor: Floor) -> bool {
-        let (request, probe) = (
-            StoreRequest::new("k".into(), operation),
-            RecordProbe::after(floor),
-        );
+        let request = StoreRequest::new("k".into(), operation);
+        let probe = RecordProbe::after(floor);
         let job = Job::Operation(request.at(level), Some(probe.clone()));
         self.execute(node, job).expect("a quorum");
         probe.absence().is_some()
@@ -180,7 +181,8 @@ fn miss_and_put_learn_that_there_is_no_record_with_the_messages_of_a_hit() {
     for level in [Level::One, Level::Quorum, Level::All] {
         for is_replica in [true, false] {
             let mut cluster = Cluster::new(4, &Upgraded::always());
-            let (node, put) = (cluster.node(is_replica), Operation::put("v".into()));
+            let node = cluster.node(is_replica);
+            let put = Operation::put("v".into());
             // The first read queries all replicas, to find the fastest.
             cluster.ask(node, Operation::Get, level);
             assert!(cluster.probe(node, Operation::Get, level, Floor::default()));
@@ -209,7 +211,8 @@ fn read_only_steps_learn_that_there_is_no_record() {
 #[test]
 fn probe_reports_no_absence_if_the_coordinator_missed_a_record_that_it_must_see() {
     let mut cluster = Cluster::new(4, &Upgraded::always());
-    let (stale, outside) = (cluster.node(true), cluster.node(false));
+    let stale = cluster.node(true);
+    let outside = cluster.node(false);
     let writer = (0..4).find(|node| ![stale, outside].contains(node));
     cluster.isolated = Some(stale);
     cluster.ask(
@@ -332,7 +335,8 @@ fn expired_keys_are_hidden_at_once_and_later_leave_no_entry() {
         ]),
         Steps::Record(vec![hash, EXPIRE_SOON]),
     ] {
-        let (mut cluster, key) = (Cluster::new(3, &Upgraded::always()), Bytes::from("k"));
+        let mut cluster = Cluster::new(3, &Upgraded::always());
+        let key = Bytes::from("k");
         cluster.steps(0, steps.clone());
         let text = |cluster: &Cluster| {
             cluster
@@ -388,13 +392,11 @@ fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan(
         ..Config::new(NodeId(1), 4).with_owners(3)
     };
     let open = |id, start| {
-        let (config, now) = (
-            Config {
-                node: NodeId(id),
-                ..config.clone()
-            },
-            Cluster::at(0),
-        );
+        let config = Config {
+            node: NodeId(id),
+            ..config.clone()
+        };
+        let now = Cluster::at(0);
         let strings = Node::open(config.clone(), start, |_| None, id.into(), now).expect("valid");
         let types = Node::open_following(&strings, config, start, |_| None, id.into(), now);
         Spaces::new(strings, types.expect("valid"), Upgraded::always())
@@ -406,7 +408,8 @@ fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan(
         .partitions
         .retain(|it| !it.replicas.contains(&NodeId(4)));
     assert!(!expected.partitions.is_empty());
-    (cluster.nodes[0], cluster.isolated) = (open(1, Start::Recover), Some(3));
+    cluster.nodes[0] = open(1, Start::Recover);
+    cluster.isolated = Some(3);
     cluster.wait(5);
     assert_eq!(cluster.view(0).node_page(None, 9), Ok(expected));
     let local = cluster.view(0).scan(None, 9);
@@ -464,7 +467,8 @@ fn overwrites_behind_another_clients_round_take_effect_before_their_successor() 
     let mut has_value_after = |key: &'static str, step, allowance: &Allowance| {
         let mut request = StepRequest::new(key.into(), Steps::String(vec![step]));
         request.allowance = allowance.clone();
-        let (node, id) = (&mut cluster.nodes[0], ids.next().expect("an ID"));
+        let node = &mut cluster.nodes[0];
+        let id = ids.next().expect("an ID");
         node.handle_request(id, Job::Steps(request), admission)
             .expect("admitted");
         // The messages are lost, and the timeouts below send them again.

@@ -103,7 +103,8 @@ impl Subject for Server {
         if self.deadline_ms().is_some_and(|due| due <= now.elapsed_ms) {
             self.backend.world().advance(0);
         }
-        let (mut sent, mut responses) = (self.backend.world().take_messages(), Vec::new());
+        let mut sent = self.backend.world().take_messages();
+        let mut responses = Vec::new();
         while self.poll_connections(&mut responses) {
             sent.extend(self.backend.world().take_messages());
         }

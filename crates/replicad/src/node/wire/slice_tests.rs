@@ -67,7 +67,8 @@ fn members_of_sets_are_read_in_the_plain_way() {
 
 /// A message with a value that is most of its frame.
 fn put_forwarded() -> WireMessage<Lww> {
-    let (key, value) = (Bytes::from_static(b"k"), Bytes::from(vec![7; 300]));
+    let key = Bytes::from_static(b"k");
+    let value = Bytes::from(vec![7; 300]);
     let request = Request::new(Command::put(key, value), Level::One);
     WireMessage::Space(SpaceMessage::Strings(NodeMessage::Forward {
         number: 1,

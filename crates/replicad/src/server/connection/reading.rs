@@ -229,7 +229,8 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                     }
                 }
                 Err(error) => {
-                    let (reply, watch) = (Reply::error(error), commands::watch(b""));
+                    let reply = Reply::error(error);
+                    let watch = commands::watch(b"");
                     self.enqueue(Replying::Ready(reply), watch, None).await;
                     return false;
                 }
@@ -257,7 +258,8 @@ impl<R: AsyncRead + Unpin> Reading<R> {
 
     /// Returns the leading commands that may be in flight now, and are small even together.
     fn within_limits<'c>(&self, commands: &'c [Vec<Bytes>]) -> &'c [Vec<Bytes>] {
-        let (limit, mut bytes) = (self.pipeline.available_permits().min(LONG_BYTES), 0);
+        let limit = self.pipeline.available_permits().min(LONG_BYTES);
+        let mut bytes = 0;
         let fitting = commands
             .iter()
             .take(self.queue.capacity())
@@ -421,7 +423,8 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         if self.encoded.is_empty() {
             return true;
         }
-        let (encoded, permit) = (self.encoded.split(), self.encoded_permit.take());
+        let encoded = self.encoded.split();
+        let permit = self.encoded_permit.take();
         self.send(Replying::Encoded(encoded), commands::watch(b""), permit)
             .await
     }

@@ -28,7 +28,8 @@ pub(super) async fn send_replies<W: AsyncWrite + Unpin>(
     throttle: &Throttle,
 ) -> io::Result<()> {
     while let Some(pending) = output.meanwhile(queue.recv()).await? {
-        let (protocol, watch) = (pending.protocol, pending.watch);
+        let protocol = pending.protocol;
+        let watch = pending.watch;
         let mut is_short = pending.is_short;
         match pending.reply {
             Replying::Ready(reply) | Replying::Long { reply, .. } => {
@@ -152,7 +153,8 @@ impl<W: AsyncWrite + Unpin> Output<W> {
     /// Writes what the client takes now. Nothing is lost if the returned future is dropped.
     async fn advance(&mut self) -> io::Result<()> {
         let since = *self.still_since.get_or_insert_with(Instant::now);
-        let (writer, buffer) = (&mut self.writer, &mut self.buffer);
+        let writer = &mut self.writer;
+        let buffer = &mut self.buffer;
         let patience = (since, self.stall_timeout);
         if buffer.is_empty() {
             in_time(writer.flush(), patience, &self.unread).await?;

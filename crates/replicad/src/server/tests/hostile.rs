@@ -102,9 +102,11 @@ async fn answers_that_are_not_read_are_bounded_in_bytes_and_come_in_order() {
         let served = Served::new(limits).await;
         {
             let mut state = served.fake.state();
-            (state.reads_here, state.holding) = (reads_here, !reads_here);
+            state.reads_here = reads_here;
+            state.holding = !reads_here;
             for fill in 0..VALUES {
-                let (key, value) = (format!("v{fill}"), vec![fill; MIB]);
+                let key = format!("v{fill}");
+                let value = vec![fill; MIB];
                 state.values.insert(key.into(), value.into());
             }
         }
@@ -230,7 +232,8 @@ async fn commands_that_are_half_sent_are_bounded_together_and_short_ones_pass() 
     let [mut first, mut second] = [(); 2].map(|()| {
         let (client, server) = tokio::io::duplex(1024);
         let (reader, writer) = tokio::io::split(server);
-        let (shared, queue) = (Arc::clone(&shared), Queue::default());
+        let shared = Arc::clone(&shared);
+        let queue = Queue::default();
         tokio::spawn(connection::run(
             reader,
             writer,
@@ -265,8 +268,10 @@ async fn done_before(first: &[&[u8]], last: &[&[u8]]) -> usize {
     let (_stop, shutdown) = watch::channel(false);
     let serve = |words: &[&[u8]], is_last: bool| {
         let words: Vec<_> = words.iter().map(|word| word.to_vec()).collect();
-        let (reader, writer) = (io::Cursor::new(encode(&words)), tokio::io::sink());
-        let (shared, queue) = (Arc::clone(&shared), Queue::default());
+        let reader = io::Cursor::new(encode(&words));
+        let writer = tokio::io::sink();
+        let shared = Arc::clone(&shared);
+        let queue = Queue::default();
         let served = connection::run(reader, writer, shared, queue, shutdown.clone());
         async move { served.await.map(|()| is_last).expect("it ends in order") }
     };

@@ -5,7 +5,8 @@ use super::*;
 
 #[tokio::test]
 async fn other_clients_are_served_while_a_slow_pattern_is_matched() {
-    let (fake, name) = (Arc::new(Fake::default()), "a".repeat(4_000));
+    let fake = Arc::new(Fake::default());
+    let name = "a".repeat(4_000);
     converse(
         &fake,
         &format!("SADD s {name}\nHSET h {name} v\nSET {name} v\n"),
@@ -21,7 +22,8 @@ async fn other_clients_are_served_while_a_slow_pattern_is_matched() {
         ("SCAN 0 MATCH #", format!("*[{long}]")),
         ("KEYS #", format!("*[^{long}]b")),
     ] {
-        let (slow, mut served) = (command.replace('#', &pattern) + "\n", 0);
+        let slow = command.replace('#', &pattern) + "\n";
+        let mut served = 0;
         let others = async {
             loop {
                 assert_eq!(converse(&fake, "PING\n").await, "+PONG\r\n");

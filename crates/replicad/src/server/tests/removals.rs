@@ -37,7 +37,8 @@ pub(super) async fn rounds(
 /// Returns the replies to commands that all arrive at once.
 pub(super) async fn converse(fake: &Arc<Fake>, commands: &str) -> String {
     let shared = Arc::new(Shared::new(Arc::clone(fake) as Arc<dyn Backend>, None));
-    let ((_stop, stopped), mut replies) = (watch::channel(false), Vec::new());
+    let (_stop, stopped) = watch::channel(false);
+    let mut replies = Vec::new();
     let input = commands.as_bytes();
     let served = connection::run(input, &mut replies, shared, Queue::default(), stopped);
     within(served).await.expect("memory does not fail");
@@ -179,7 +180,8 @@ async fn a_failed_connection_submits_no_more_writes_but_a_closed_one_does() {
         let fake = Arc::new(Fake::default());
         fake.state().holding = true;
         let shared = Arc::new(Shared::new(Arc::clone(&fake) as Arc<dyn Backend>, None));
-        let ((_stop, stopped), (output, client)) = (watch::channel(false), tokio::io::duplex(1));
+        let (_stop, stopped) = watch::channel(false);
+        let (output, client) = tokio::io::duplex(1);
         let served = connection::run(
             pipeline.as_bytes(),
             output,

@@ -106,7 +106,8 @@ async fn a_client_whose_certificate_is_revoked_gets_no_answer() {
     let node = authority.make_node(path, "demo", replica::NodeId(1), &hosts, 1);
     let node = node.expect("a certificate");
     let made = |name| authority.make_client(path, name, 1).expect("a certificate");
-    let (stolen, other) = (made("stolen"), made("other"));
+    let stolen = made("stolen");
+    let other = made("other");
     let list = revoke(path, &stolen.certificate).expect("a list");
     let trust = Trust {
         authority: &ca.certificate,

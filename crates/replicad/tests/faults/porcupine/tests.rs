@@ -16,7 +16,8 @@ pub(crate) const ALL: &[(&str, fn())] = tests![
 
 /// Parses operations of the form `verb value-or-count invoked completed`. `?` means unknown.
 fn parse(script: &str) -> (History, DelCounts) {
-    let (mut history, mut counts) = (History::default(), DelCounts::new());
+    let mut history = History::default();
+    let mut counts = DelCounts::new();
     for (session, line) in (0..).map(SessionId).zip(script.split(';')) {
         let words: Vec<_> = line.split_whitespace().collect();
         let [verb, word, invoked, completed] = words[..] else {

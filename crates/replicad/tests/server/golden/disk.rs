@@ -184,7 +184,8 @@ fn the_small_files_of_a_data_directory_are_frozen() {
     let mut dir = NodeDir::open(&data, NodeId(1)).expect("a new directory");
     let terms = StoreTerms::new(ConflictPolicy::Siblings, &config());
     dir.keep_terms(terms).expect("kept");
-    let (by, cluster) = (NodeId(2), ClusterId(0x1234_5678));
+    let by = NodeId(2);
+    let cluster = ClusterId(0x1234_5678);
     dir.keep_offer(Offer { by, cluster }).expect("kept");
     dir.join(cluster).expect("joined");
     dir.note_started().expect("noted");

@@ -26,7 +26,8 @@ pub(crate) fn context() -> CausalContext {
 }
 
 pub(crate) fn floor() -> Floor {
-    let (context, time) = (context(), Timestamp(1 << 40));
+    let context = context();
+    let time = Timestamp(1 << 40);
     Floor { context, time }
 }
 
@@ -40,7 +41,8 @@ pub(crate) fn view() -> OwnerView {
 
 pub(crate) fn promises() -> Promises {
     let mut promises = Promises::default();
-    let (time, counter) = (Timestamp(300), 2);
+    let time = Timestamp(300);
+    let counter = 2;
     promises.record(B, Promise { time, counter });
     promises
 }

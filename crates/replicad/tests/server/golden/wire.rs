@@ -226,7 +226,9 @@ fn outcomes<P: Frozen>() -> Vec<Outcome<P::Cell>> {
 
 /// Every error that an owner may answer with.
 fn errors() -> Vec<RequestError> {
-    let (node, partition, may_take_effect) = (NodeId(2), PartitionId(7), true);
+    let node = NodeId(2);
+    let partition = PartitionId(7);
+    let may_take_effect = true;
     let errors = vec![
         RequestError::NoMajority {
             acknowledged: 1,
@@ -431,7 +433,8 @@ fn statuses() -> Vec<StatusMessage> {
         partitions: Space::ALL.map(sum).into(),
         store,
     };
-    let (number, store) = (300, true);
+    let number = 300;
+    let store = true;
     let mut all = vec![
         StatusMessage::Ask { number },
         StatusMessage::Verify { number, store },
@@ -506,7 +509,8 @@ fn of_all() -> Named<Lww> {
 
 /// A message of each space with the name of a request.
 fn with_names() -> Named<Lww> {
-    let (node, number) = (NodeId(2), 300);
+    let node = NodeId(2);
+    let number = 300;
     let request = RequestName { node, number };
     let spaces = [of_strings::<Lww>("lww"), of_all()].map(|all| all[0].clone());
     let named = spaces.map(|(name, message)| {

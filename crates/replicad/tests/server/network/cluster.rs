@@ -199,7 +199,8 @@ impl Cluster {
     /// Starts a node with an empty directory, which learns the cluster from `seed`.
     pub(crate) async fn join(&mut self, node: u32, seed: u32) -> Result<(), JoinError> {
         self.renumber(node);
-        let (seed, options) = (self.transport(seed).listen, self.transport(node));
+        let seed = self.transport(seed).listen;
+        let options = self.transport(node);
         // A seed refuses an ID until it has noticed that the node's previous process has ended.
         let deadline = Instant::now() + PATIENCE;
         let invitation = loop {

@@ -38,7 +38,8 @@ async fn filled(mut cluster: Cluster) -> Cluster {
     })
     .await;
     for n in 0..KEYS {
-        let (name, gone) = (format!("k{n}"), format!("gone{n}"));
+        let name = format!("k{n}");
+        let gone = format!("gone{n}");
         cluster.ask(1, &name, put(&name)).await.expect("a quorum");
         record(&cluster, 1, &name, RecordStep::SetAdd(vec![key("m")])).await;
         cluster.ask(1, &gone, put("v")).await.expect("a quorum");
@@ -50,7 +51,8 @@ async fn filled(mut cluster: Cluster) -> Cluster {
 
 async fn check_data(cluster: &Cluster, node: u32) {
     for n in 0..KEYS {
-        let (name, gone) = (format!("k{n}"), format!("gone{n}"));
+        let name = format!("k{n}");
+        let gone = format!("gone{n}");
         let read = cluster.ask(node, &name, Operation::Get).await;
         assert_eq!(values(read.expect("a quorum")), [key(&name)]);
         let members = record(cluster, node, &name, RecordStep::SetLen).await;
@@ -98,7 +100,8 @@ impl Load {
         let task = tokio::spawn(async move {
             let mut rounds = 0;
             while rounds == 0 || !stops.load(Relaxed) {
-                let (name, value) = (key(&format!("load{}", rounds % 8)), rounds.to_string());
+                let name = key(&format!("load{}", rounds % 8));
+                let value = rounds.to_string();
                 let ask = async |operation| {
                     let answer = backend.submit(StoreRequest::new(name.clone(), operation));
                     answer.await.expect("it runs").expect("no request fails")
@@ -118,7 +121,8 @@ impl Load {
     /// Stops the client, and checks through `node` that each of its increments counted once.
     async fn finish(self, cluster: &Cluster, node: u32) {
         self.is_done.store(true, Relaxed);
-        let (rounds, mut sum) = (self.task.await.expect("the client succeeds"), 0);
+        let rounds = self.task.await.expect("the client succeeds");
+        let mut sum = 0;
         for n in 0..8 {
             let name = format!("load{n}");
             let read = cluster.ask(node, &name, Operation::Look).await;
@@ -136,7 +140,8 @@ async fn membership(cluster: &Cluster, node: u32) -> Option<&'static str> {
 }
 
 async fn until_verified(cluster: &Cluster, node: u32) {
-    let (backend, deadline) = (cluster.node(node).backend(), Instant::now() + PATIENCE);
+    let backend = cluster.node(node).backend();
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let report = backend.verify(false).await.expect("a report");
         if report.outcome == Verdict::Equal {

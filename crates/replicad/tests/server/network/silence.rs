@@ -26,7 +26,8 @@ async fn requests_go_around_a_peer_that_is_connected_and_silent() {
         for config in configs {
             *config = config.clone().with_owners(2);
             config.partitions = 16;
-            (config.resend_ms, config.request_timeout_ms) = (600_000, 10_000);
+            config.resend_ms = 600_000;
+            config.request_timeout_ms = 10_000;
         }
         let detector = PhiAccrual::new(PhiConfig::default());
         options.liveness = Some(detector.expect("the defaults work"));

@@ -177,7 +177,8 @@ async fn snapshot_carries_deltas_hashes_and_deadlines() {
     .await;
     // The only replica has no peer from which it could fetch what the snapshot lacks.
     let node = (1..=3).find(|node| cluster.node(*node).backend().owns(&key("h")));
-    let (node, expiry) = (node.expect("a replica"), Expiry::At(DEADLINE_MS));
+    let node = node.expect("a replica");
+    let expiry = Expiry::At(DEADLINE_MS);
     let field = |n: u32| (Bytes::from(n.to_string()), key("value"));
     record(
         &cluster,

@@ -25,7 +25,8 @@ fn nodes_that_own_a_part_of_the_keys_are_restored_from_their_own_snapshots_only(
     let mut cluster = Cluster::of(4, "[store]\nreplication_factor = 3\n").begin();
     let directory = tempfile::tempdir().expect("a directory");
     let file = |name: &str| utf8(&directory.path().join(name)).to_owned();
-    let (keys, snapshots) = (file("keys.txt"), ["1", "2", "3"].map(file));
+    let keys = file("keys.txt");
+    let snapshots = ["1", "2", "3"].map(file);
     let lines: String = (0..200).map(|n| format!("k{n}\n")).collect();
     fs::write(&keys, lines).expect("written");
     done(on(&cluster, 0, &["snapshot", &snapshots[0]]));
@@ -39,7 +40,8 @@ fn nodes_that_own_a_part_of_the_keys_are_restored_from_their_own_snapshots_only(
     (0..4).for_each(|i| fs::remove_dir_all(cluster.data(i)).expect("removed"));
 
     let restore = |of: usize, i: usize| {
-        let (data, node) = (cluster.data(i), (i + 1).to_string());
+        let data = cluster.data(i);
+        let node = (i + 1).to_string();
         run(&[
             "restore",
             &snapshots[of],

@@ -63,7 +63,9 @@ fn cert(words: &[&str]) {
 
 #[test]
 fn a_node_with_a_foreign_certificate_a_revoked_one_or_none_stays_outside() {
-    let (ours, theirs, mut cluster) = (Issued::new(), Issued::new(), Cluster::new());
+    let ours = Issued::new();
+    let theirs = Issued::new();
+    let mut cluster = Cluster::new();
     let plain = fs::read_to_string(cluster.config(2)).expect("a file");
     for i in 0..3 {
         append(&cluster.config(i), &ours.section("peers", i + 1, &ours));
@@ -95,12 +97,15 @@ fn a_node_with_a_foreign_certificate_a_revoked_one_or_none_stays_outside() {
 
 #[test]
 fn a_client_needs_a_certificate_that_the_node_believes() {
-    let (ours, theirs, mut cluster) = (Issued::new(), Issued::new(), Cluster::new());
+    let ours = Issued::new();
+    let theirs = Issued::new();
+    let mut cluster = Cluster::new();
     ours.revoke("client-stolen");
     let settings = ours.section("clients", 1, &ours) + &ours.revoked();
     append(&cluster.config(0), &settings);
     cluster.start(0);
-    let (address, ca) = (format!("127.0.0.1:{}", cluster.clients[0]), ours.file("ca"));
+    let address = format!("127.0.0.1:{}", cluster.clients[0]);
+    let ca = ours.file("ca");
     let ask = ["explain", "k", "--address", &address, "--tls-ca", &ca];
     let with = |issued: &Issued, name: &str| {
         let [cert, key] = ["", "-key"].map(|end| issued.file(&format!("client-{name}{end}")));
@@ -116,8 +121,11 @@ fn a_client_needs_a_certificate_that_the_node_believes() {
 
 #[test]
 fn the_end_of_a_certificate_is_told_before_it_comes() {
-    let (ours, mut cluster, metrics) = (Issued::new(), Cluster::new(), free_ports());
-    let (ca, new) = (utf8(ours.0.path()), Issued(temporary()));
+    let ours = Issued::new();
+    let mut cluster = Cluster::new();
+    let metrics = free_ports();
+    let ca = utf8(ours.0.path());
+    let new = Issued(temporary());
     cert(&[
         "node",
         "--ca",
@@ -202,8 +210,9 @@ fn expired_ca_is_named_by_the_check_and_issues_no_certificate() {
 
 #[test]
 fn expiry_of_a_ca_is_a_metric() {
-    let (issued, mut cluster, metrics) =
-        (issued_elsewhere(2001, &[]), Cluster::new(), free_ports());
+    let issued = issued_elsewhere(2001, &[]);
+    let mut cluster = Cluster::new();
+    let metrics = free_ports();
     let listen = format!("[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n");
     append(
         &cluster.config(0),
@@ -246,7 +255,8 @@ fn documented(start: &str) -> &'static str {
 
 #[test]
 fn documented_commands_set_up_a_cluster_with_tls_and_a_password() {
-    let (directory, mut cluster) = (temporary(), Cluster::new());
+    let directory = temporary();
+    let mut cluster = Cluster::new();
     let file = |name: &str| directory.path().join(name);
     fs::write(file("password.txt"), "secret\n").expect("written");
     let address = format!("127.0.0.1:{}", cluster.clients[0]);
@@ -275,7 +285,8 @@ fn documented_commands_set_up_a_cluster_with_tls_and_a_password() {
     for (i, id) in ["1", "2", "3"].into_iter().enumerate() {
         done(&documented("replicad cert node").replace('1', id));
         let [cert, key] = ["", "-key"].map(|end| file(&format!("node-{id}/node-{id}{end}.pem")));
-        let (own, ca) = (format!("cert = {cert:?}\nkey = {key:?}"), file("ca/ca.pem"));
+        let own = format!("cert = {cert:?}\nkey = {key:?}");
+        let ca = file("ca/ca.pem");
         let auth = format!("[auth]\npassword_hash = {:?}", hash.trim());
         let tls = format!("[tls.peers]\nca = {ca:?}\n{own}\n[tls.clients]\n{own}");
         append(&cluster.config(i), &format!("{auth}\n{tls}\n"));

@@ -78,7 +78,8 @@ fn values(process: &Process, protocol: u8) -> RedisResult<()> {
 
 fn counters_and_sets(process: &Process, protocol: u8) -> RedisResult<()> {
     let mut client = connect(process, 3, protocol);
-    let (hits, tags) = (format!("hits{protocol}"), format!("tags{protocol}"));
+    let hits = format!("hits{protocol}");
+    let tags = format!("tags{protocol}");
     assert_eq!(client.incr::<_, _, i64>(&hits, 42)?, 42);
     assert_eq!(client.decr::<_, _, i64>(&hits, 1)?, 41);
     assert_eq!(client.get::<_, i64>(&hits)?, 41);

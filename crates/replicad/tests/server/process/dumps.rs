@@ -27,7 +27,8 @@ fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
     let mut from = Cluster::of(4, &format!("{store}replication_factor = 3\n")).begin();
     let directory = tempfile::tempdir().expect("a directory");
     let file = |name: &str| utf8(&directory.path().join(name)).to_owned();
-    let (keys, dump) = (file("keys.txt"), file("dump.resp"));
+    let keys = file("keys.txt");
+    let dump = file("dump.resp");
     let lines: String = (0..1_000).map(|n| format!("k{n}\n")).collect();
     fs::write(&keys, lines).expect("written");
     let loaded = on(&from, 0, &["load", &keys, "--timestamp", "5"]);

@@ -24,7 +24,8 @@ const STALL: Duration = Duration::from_secs(120);
 
 /// Returns commands that create keys of every type, and then make them expire or delete them.
 fn short_lived(keys: Range<usize>) -> String {
-    let (mut writes, mut removals) = (String::new(), String::new());
+    let mut writes = String::new();
+    let mut removals = String::new();
     for n in keys {
         writes += &match n % 6 {
             0 => format!("SET k{n} value PX 500\n"),
@@ -54,12 +55,14 @@ fn cluster_with_two_keys() -> (Cluster, u16) {
 /// Waits until every node stores the two permanent keys and nothing else.
 fn until_only_two_keys_remain(cluster: &Cluster, metrics: u16) {
     let of_nodes = |name| [0, 1, 2].map(|i| total(metrics + i, name));
-    let (mut fewest, mut since) = (u64::MAX, Instant::now());
+    let mut fewest = u64::MAX;
+    let mut since = Instant::now();
     cluster.until_equal();
     while of_nodes("replicad_entries") != [2; 3] {
         let entries = of_nodes("replicad_entries");
         if entries.iter().sum::<u64>() < fewest {
-            (fewest, since) = (entries.iter().sum(), Instant::now());
+            fewest = entries.iter().sum();
+            since = Instant::now();
         }
         let tombstones = of_nodes("replicad_tombstones");
         assert!(
@@ -81,7 +84,8 @@ fn check_that_keys_leave_nothing(keys: usize) {
         for i in 0..3 {
             let firsts = (0..keys).step_by(GROUP).skip(i).step_by(3);
             let groups = firsts.map(|first| short_lived(first..first + GROUP));
-            let (cluster, script) = (&cluster, String::from_iter(groups));
+            let cluster = &cluster;
+            let script = String::from_iter(groups);
             scope.spawn(move || load_commands(cluster, i, &script));
         }
     });

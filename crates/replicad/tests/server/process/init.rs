@@ -92,10 +92,12 @@ impl Cluster {
     /// Connects to node 1 with the files for applications, and optionally a client certificate.
     async fn client(&self, name: Option<&str>) -> Client {
         let file = |end| Some(self.path(&format!("client/client-{}{end}.pem", name?)));
-        let (cert, key) = (file(""), file("-key"));
+        let cert = file("");
+        let key = file("-key");
         let own = cert.as_deref().zip(key.as_deref());
         let config = tls::for_clients(&self.path("client/ca.pem"), own).expect("valid");
-        let (host, address) = (&self.hosts[0], format!("{}:7001", self.hosts[0]));
+        let host = &self.hosts[0];
+        let address = format!("{}:7001", self.hosts[0]);
         let connected = Client::connect_in_tls(&address, host, config).await;
         let mut client = connected.expect("the certificate has the host's name");
         let refused = client.call(&[b"GET", b"k"]).await.expect_err("no password");
@@ -204,7 +206,8 @@ fn sighup_locks_out_a_revoked_node_and_admits_it_with_a_new_certificate() {
     ));
     assert!(complaint(&refused).contains("Revoked"), "{refused:?}");
 
-    let (host, before) = (&cluster.hosts[2], cluster.certificate_expiry(3));
+    let host = &cluster.hosts[2];
+    let before = cluster.certificate_expiry(3);
     cluster.done(&format!(
         "cert node --ca replicad-cluster/ca --id 3 --host {host} --days 9 --out replicad-cluster/new"
     ));
@@ -231,10 +234,8 @@ fn sighup_disconnects_only_the_clients_whose_certificate_is_revoked() {
         ));
     }
     let path = cluster.path("node-1/node.toml");
-    let (old, new) = (
-        "clients = { ",
-        "clients = { ca = 'ca.pem', revoked = 'revoked.pem', ",
-    );
+    let old = "clients = { ";
+    let new = "clients = { ca = 'ca.pem', revoked = 'revoked.pem', ";
     let config = fs::read_to_string(&path).expect("a file").replace(old, new);
     fs::write(&path, &config).expect("written");
     cluster.reload(1, RELOADED);

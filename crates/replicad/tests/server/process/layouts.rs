@@ -36,7 +36,8 @@ fn check(cluster: &Cluster, members: &[u32], ledger: &mut Ledger) {
     let verified = cluster.ok(members[0], "verify --stores --timeout-seconds 60");
     assert!(verified.contains("all nodes hold the same"), "{verified}");
 
-    let (live, deleted) = (ledger.strings(true), ledger.strings(false));
+    let live = ledger.strings(true);
+    let deleted = ledger.strings(false);
     assert!(live.len() > 50 && deleted.len() > 10, "too few writes");
     let stored = Vec::from_iter(members.iter().map(|node| cluster.keys(*node)));
     let copies = |key| stored.iter().filter(|keys| keys.contains(key)).count();
@@ -136,7 +137,8 @@ fn kills_and_wiped_disks_during_changes_lose_no_write_and_bring_no_key_back() {
     // The only replica is killed, and a new replica loses its copy.
     cluster.join(&[2, 3], 1);
     direct(&load, &cluster, &[1, 2, 3]);
-    let (second, third) = (cluster.peer_address(2), cluster.peer_address(3));
+    let second = cluster.peer_address(2);
+    let third = cluster.peer_address(3);
     let change = format!("--add 2={second} --add 3={third} --replication-factor 3");
     change_with_faults(&mut cluster, &load, &change, [1, 3]);
 

@@ -40,7 +40,9 @@ impl Cluster {
         };
         let nodes: Vec<String> = (0..count)
             .map(|i| {
-                let (id, peer, client) = (i + 1, ports[count + i], ports[i]);
+                let id = i + 1;
+                let peer = ports[count + i];
+                let client = ports[i];
                 format!(
                     r#"{{ id = {id}, address = "127.0.0.1:{peer}", client = "127.0.0.1:{client}" }}"#
                 )
@@ -211,11 +213,13 @@ struct Written {
 fn writer(ports: &[u16], stop: &AtomicBool) -> Written {
     let mut written = Written::default();
     runtime().block_on(async {
-        let (mut client, mut at) = (None::<Client>, 0);
+        let mut client = None::<Client>;
+        let mut at = 0;
         let mut round = 0;
         while !stop.load(Ordering::Relaxed) {
             round += 1;
-            let (key, value) = (round % 50, round);
+            let key = round % 50;
+            let value = round;
             let started = Instant::now();
             loop {
                 assert!(started.elapsed() < PATIENCE, "no node takes a write");
@@ -228,7 +232,8 @@ fn writer(ports: &[u16], stop: &AtomicBool) -> Written {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                     continue;
                 };
-                let (k, v) = (format!("k{key}"), value.to_string());
+                let k = format!("k{key}");
+                let v = value.to_string();
                 connected.queue(&[b"SET", k.as_bytes(), v.as_bytes()]);
                 match connected.receive().await {
                     Ok(Value::Error(refusal)) if is_elsewhere(&refusal) => at += 1,
@@ -318,7 +323,8 @@ fn a_node_that_is_killed_under_load_comes_back_and_nothing_acknowledged_is_lost(
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..2)
         .map(|i| {
-            let (mut ports, stop) = (cluster.clients.clone(), Arc::clone(&stop));
+            let mut ports = cluster.clients.clone();
+            let stop = Arc::clone(&stop);
             ports.rotate_left(i);
             std::thread::spawn(move || writer(&ports, &stop))
         })
@@ -374,7 +380,8 @@ fn a_hangup_ends_no_node() {
 fn a_node_that_has_lost_its_data_recovers_from_the_others() {
     let mut cluster = Cluster::begun();
     for n in 0..200 {
-        let (key, value) = (format!("k{n}"), n.to_string());
+        let key = format!("k{n}");
+        let value = n.to_string();
         let set = cluster.ask(n % 3, &[b"SET", key.as_bytes(), value.as_bytes()]);
         assert_eq!(set, Some(text("OK")));
     }
@@ -424,12 +431,14 @@ fn increments_and_members_through_three_processes_are_all_there() {
         .iter()
         .enumerate()
         .map(|(i, port)| {
-            let (i, port) = (i as i64, *port);
+            let i = i as i64;
+            let port = *port;
             std::thread::spawn(move || {
                 runtime().block_on(async {
                     let mut client = Client::connect(port).await.expect("connected");
                     for n in 0..EACH {
-                        let (by, member) = ((n + i).to_string(), format!("{i}-{n}"));
+                        let by = (n + i).to_string();
+                        let member = format!("{i}-{n}");
                         client.queue(&[b"INCRBY", b"visits", by.as_bytes()]);
                         client.queue(&[b"SADD", b"visitors", member.as_bytes()]);
                         client.queue(&[b"SET", format!("k{n}").as_bytes(), b"between"]);

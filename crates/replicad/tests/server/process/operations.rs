@@ -14,7 +14,8 @@ const MANUAL: &str = include_str!("../../../../../docs/server/monitoring.md");
 
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
 pub(crate) fn watched(more: &str) -> (Cluster, u16) {
-    let (cluster, metrics) = (Cluster::of(3, more), free_ports());
+    let cluster = Cluster::of(3, more);
+    let metrics = free_ports();
     for i in 0..3 {
         let port = metrics + i;
         let more = format!("\n[metrics]\nlisten = \"127.0.0.1:{port}\"\n");
@@ -261,7 +262,8 @@ fn a_subcommand_names_the_password_and_speaks_tls_and_no_secret_is_logged() {
             .expect("UTF-8")
             .to_owned()
     };
-    let (ca, certs) = (at("ca"), at("node"));
+    let ca = at("ca");
+    let certs = at("node");
     for made in [
         run(&["cert", "ca", "--out", &ca]),
         run(&[

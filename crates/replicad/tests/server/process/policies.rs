@@ -62,7 +62,8 @@ fn shown(cluster: &Cluster, i: usize, key: &str) -> (Vec<Value>, Option<u64>, St
 fn a_lamport_store_counts_its_writes_and_goes_on_counting_after_a_restart() {
     let mut cluster = begun("lamport");
     for n in 1..=9 {
-        let (node, value) = (n % 3, n.to_string());
+        let node = n % 3;
+        let value = n.to_string();
         assert_eq!(ask(&cluster, node, &format!("SET k {value}")), text("OK"));
         for node in 0..3 {
             let (values, time, _) = shown(&cluster, node, "k");

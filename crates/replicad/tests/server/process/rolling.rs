@@ -144,7 +144,8 @@ async fn grow_a_hash(shared: &Shared, mut anybody: Anybody) {
         if !shared.goes_on() {
             return;
         }
-        (anybody.client, anybody.at) = (None, anybody.at + 1);
+        anybody.client = None;
+        anybody.at = anybody.at + 1;
         let commands = [
             words(&["HSET", "hash", &round.to_string(), "value"]),
             words(&["EXPIREAT", "hash", &(DEADLINE + round).to_string(), "NX"]),
@@ -181,7 +182,8 @@ async fn read_at_majority(shared: &Shared, mut anybody: Anybody) {
             return;
         }
         // Every read through another node.
-        (anybody.client, anybody.at) = (None, anybody.at + 1);
+        anybody.client = None;
+        anybody.at = anybody.at + 1;
         let key = round % KEYS;
         let Some(least) = shared.acknowledged(key) else {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -209,9 +211,11 @@ async fn read_in_a_session(shared: &Shared, mut anybody: Anybody) {
         if !shared.goes_on() {
             return;
         }
-        (anybody.client, anybody.at) = (None, anybody.at + 1);
+        anybody.client = None;
+        anybody.at = anybody.at + 1;
         let key = round / 2 % KEYS;
-        let (own, of_all) = (format!("own{key}"), format!("k{key}"));
+        let own = format!("own{key}");
+        let of_all = format!("k{key}");
         let number = round.to_string();
         let writes = round % 2 == 0;
         let command = if writes {
@@ -273,12 +277,14 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
     let shared = Arc::new(Shared::default());
     let stays = (0..cluster.clients.len()).find(|i| !victims.contains(i));
     let many = stays.map(|i| {
-        let (shared, port) = (Arc::clone(&shared), cluster.clients[i]);
+        let shared = Arc::clone(&shared);
+        let port = cluster.clients[i];
         std::thread::spawn(move || runtime().block_on(write_many(&shared, port)))
     });
     let clients: Vec<_> = (0..4)
         .map(|i| {
-            let (shared, ports) = (Arc::clone(&shared), cluster.clients.clone());
+            let shared = Arc::clone(&shared);
+            let ports = cluster.clients.clone();
             std::thread::spawn(move || {
                 runtime().block_on(async {
                     let session = [&["R.LEVEL", "ONE"], &["R.SESSION", "ON"]];

@@ -49,7 +49,8 @@ fn a_request_has_one_name_in_the_logs_of_all_nodes_that_serve_a_part_of_it() {
     // to the one that is not.
     let mut cluster = logging(2, ["json"; 3]);
     for n in 0..20 {
-        let (key, counter) = (format!("key-{n}"), format!("counter-{n}"));
+        let key = format!("key-{n}");
+        let counter = format!("counter-{n}");
         assert!(
             cluster
                 .ask(0, &[b"SET", key.as_bytes(), b"value"])

@@ -45,11 +45,13 @@ fn cost_so_far(running: &[u32], to_peers: u64) -> Cost {
     let number = |text: &str| text.trim().parse::<u64>().expect("a number");
     let mut cost = [to_peers, 0, 0, 0];
     // Linux adds the counters of an ended process to its parent's, but keeps the CPU times apart.
-    let (own_times, times_of_children) = (11, 13);
+    let own_times = 11;
+    let times_of_children = 13;
     let running = running.iter().map(|pid| (*pid, own_times));
     for (pid, times) in running.chain([(std::process::id(), times_of_children)]) {
         let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}"));
-        let (io, stat) = (read("io").expect("Linux"), read("stat").expect("Linux"));
+        let io = read("io").expect("Linux");
+        let stat = read("stat").expect("Linux");
         let count = |name| {
             let line = io.lines().find_map(|line| line.strip_prefix(name));
             number(line.expect("a count of written bytes"))

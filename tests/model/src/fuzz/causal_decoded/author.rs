@@ -150,7 +150,8 @@ impl<S: Edited> Author<S> {
 
     /// The deltas of the author are its state.
     fn agrees(&self) {
-        let (state, mirror) = (self.replica.state(), &self.mirror);
+        let state = self.replica.state();
+        let mirror = &self.mirror;
         assert!(state == mirror, "delta: {state:?} {mirror:?}");
         assert!(state.digest() == mirror.digest(), "{state:?}");
     }
@@ -158,7 +159,8 @@ impl<S: Edited> Author<S> {
     /// Both show the same, however they got there. Asked at the end only, as it takes long: what any step shows,
     /// a shorter input shows at its end.
     fn shows(&self) {
-        let (state, mirror) = (self.replica.state(), &self.mirror);
+        let state = self.replica.state();
+        let mirror = &self.mirror;
         assert_eq!(state.shown(), mirror.shown(), "{state:?}");
         sound(state.store());
     }

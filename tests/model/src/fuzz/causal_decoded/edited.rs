@@ -163,10 +163,8 @@ impl Edited for LwwCell<u8> {
     type Shown = Option<(Timestamp, Option<u8>)>;
 
     fn edit(edit: &mut Edit<'_, Self>, what: u8, which: u8) {
-        let (time, value) = (
-            Timestamp(u64::from(what / 2)),
-            what.is_multiple_of(2).then_some(which),
-        );
+        let time = Timestamp(u64::from(what / 2));
+        let value = what.is_multiple_of(2).then_some(which);
         let before = edit.live().cloned();
         let wins = edit.write(time, value);
         assert_eq!(

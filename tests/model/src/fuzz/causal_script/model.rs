@@ -25,7 +25,8 @@ pub(super) enum Op {
 
 impl Op {
     pub(super) fn of(which: u8, how: u8) -> Self {
-        let (key, element) = (which / 8 % 3, how % 4);
+        let key = which / 8 % 3;
+        let element = how % 4;
         match which % 8 {
             0 | 1 => Self::Add(key, element),
             2 => Self::Remove(key, element),

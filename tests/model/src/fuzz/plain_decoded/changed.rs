@@ -208,7 +208,9 @@ impl Changed for MvRegister<u8> {
 
 impl Changed for GCounter {
     fn change(&mut self, what: u8, which: u8) -> Self {
-        let (id, by, before) = (replica(what), amount(which), self.clone());
+        let id = replica(what);
+        let by = amount(which);
+        let before = self.clone();
         match self.increment(id, by) {
             Ok(delta) => {
                 assert_eq!(self.value(), before.value() + u128::from(by));
@@ -232,7 +234,9 @@ impl Changed for GCounter {
 
 impl Changed for PnCounter {
     fn change(&mut self, what: u8, which: u8) -> Self {
-        let (id, by, before) = (replica(what / 2), amount(which), self.clone());
+        let id = replica(what / 2);
+        let by = amount(which);
+        let before = self.clone();
         let (delta, change) = match what % 2 {
             0 => (self.increment(id, by), i128::from(by)),
             _ => (self.decrement(id, by), -i128::from(by)),

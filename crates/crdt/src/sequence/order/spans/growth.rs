@@ -47,7 +47,8 @@ impl Spans {
 
     /// Adds `page`, whose content was taken from `left`, after `left`. Recurses once per level.
     fn add_sibling(&mut self, left: usize, mut page: Page) {
-        let (new, whole) = (self.pages.len(), self.pages[left].size);
+        let new = self.pages.len();
+        let whole = self.pages[left].size;
         let parent = *self.pages[left].parent.get_or_insert(new + 1);
         self.pages[left].size = core::array::from_fn(|unit| whole[unit] - page.size[unit]);
         page.parent = Some(parent);

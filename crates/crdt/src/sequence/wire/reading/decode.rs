@@ -91,7 +91,8 @@ pub(in crate::sequence::wire) fn decode(
 
 /// Reads at most `limit` blocks. They ascend, so their IDs are ordered like dots.
 fn read_blocks(mut firsts: &[Dot], column: &mut &[u8], limit: usize) -> Result<Blocks> {
-    let (mut blocks, mut previous) = (Blocks::default(), None::<Dot>);
+    let mut blocks = Blocks::default();
+    let mut previous = None::<Dot>;
     while !column.is_empty() {
         let start = match (number(column)?.saturating_mul(BLOCK), previous) {
             (0, _) => *firsts.split_off_first().ok_or(TRUNCATED)?,
@@ -141,11 +142,9 @@ impl Reader<'_> {
     fn piece(&mut self) -> Result {
         let header = number(&mut self.columns[HEADERS])?;
         require(header >> 5 <= IS_REPEAT.into(), NO_TREE)?;
-        let (kind, place, flags) = (
-            KINDS[header as usize & 3],
-            header >> 2 & 3,
-            (header >> 5) as u8,
-        );
+        let kind = KINDS[header as usize & 3];
+        let place = header >> 2 & 3;
+        let flags = (header >> 5) as u8;
         let side = match place {
             LEFT_ADJACENT | LEFT_NEAR => Side::Left,
             _ => Side::Right,
@@ -169,7 +168,8 @@ impl Reader<'_> {
         if flags != IS_REPEAT {
             if kind.has_text() {
                 let (text, rest) = split_chars(self.text, len);
-                (span.size, self.text) = (measure(text), rest);
+                span.size = measure(text);
+                self.text = rest;
                 require(span.size[Unit::Char as usize] == len, FEW_CHARACTERS)?;
             }
             self.link(&mut span, children)?;
@@ -185,7 +185,9 @@ impl Reader<'_> {
     /// Reads the events that declare the nodes of `span`.
     #[inline(always)]
     fn events(&mut self, span: &Span, kind: Kind, is_near: bool) -> Result {
-        let (node, len, mut dot) = (span.node, span.len, span.node);
+        let node = span.node;
+        let len = span.len;
+        let mut dot = span.node;
         if kind == Kind::Inserted {
             self.inserted = self
                 .inserted
@@ -196,7 +198,8 @@ impl Reader<'_> {
             dot = self.dots(start, len)?;
         }
         if kind == Kind::Restored {
-            let (dot, node) = (self.blocks.dot(dot), self.blocks.dot(node));
+            let dot = self.blocks.dot(dot);
+            let node = self.blocks.dot(node);
             self.restored.push(Head {
                 dot,
                 len,
@@ -208,7 +211,8 @@ impl Reader<'_> {
             self.repeats
                 .push((dot.block(), self.entries[dot.block()].len()));
         }
-        let (offset, is_chained) = (dot.offset, self.is_chained(span));
+        let offset = dot.offset;
+        let is_chained = self.is_chained(span);
         self.entries[dot.block()].push(Entry {
             offset,
             len,
@@ -221,7 +225,8 @@ impl Reader<'_> {
 
     /// Returns the index in `links` from which on they are the left children of the next piece.
     fn left_children(&self, flags: u8) -> Result<usize> {
-        let (mut index, mut inner) = (self.links.len(), None);
+        let mut index = self.links.len();
+        let mut inner = None;
         let mut has_more = flags & HAS_LEFT != 0;
         while has_more {
             let Some(Link::Left(child)) = self.links[..index].last() else {
@@ -229,7 +234,9 @@ impl Reader<'_> {
             };
             let child = &self.spans[*child];
             require(inner.is_none_or(|inner| child.node < inner), UNSORTED)?;
-            (index, inner, has_more) = (index - 1, Some(child.node), child.has(HAS_OUTER));
+            index = index - 1;
+            inner = Some(child.node);
+            has_more = child.has(HAS_OUTER);
         }
         Ok(index)
     }
@@ -261,7 +268,8 @@ impl Reader<'_> {
             }
         }
         if span.has(HAS_RIGHT) {
-            let (parent, sibling) = (span.last(), None);
+            let parent = span.last();
+            let sibling = None;
             self.links.push(Link::Right { parent, sibling });
         }
         Ok(())
@@ -395,9 +403,11 @@ impl Bits {
 
 fn masks(mut offset: u16, mut len: u16) -> impl Iterator<Item = (usize, u64)> {
     core::iter::from_fn(move || {
-        let (word, bit) = (usize::from(offset / 64), offset % 64);
+        let word = usize::from(offset / 64);
+        let bit = offset % 64;
         let count = len.min(64 - bit);
-        (offset, len) = (offset + count, len - count);
+        offset = offset + count;
+        len = len - count;
         (count > 0).then(|| (word, u64::MAX >> (64 - count) << bit))
     })
 }

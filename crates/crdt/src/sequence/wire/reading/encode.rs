@@ -74,14 +74,16 @@ fn disjoint(text: &Text, has_text: bool, repeats: &mut Vec<Head>) -> Vec<Head> {
             .filter(|it| it.kind.has_text() == has_text),
     );
     sort_by_key(&mut heads, |head| key(head.node));
-    let (mut disjoint, mut end) = (Vec::with_capacity(heads.len()), Anchor::ROOT.parent());
+    let mut disjoint = Vec::with_capacity(heads.len());
+    let mut end = Anchor::ROOT.parent();
     for head in heads {
         let mut done = offset_in(head.node, head.len, end.max(head.node)).unwrap_or(head.len);
         repeats.extend((done > 0).then(|| head.slice_nodes((0, done))));
         while done < head.len {
             let to = head.len.min(done + max_len(plus(head.node, done)));
             disjoint.push(head.slice_nodes((done, to)));
-            (done, end) = (to, plus(head.node, to));
+            done = to;
+            end = plus(head.node, to);
         }
     }
     disjoint
@@ -121,7 +123,8 @@ impl Writer {
     }
 
     fn piece(&mut self, head: Head, anchor: Anchor, flags: u8) {
-        let (node, len) = (self.number(head.node), u64::from(head.len));
+        let node = self.number(head.node);
+        let len = u64::from(head.len);
         let place = match anchor.side() {
             Side::Left if self.put_adjacent(node, len) => LEFT_ADJACENT,
             Side::Left => LEFT_NEAR,
@@ -186,7 +189,8 @@ impl Writer {
             put(&mut bytes, column.len() as u128);
             bytes.extend_from_slice(&column);
         }
-        let (firsts, bytes) = (Some(firsts), Bytes(bytes));
+        let firsts = Some(firsts);
+        let bytes = Bytes(bytes);
         Packed { firsts, bytes }
     }
 }

@@ -141,7 +141,8 @@ fn generic_field_has_a_shape_if_the_parameter_has_the_bound() {
 #[test]
 fn empty_and_repeated_fields_are_rejected_and_only_text_may_be_unsorted() {
     let Note { title, tags } = note();
-    let (title_json, tags_json) = (to_json(&title), to_json(&tags));
+    let title_json = to_json(&title);
+    let tags_json = to_json(&tags);
     let unsorted = format!(r#"{{"title":{title_json},"tags":{tags_json}}}"#);
     assert_eq!(serde_json::from_str(&unsorted).ok(), Some(note()));
     let twice = format!(r#"{{"title":{title_json},"title":{title_json}}}"#);
@@ -149,7 +150,8 @@ fn empty_and_repeated_fields_are_rejected_and_only_text_may_be_unsorted() {
     let empty = json!({ "title": MvCell::<String>::default() }).to_string();
     assert!(json_error::<Note>(&empty).contains("must not be empty"));
 
-    let (title, tags) = (("title", title), ("tags", tags));
+    let title = ("title", title);
+    let tags = ("tags", tags);
     let sorted = postcard::to_stdvec(&(2_u8, &tags, &title)).expect("the fields encode");
     assert_eq!(postcard::from_bytes(&sorted), Ok(note()));
     let unsorted = postcard::to_stdvec(&(2_u8, &title, &tags)).expect("the fields encode");

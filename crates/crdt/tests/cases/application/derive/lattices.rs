@@ -19,7 +19,8 @@ type Derived = Readings<GSet<u8>>;
 fn pairs(readings: &Derived) -> Pair<Pair<Min<u8>, Max<u8>>, GSet<u8>> {
     let Readings { bounds, extra } = readings.clone();
     let Bounds(first, second) = bounds;
-    let (first, second) = (Pair { first, second }, extra);
+    let first = Pair { first, second };
+    let second = extra;
     Pair { first, second }
 }
 
@@ -70,7 +71,8 @@ fn unit_and_recursive_structs_are_lattices() {
     }
     assert_eq!(laws::check_lattice(&Unit, &Unit, &Unit), Ok(()));
     let [a, b, c] = [(1, 1), (1, 2), (2, 1)].map(|(key, best)| {
-        let (best, children) = (Max::of(best), MapOf::default());
+        let best = Max::of(best);
+        let children = MapOf::default();
         let children = MapOf::from_iter([(key, Trie { best, children })]);
         Trie {
             children,

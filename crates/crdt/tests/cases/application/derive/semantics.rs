@@ -99,7 +99,8 @@ fn one_line_check_finds_a_bug_in_the_last_field() {
 
 #[test]
 fn removing_a_struct_from_a_map_keeps_only_concurrent_changes() {
-    let (mut a, mut b) = (replica::<Board>(1), replica::<Board>(2));
+    let mut a = replica::<Board>(1);
+    let mut b = replica::<Board>(2);
     let created = a.change(|board| {
         board.cards().update(7, |card| {
             card.title().set("Ship it");
@@ -164,7 +165,8 @@ fn pairs(three: &Three) -> Pairs {
 fn reports<S: Cell>(this: &S, other: &S) -> String {
     let theirs: CausalContext = other.dots().collect();
     let are_live: Vec<_> = other.dots().map(|dot| this.is_live(dot)).collect();
-    let (dots, ranges): (Vec<_>, Vec<_>) = (this.dots().collect(), this.dot_ranges().collect());
+    let dots: Vec<_> = this.dots().collect();
+    let ranges: Vec<_> = this.dot_ranges().collect();
     let unknown: Vec<_> = this.unknown_to(&theirs).dots().collect();
     let own = (
         (this.is_bottom(), this.is_visible(), this.sibling_count()),
@@ -182,7 +184,8 @@ fn reports<S: Cell>(this: &S, other: &S) -> String {
 fn struct_reports_what_nested_pairs_of_its_fields_report() {
     // All histories use the same two replica IDs, so many of these states conflict.
     let states = (0..24).map(|seed| {
-        let (mut choices, mut replicas) = (Choices::new(seed), [1, 2].map(replica::<Three>));
+        let mut choices = Choices::new(seed);
+        let mut replicas = [1, 2].map(replica::<Three>);
         for step in 0..seed as usize % 8 {
             let _delta = replicas[step % 2].change(|edit| Three::generate(edit, &mut choices));
         }

@@ -24,7 +24,8 @@ fn assert_compact([a, b]: &mut [Doc; 2], seed: u64) {
 
 #[test]
 fn upgraded_peer_whose_hello_is_lost_ends_the_fallback() {
-    let (mut a, mut b) = (empty().with_format(Format::Compact), empty());
+    let mut a = empty().with_format(Format::Compact);
+    let mut b = empty();
     sync(&mut a, &mut b);
     b = open(&save(&b)).with_format(Format::Compact);
     let _lost = message(&mut b);
@@ -34,11 +35,13 @@ fn upgraded_peer_whose_hello_is_lost_ends_the_fallback() {
 #[test]
 fn two_compact_handles_end_in_the_compact_protocol_after_any_history() {
     for seed in 0..std::env::var_os("FULL_TESTS").map_or(100, |_| 5_000) {
-        let (mut docs, mut random) = ([empty(), empty()], Random(seed));
+        let mut docs = [empty(), empty()];
+        let mut random = Random(seed);
         let mut sent = [Vec::new(), Vec::new()];
         for step in 0..80 {
             let at = random.below(2);
-            let (doc, count) = (&mut docs[at], sent[1 - at].len());
+            let doc = &mut docs[at];
+            let count = sent[1 - at].len();
             match random.below(12) {
                 0 => *doc = open(&save(doc)),
                 1 => add(doc, "key", "x"),

@@ -12,7 +12,8 @@ const B: ReplicaId = ReplicaId(2);
 
 #[test]
 fn l3_changes_after_a_restart_reach_the_peer() {
-    let (mut a, mut b) = (device(0), device(1));
+    let mut a = device(0);
+    let mut b = device(1);
     for key in ["1", "2", "3"] {
         add(&mut a, key, "x");
         sync(&mut a, &mut b);
@@ -26,7 +27,8 @@ fn l3_changes_after_a_restart_reach_the_peer() {
 
 #[test]
 fn l3_delta_buffer_delivers_after_a_restart_under_the_same_id() {
-    let (mut a, mut b) = (Replica::new(ID, A), Replica::new(ID, B));
+    let mut a = Replica::new(ID, A);
+    let mut b = Replica::new(ID, B);
     let mut at_b = DeltaBuffer::new(b.state(), 10);
     for run in [&["1", "2", "3"][..], &["4", "5"]] {
         a = Replica::restore(ID, A, a.state().clone()).expect("few dots");
@@ -55,7 +57,8 @@ fn l4_write_after_opening_an_older_file_keeps_both_writes() {
 
 #[test]
 fn l4_comparing_low_level_replicas_reveals_a_reused_id() {
-    let (mut a, mut b) = (Replica::new(ID, A), Replica::new(ID, B));
+    let mut a = Replica::new(ID, A);
+    let mut b = Replica::new(ID, B);
     let backup = a.state().clone();
     assert_eq!(b.join(&a.change(|set| set.add("old".into()))), Ok(true));
     let mut a = Replica::restore(ID, A, backup).expect("few dots");
@@ -105,7 +108,8 @@ fn l5_removal_in_another_document_is_refused() {
         sync(doc, peer);
     }
     remove(&mut other, "key");
-    let (expected, found) = (ObjectId(1), ObjectId(2));
+    let expected = ObjectId(1);
+    let found = ObjectId(2);
     let wrong = Err(DocumentError::WrongDocument { expected, found });
     if IS_COMPACT {
         // Only a message that opens a link names its document.

@@ -85,8 +85,10 @@ fn data_of_another_type_or_kind_is_refused() {
 
 #[test]
 fn input_above_the_size_limit_is_refused() {
-    let (size, limit) = (MAX_DOCUMENT_BYTES + 1, MAX_DOCUMENT_BYTES);
-    let (bytes, too_large) = (vec![0; size], EnvelopeError::TooLarge { size, limit });
+    let size = MAX_DOCUMENT_BYTES + 1;
+    let limit = MAX_DOCUMENT_BYTES;
+    let bytes = vec![0; size];
+    let too_large = EnvelopeError::TooLarge { size, limit };
     assert_eq!(envelope_error(Doc::open(&bytes)), too_large);
     assert_eq!(envelope_error(empty().merge(&bytes)), too_large);
     assert_eq!(envelope_error(empty().receive("peer", &bytes)), too_large);

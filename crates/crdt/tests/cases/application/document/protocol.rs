@@ -39,7 +39,8 @@ fn call(client: &mut Doc, file: &mut Vec<u8>) -> (usize, usize) {
 /// Ticks both documents until all is quiet, and returns the bytes sent. `act` runs before each
 /// tick, and returns the delay of its messages.
 fn run(docs: &mut [Doc; 2], mut act: impl FnMut(usize, &mut [Doc; 2]) -> usize) -> usize {
-    let (mut network, mut total) = (Vec::new(), 0);
+    let mut network = Vec::new();
+    let mut total = 0;
     for tick in 0..400 {
         let arrival = tick + act(tick, docs);
         for (from, doc) in docs.iter_mut().enumerate() {
@@ -59,7 +60,8 @@ fn run(docs: &mut [Doc; 2], mut act: impl FnMut(usize, &mut [Doc; 2]) -> usize) 
 
 #[test]
 fn stateless_server_gets_each_later_edit_in_one_request() {
-    let (mut client, mut file) = (compact(), save(&compact()));
+    let mut client = compact();
+    let mut file = save(&compact());
     add(&mut client, "large", &"x".repeat(10_000));
     assert_eq!(call(&mut client, &mut file).0, 2);
     for round in 0..10 {
@@ -77,7 +79,8 @@ fn stateless_server_gets_each_later_edit_in_one_request() {
 
 #[test]
 fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
-    let (mut clients, mut file) = ([(); 3].map(|()| compact()), save(&compact()));
+    let mut clients = [(); 3].map(|()| compact());
+    let mut file = save(&compact());
     for round in 0..12 {
         let client = &mut clients[round % 3];
         add(client, &round.to_string(), &"x".repeat(1_000));
@@ -96,7 +99,8 @@ fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
 #[test]
 fn stale_digest_of_a_stateless_server_repeats_no_upload() {
     for event in ["none", "forget", "restart"] {
-        let (mut client, mut file) = (compact(), save(&compact()));
+        let mut client = compact();
+        let mut file = save(&compact());
         add(&mut client, "large", &"x".repeat(100_000));
         (0..9).for_each(|_| drop(message(&mut client)));
         let stale = serve(&mut file, &message(&mut client));
@@ -117,7 +121,9 @@ fn stale_digest_of_a_stateless_server_repeats_no_upload() {
 #[test]
 fn duplicate_acknowledgement_does_not_end_a_poll() {
     for is_answered in [true, false] {
-        let (mut client, mut other, mut file) = (compact(), compact(), save(&compact()));
+        let mut client = compact();
+        let mut other = compact();
+        let mut file = save(&compact());
         let acknowledgement = serve(&mut file, &message(&mut client));
         deliver(&mut client, &acknowledgement);
         add(&mut other, "news", "x");
@@ -144,7 +150,8 @@ fn forgotten_link_costs_one_digest_each_way_while_both_devices_type() {
     }
     let mut docs = [open(&save(&all)), open(&save(&all))];
     run(&mut docs, |_, _| 1);
-    let (mut network, mut digests) = (Vec::new(), 0);
+    let mut network = Vec::new();
+    let mut digests = 0;
     for tick in 0..100 {
         if tick == 1 {
             docs[0].forget_peer("peer");
@@ -192,7 +199,8 @@ fn deep_json_ends_the_fallback_of_two_compact_handles() -> Result<(), Box<dyn st
 #[test]
 fn first_sync_over_a_slow_channel_sends_the_data_once() {
     for (jitter, edits) in [(1, 0), (1, 50), (4, 0), (4, 50)] {
-        let (mut docs, mut random) = ([compact(), compact()], Random(1));
+        let mut docs = [compact(), compact()];
+        let mut random = Random(1);
         add(&mut docs[0], "large", &"x".repeat(1_000_000));
         let total = run(&mut docs, |tick, docs| {
             if tick < edits {
@@ -207,7 +215,8 @@ fn first_sync_over_a_slow_channel_sends_the_data_once() {
 #[test]
 fn stream_of_changes_is_sent_once_and_survives_reordering() {
     for (jitter, limit) in [(1, 220_000), (8, 500_000)] {
-        let (mut docs, mut random) = ([compact(), compact()], Random(1));
+        let mut docs = [compact(), compact()];
+        let mut random = Random(1);
         run(&mut docs, |_, _| 1);
         let total = run(&mut docs, |tick, [a, b]| {
             if tick < 200 {
@@ -344,7 +353,8 @@ fn damaged_packet_is_refused_and_changes_nothing() {
 fn forged_packet_causes_no_panic_and_leaves_a_file_that_opens() {
     let checked = |bytes: &[u8]| [bytes, &crc32fast::hash(bytes).to_le_bytes()].concat();
     let (messages, _) = transcript([Format::Compact; 2], 3);
-    let (mut random, mut accepted) = (Random(1), 0);
+    let mut random = Random(1);
+    let mut accepted = 0;
     for round in 0..900 {
         let original = &messages[round % 3];
         let mut payload = original[18..original.len() - 4].to_vec();

@@ -140,7 +140,8 @@ fn late_acknowledgement_of_a_closed_handle_does_not_silence_its_successor() {
 
 #[test]
 fn replayed_session_of_a_closed_handle_does_not_silence_the_link() {
-    let (mut a, mut b) = (device(0), device(1));
+    let mut a = device(0);
+    let mut b = device(1);
     let mut session = vec![message(&mut b)];
     for _ in 0..4 {
         poll(&mut a, "peer").inspect(|bytes| drop(deliver(&mut b, bytes)));

@@ -150,8 +150,10 @@ impl World {
     }
 
     fn deliver(&mut self, message: &InFlight) {
-        let (seed, doc) = (self.seed, &mut self.docs[message.to]);
-        let (file, value) = (save(doc), Tags::clone(doc));
+        let seed = self.seed;
+        let doc = &mut self.docs[message.to];
+        let file = save(doc);
+        let value = Tags::clone(doc);
         let paths = doc.receive(NAMES[message.from], &message.bytes);
         let paths = paths.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let changed = (0..6).map(|key| key.to_string());

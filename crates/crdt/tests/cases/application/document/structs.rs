@@ -154,7 +154,8 @@ fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
         new.change(|board| board.cards().push(|card| card.votes().add(1)));
         for title in ["first", "second"] {
             old.change(|board| board.title().set(title));
-            let (file, mut refusals) = (old.save()?, 0);
+            let file = old.save()?;
+            let mut refusals = 0;
             for _ in 0..6 {
                 let message = new.sync_message("a");
                 assert_ne!(message, Ok(None));
@@ -268,7 +269,8 @@ fn edits_of_a_refusing_client_reach_a_stateless_server_at_once() -> Outcome {
 
     let mut client = Document::<older::Board>::with_id(ID)?.with_format(Format::Compact);
     let mut server = Document::<Board>::with_id(ID)?.with_format(Format::Compact);
-    let (text, mut refusals) = ("x".repeat(30_000), 0);
+    let text = "x".repeat(30_000);
+    let mut refusals = 0;
     server.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
     for tick in 1..40 {
         if tick % 9 == 0 {
@@ -315,7 +317,8 @@ fn chained_deltas_survive_full_tables_duplicates_and_loss() -> Outcome {
     let mut a = Document::<Board>::new()?.with_format(Format::Compact);
     let mut b = Document::<Board>::open(&a.save()?)?;
     sync(&mut a, &mut b)?;
-    let (mut random, mut sent) = (Random(1), Vec::new());
+    let mut random = Random(1);
+    let mut sent = Vec::new();
     for step in 0..300 {
         a.change(|board| board.title().set(format!("title {}", random.below(60))));
         sent.push(a.sync_message("b")?.ok_or("quiet")?);

@@ -9,7 +9,8 @@ use super::*;
 
 /// Merges `from` into `to`, checks that the patches lead to the new view, and returns them.
 fn patches_of(to: &mut Doc, from: &Doc, unit: Unit) -> Vec<Patch> {
-    let (mut shown, mut observer) = (view(to), Observer::new(to, unit));
+    let mut shown = view(to);
+    let mut observer = Observer::new(to, unit);
     merge(to, from);
     let patches = observer.patches(to).unwrap();
     patches.iter().for_each(|it| it.apply(&mut shown).unwrap());
@@ -44,7 +45,8 @@ fn splices_count_in_the_callers_unit() {
 
 #[test]
 fn text_whose_survivors_change_order_is_replaced() {
-    let (mut a, mut b) = (empty(), empty());
+    let mut a = empty();
+    let mut b = empty();
     let insert = |doc: &mut Doc, at, text| {
         doc.change(|book| book.texts().update("k".into(), |it| it.insert(at, text)))
             .unwrap();

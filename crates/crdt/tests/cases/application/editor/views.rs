@@ -21,7 +21,8 @@ fn plain_struct_comes_back_from_the_document_that_it_filled() {
         summary: Option<String>,
         votes: i32,
     }
-    let (url, caption) = ("u".into(), "c".into());
+    let url = "u".into();
+    let caption = "c".into();
     let plain = Plain {
         block: PlainBlock::Image { url, caption },
         by_number: [(7, String::new())].into(),

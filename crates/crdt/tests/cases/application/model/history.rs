@@ -143,7 +143,8 @@ impl<'a> Run<'a> {
         log.push(format!("the format is {format:?}"));
         let id = generator.random();
         let mut first = Document::<Board>::new_with_random(ObjectId(1), id).with_format(format);
-        let (mut model, mut writer) = (Place::default(), Writer::new(id));
+        let mut model = Place::default();
+        let mut writer = Writer::new(id);
         for op in generator.content(type_of(BOARD, focus)) {
             let op = Op::In(focus, op.into());
             log.push(format!("all start with {op:?}"));
@@ -188,16 +189,20 @@ impl<'a> Run<'a> {
 
     /// Makes one change of up to three edits.
     fn edit(&mut self, at: usize) {
-        let (device, generator) = (&mut self.devices[at], &mut self.generator);
-        let (mut ops, old) = (Vec::new(), device.model.clone());
-        let (mut is_recorded, amends) = (generator.below(10) > 0, generator.below(4) == 0);
+        let device = &mut self.devices[at];
+        let generator = &mut self.generator;
+        let mut ops = Vec::new();
+        let old = device.model.clone();
+        let mut is_recorded = generator.below(10) > 0;
+        let amends = generator.below(4) == 0;
         for _ in 0..generator.one_of(&[1, 1, 2, 3]) {
             let field = match generator.below(20) {
                 0 => generator.one_of(BOARD).0,
                 _ => self.focus,
             };
             let op = generator.edit(type_of(BOARD, field), device.model.child(field));
-            let (op, mut model) = (Op::In(field, op.into()), device.model.clone());
+            let op = Op::In(field, op.into());
+            let mut model = device.model.clone();
             let outcome = rules::apply(ROOT, &mut model, &mut device.writer, &op);
             Situation::UnspecifiedEditSkipped.occurs_if(outcome.is_err());
             if outcome.is_ok() {

@@ -158,7 +158,8 @@ impl Model {
     fn splice(&mut self, author: usize, range: Range<usize>, text: &[char], fence: char) {
         let removed = self.visible()[range.clone()].to_vec();
         let mut previous = self.at(range.start.wrapping_sub(1));
-        let (source, next) = (removed.first().copied().or(previous), self.at(range.end));
+        let source = removed.first().copied().or(previous);
+        let next = self.at(range.end);
         let link = self
             .value(source, "link")
             .filter(|it| self.value(next, "link") == Some(*it));
@@ -217,10 +218,12 @@ impl Model {
 
 /// Runs one history, and returns the number of marks that were replaced or freed.
 fn run(seed: u64) -> usize {
-    let (choices, mut unused) = (&mut Choices::new(seed), 'a'..);
+    let choices = &mut Choices::new(seed);
+    let mut unused = 'a'..;
     let mut all = [1, 2, 3].map(|id| (replica(id), Model::default()));
     for _ in 0..40 {
-        let (author, action) = (choices.pick(3), choices.pick(10));
+        let author = choices.pick(3);
+        let action = choices.pick(10);
         let other = (author + 1 + choices.pick(2)) % 3;
         let [(real, model), other] = all.get_disjoint_mut([author, other]).unwrap();
         let start = choices.pick(real.len() + 1);
@@ -234,7 +237,8 @@ fn run(seed: u64) -> usize {
             model.splice(author, range, &text, unused.next().unwrap());
         } else {
             let range = start..start + 1 + choices.pick(real.len() - start);
-            let (key, value) = (KEYS[choices.pick(5) / 2], choices.pick(3).checked_sub(1));
+            let key = KEYS[choices.pick(5) / 2];
+            let value = choices.pick(3).checked_sub(1);
             let _ = real.change(|it| it.format(range.clone(), key, value));
             let time = model.next_time();
             model.format((time, author), range, key, value);

@@ -24,7 +24,8 @@ fn document_delta_comes_back_unchanged() {
         {"insert": "b", "attributes": {"": false, "own": {"a": [0.1, 1, null, u64::MAX, -1]}}},
     ]);
     for delta in [article(), unusual, json!([])] {
-        let ([mut a, _], [_, mut b]) = (copies(delta.clone()), copies(json!({"ops": delta})));
+        let [mut a, _] = copies(delta.clone());
+        let [_, mut b] = copies(json!({"ops": delta}));
         sync(&mut a, &mut b);
         assert_eq!(a.to_json(), Ok(json!({"ops": delta})), "one template");
         assert_eq!(ops(&Doc::open(&a.save().unwrap()).unwrap()), delta);
@@ -108,7 +109,8 @@ pub(super) fn cells(ops: &Value) -> Vec<Value> {
 
 /// Returns a random change of the cells `old`, and the operations of its result.
 pub(super) fn random_delta(mut old: &[Value], choices: &mut Choices) -> (Value, Value) {
-    let (mut delta, mut new) = (Vec::new(), Vec::new());
+    let mut delta = Vec::new();
+    let mut new = Vec::new();
     for _ in 0..=choices.pick(5) {
         let mut attributes = serde_json::Map::new();
         for _ in 0..choices.pick(3) {
@@ -149,7 +151,8 @@ pub(super) fn random_delta(mut old: &[Value], choices: &mut Choices) -> (Value, 
 #[test]
 fn random_change_deltas_apply_exactly_and_a_plain_buffer_follows_the_patches() {
     for seed in 0..cases(15, 2000) {
-        let (mut docs, choices) = (copies(article()), &mut Choices::new(seed));
+        let mut docs = copies(article());
+        let choices = &mut Choices::new(seed);
         for _ in 0..12 {
             docs.rotate_left(choices.pick(2));
             let [a, b] = &mut docs;

@@ -78,7 +78,8 @@ fn own_key_expands_as_chosen() {
         (Expand::Inside, "1<own:a2b>3"),
         (Expand::Never, "1<own:a>2<own:b>3"),
     ] {
-        let ([mut a, mut b], [mut by_delta, _]) = (copies("ab"), copies("ab"));
+        let [mut a, mut b] = copies("ab");
+        let [mut by_delta, _] = copies("ab");
         a.change(|it| it.format_with(.., "own", 1, expand)).unwrap();
         b.change(|it| it.set("1a2b3"));
         sync(&mut a, &mut b);
@@ -114,7 +115,8 @@ fn deleted_embed_and_absent_line_format_leave_no_mark() {
 
 #[test]
 fn mark_that_arrives_before_its_characters_applies_once_they_arrive() {
-    let (mut a, mut b) = (replica(1), replica(2));
+    let mut a = replica(1);
+    let mut b = replica(2);
     b.join(&a.change(|it| it.push_str("tea"))).unwrap();
     let late = a.change(|it| it.push_str("pot"));
     b.join(&a.change(|it| it.format(.., "link", 1))).unwrap();

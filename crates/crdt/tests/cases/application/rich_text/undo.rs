@@ -128,13 +128,13 @@ fn two_users_who_delete_and_undo_restore_formats_and_embeds_once() {
 #[test]
 fn undo_and_redo_retrace_random_change_deltas() {
     for seed in 0..cases(15, 2000) {
-        let ([mut a, _], choices) = (copies(article()), &mut Choices::new(seed));
-        let (mut history, mut views) = (History::new(&a).unwrap(), vec![ops(&a)]);
+        let [mut a, _] = copies(article());
+        let choices = &mut Choices::new(seed);
+        let mut history = History::new(&a).unwrap();
+        let mut views = vec![ops(&a)];
         for _ in 0..8 {
-            let (delta, before) = (
-                random_delta(&cells(&ops(&a)), choices).0,
-                RichText::clone(&a),
-            );
+            let delta = random_delta(&cells(&ops(&a)), choices).0;
+            let before = RichText::clone(&a);
             history.change(&mut a, |it| it.apply_delta(&delta)).unwrap();
             views.extend((*a != before).then(|| ops(&a)));
         }

@@ -126,7 +126,8 @@ fn malformed_runs_are_rejected_with_their_cause() {
 
 #[test]
 fn mutated_bytes_are_rejected_or_give_an_editable_text() {
-    let (original, mut accepted) = (edited(), 0);
+    let original = edited();
+    let mut accepted = 0;
     for bytes in mutations(&postcard::to_stdvec(&original).unwrap()) {
         let Ok(state) = postcard::from_bytes::<Causal<Text>>(&bytes) else {
             continue;
@@ -153,7 +154,9 @@ pub(super) fn forged(choices: &mut Choices, dot: u8, len: u8) -> Causal<Text> {
         }
     };
     let mut counter = || 1 + choices.pick(14) as u8;
-    let (target, parent, obsolete) = (counter(), counter(), counter());
+    let target = counter();
+    let parent = counter();
+    let obsolete = counter();
     let content = [0, 0, 1, 2][choices.pick(4)];
     let (node, targets, text) = match content {
         0 => (

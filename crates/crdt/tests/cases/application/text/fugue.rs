@@ -32,7 +32,8 @@ impl Tree {
                 visit(children, Some((*node, true)), order);
             }
         }
-        let (mut children, mut order) = (BTreeMap::<Anchor, Vec<Dot>>::new(), Vec::new());
+        let mut children = BTreeMap::<Anchor, Vec<Dot>>::new();
+        let mut order = Vec::new();
         for (node, (anchor, _)) in &self.nodes {
             children.entry(*anchor).or_default().push(*node);
         }
@@ -93,11 +94,13 @@ fn run(seed: u64, steps: usize) {
     let mut deltas: Vec<(Causal<Text>, Tree)> = Vec::new();
     let mut delivered = [0; 3];
     for step in 0..steps {
-        let (i, other) = (choices.pick(3), choices.pick(3));
+        let i = choices.pick(3);
+        let other = choices.pick(3);
         let len = texts[i].len();
         match choices.pick(10) {
             0 => {
-                let (state, tree) = (texts[other].state().clone(), trees[other].0.clone());
+                let state = texts[other].state().clone();
+                let tree = trees[other].0.clone();
                 texts[i].join(&state).unwrap();
                 trees[i].0.join(&tree);
             }

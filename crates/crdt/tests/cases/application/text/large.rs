@@ -64,7 +64,8 @@ fn edit(text: &mut Edit<'_, Text>, choices: &mut Choices) {
 fn check(text: &Text, plain: &Text) {
     assert_eq!(text, plain);
     assert!(text.dot_ranges().eq(plain.dot_ranges()));
-    let (defined, hasher) = (rebuilt(plain), BuildHasherDefault::<DefaultHasher>::new());
+    let defined = rebuilt(plain);
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
     assert_eq!(hasher.hash_one(text), hasher.hash_one(&defined));
     assert_eq!(
         (text.conflict(plain), text.mark_count()),
@@ -180,7 +181,8 @@ fn node_with_several_characters_shows_that_of_the_least_live_dot() {
         assert!(history.undo(&mut document));
         document
     };
-    let (mut least, mut document) = (restored("🦀é", 11), restored("ab", 12));
+    let mut least = restored("🦀é", 11);
+    let mut document = restored("ab", 12);
     document.merge(&least.save().unwrap()).unwrap();
     assert_eq!(read(&document), read(&least));
     check(&open(&document.save().unwrap(), 13), &document);
@@ -198,7 +200,8 @@ fn patches_follow_forged_runs_that_give_a_node_another_anchor() {
     for seed in 0..cases(60) {
         let mut choices = Choices::new(seed);
         let mut document = open(&file_of(&Causal::default()), 1);
-        let (mut observer, mut view) = (Observer::new(&document, Unit::Char), json!(""));
+        let mut observer = Observer::new(&document, Unit::Char);
+        let mut view = json!("");
         for i in 0..7 {
             document
                 .merge(&file_of(&forged(&mut choices, 1 + 2 * i, 2)))
@@ -230,7 +233,8 @@ fn sample() -> Vec<u8> {
 
 #[test]
 fn damaged_file_is_rejected_or_has_the_order_that_its_events_define() {
-    let (file, mut accepted) = (sample(), 0);
+    let file = sample();
+    let mut accepted = 0;
     let text = read(&open(&file, 4));
     assert!(
         file.windows(text.len())
@@ -263,12 +267,11 @@ fn concurrent_deletions_keep_a_text_small_and_free_its_characters() {
         b.join(&splice(&mut a, i * 50, 0, &"x".repeat(100)))
             .unwrap();
     }
-    let (_, deleted) = (
-        splice(&mut a, 0, 100_000, ""),
-        splice(&mut b, 0, 100_000, ""),
-    );
+    let _ = splice(&mut a, 0, 100_000, "");
+    let deleted = splice(&mut b, 0, 100_000, "");
     a.join(&deleted).unwrap();
-    let (bytes, runs) = (a.heap_bytes(), a.dot_ranges().count());
+    let bytes = a.heap_bytes();
+    let runs = a.dot_ranges().count();
     assert!(bytes < 60 * runs, "{bytes} bytes for {runs} runs");
 }
 

@@ -35,7 +35,8 @@ fn saved_tree_keeps_its_bytes() {
 fn forged_parents_slots_and_times_give_a_tree_that_can_be_edited() {
     for seed in 0..cases(30, 10_000) {
         println!("seed {seed}");
-        let (mut choices, (mut state, mut ids)) = (Choices::new(seed), six_nodes());
+        let mut choices = Choices::new(seed);
+        let (mut state, mut ids) = six_nodes();
         // Dots that the receiver has yet to generate.
         ids.extend([1, 3, 4].map(|counter| Dot::new(ReplicaId(2), counter)));
         for register in state
@@ -49,7 +50,8 @@ fn forged_parents_slots_and_times_give_a_tree_that_can_be_edited() {
                 placement[time] = json!([0, 1, u64::MAX - 1, u64::MAX][choices.pick(4)]);
             }
             for position in ["target", "fallback"] {
-                let (parent, slot) = (ids.get(choices.pick(11)), ids[choices.pick(9)]);
+                let parent = ids.get(choices.pick(11));
+                let slot = ids[choices.pick(9)];
                 placement[position] = json!({"parent": parent, "slot": slot});
             }
         }

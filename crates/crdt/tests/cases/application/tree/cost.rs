@@ -13,7 +13,8 @@ fn deep_chain_needs_no_deep_stack() {
     let depth = cases(2_500, 100_000) as usize;
     let run = move || {
         let [mut doc, mut copy] = copies("");
-        let (mut observer, mut view) = (Observer::new(&doc, Unit::Char), doc.to_json().unwrap());
+        let mut observer = Observer::new(&doc, Unit::Char);
+        let mut view = doc.to_json().unwrap();
         let leaf = doc.change(|t| (0..depth).fold(None, |parent, _| Some(add(t, parent, ""))));
         for patch in observer.patches(&doc).unwrap() {
             patch.apply(&mut view).unwrap();

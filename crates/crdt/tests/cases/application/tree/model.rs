@@ -46,7 +46,8 @@ fn subtree(plain: &Plain, top: Option<Dot>) -> Vec<Dot> {
 pub(super) fn checked_edit(tree: &mut Edit<'_, Names>, choices: &mut Choices) -> Op {
     let mut expected = plain(tree);
     let mut pick = || *expected.keys().nth(choices.pick(expected.len())).unwrap();
-    let (node, parent) = (pick(), pick());
+    let node = pick();
+    let parent = pick();
     let inside = node.map(|_| subtree(&expected, node)).unwrap_or_default();
     let parent = parent.filter(|it| !inside.contains(it));
     for children in expected.values_mut() {
@@ -220,11 +221,14 @@ fn random_histories_of_three_replicas_agree_with_the_model() {
     let mut conflicts = BTreeSet::new();
     for seed in 0..cases(50, 10_000) {
         let mut choices = Choices::new(seed);
-        let (mut trees, mut models) = ([1, 2, 3].map(replica), <[Model; 3]>::default());
+        let mut trees = [1, 2, 3].map(replica);
+        let mut models = <[Model; 3]>::default();
         for step in 0..50 {
-            let (i, other) = (choices.pick(3), choices.pick(3));
+            let i = choices.pick(3);
+            let other = choices.pick(3);
             if choices.pick(3) == 0 {
-                let (state, model) = (trees[other].state().clone(), models[other].clone());
+                let state = trees[other].state().clone();
+                let model = models[other].clone();
                 trees[i].join(&state).unwrap();
                 models[i].join(model);
                 let nodes = models[i].resolve();
@@ -275,7 +279,8 @@ fn edit_never_moves_an_unrelated_node_after_reordered_deltas_or_a_cleared_tree()
 
 #[test]
 fn many_siblings_keep_the_order_of_a_vector() {
-    let (mut choices, mut expected) = (Choices::new(1), Vec::new());
+    let mut choices = Choices::new(1);
+    let mut expected = Vec::new();
     let _delta = replica(1).change(|tree| {
         for len in 0..500 {
             let index = choices.pick(len + 1);

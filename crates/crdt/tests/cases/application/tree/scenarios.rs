@@ -26,7 +26,8 @@ fn later_move_of_a_cycle_leaves_its_node_at_its_parent_and_index() {
 
 #[test]
 fn two_moves_of_one_node_give_the_parent_and_the_index_of_one_of_them() {
-    let (start, to_q): (_, Change) = ("Q(C D) X P(A B)", |t| shift(t, 'X', 'Q', 2));
+    let start = "Q(C D) X P(A B)";
+    let to_q: Change = |t| shift(t, 'X', 'Q', 2);
     let mut outcomes = concurrently(start, |t| shift(t, 'X', 'P', 0), to_q);
     outcomes.sort();
     assert_eq!(outcomes, ["Q(C D X) P(A B)", "Q(C D) P(X A B)"]);
@@ -63,7 +64,8 @@ fn node_moved_out_of_a_folder_that_goes_to_the_trash_is_kept() {
 
 #[test]
 fn node_inserted_into_a_removed_folder_goes_to_the_grandparent_or_the_top_level() {
-    let (start, insert): (_, Change) = ("R(P(A F B))", |t| push(t, 'F', "X"));
+    let start = "R(P(A F B))";
+    let insert: Change = |t| push(t, 'F', "X");
     assert_eq!(
         concurrently(start, |t| remove(t, 'F'), insert),
         ["R(P(A X B))"; 2]

@@ -123,7 +123,8 @@ where
         let files = users.each_ref().map(|(_, doc)| doc.save().unwrap());
         for ((history, doc), file) in users.iter_mut().zip(files.iter().rev()) {
             doc.merge(file).unwrap();
-            let (merged, steps) = (doc.to_json(), history.undo_len());
+            let merged = doc.to_json();
+            let steps = history.undo_len();
             (0..steps).for_each(|_| assert!(history.undo(doc)));
             (0..steps).for_each(|_| assert!(history.redo(doc)));
             assert_eq!(
@@ -134,7 +135,8 @@ where
             for _ in 0..choices.pick(3) {
                 history.undo(doc);
             }
-            let (earlier, mut views) = (history.undo_len(), vec![doc.to_json()]);
+            let earlier = history.undo_len();
+            let mut views = vec![doc.to_json()];
             for edits in [1, 4, 2] {
                 history.change(doc, |t| {
                     (0..edits).for_each(|_| T::generate(t, &mut choices));

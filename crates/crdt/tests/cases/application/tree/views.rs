@@ -67,7 +67,8 @@ fn patches_of_conflicting_edits_keep_the_view_a_tree_and_never_replace_it() {
     for seed in 0..cases(8, 5_000) {
         let mut choices = Choices::new(seed);
         let [mut a, mut b] = copies("A(B C) D(E) F");
-        let (mut observer, mut view) = (Observer::new(&a, Unit::Char), a.to_json().unwrap());
+        let mut observer = Observer::new(&a, Unit::Char);
+        let mut view = a.to_json().unwrap();
         for _ in 0..3 {
             for doc in [&mut a, &mut b] {
                 doc.change(|t| (0..5).for_each(|_| Names::generate(t, &mut choices)));

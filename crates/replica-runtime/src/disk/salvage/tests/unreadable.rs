@@ -20,7 +20,8 @@ struct Disk {
 impl Disk {
     /// Returns a disk with a closed store, and the store's contents.
     fn with_store() -> (Self, Contents) {
-        let (medium, mut contents) = (Medium::default(), Contents::new());
+        let medium = Medium::default();
+        let mut contents = Contents::new();
         let mut store = open(medium.clone()).expect("it opens");
         store.start(&[]).expect("it starts");
         commit_much(&mut store, &mut contents);

@@ -38,8 +38,10 @@ impl Files {
     /// What whoever has these files speaks with, the list of what is revoked among them if there is one by now.
     fn load(&self, stem: &str) -> PeerTls {
         let file = |name: String| self.path().join(name);
-        let (certificate, key) = (file(format!("{stem}.pem")), file(format!("{stem}-key.pem")));
-        let (authority, list) = (file("ca.pem".into()), file("revoked.pem".into()));
+        let certificate = file(format!("{stem}.pem"));
+        let key = file(format!("{stem}-key.pem"));
+        let authority = file("ca.pem".into());
+        let list = file("revoked.pem".into());
         let trust = Trust {
             revoked: list.exists().then_some(&*list),
             ..of(&authority)
@@ -129,7 +131,8 @@ async fn the_reason_reaches_whoever_has_the_certificate_of_another() {
 
 #[tokio::test]
 async fn certificates_of_strangers_and_clients_and_none_at_all_are_refused() {
-    let (ours, theirs) = (Files::new(), Files::new());
+    let ours = Files::new();
+    let theirs = Files::new();
     for tls in [
         Some(theirs.load("node-2")),
         Some(ours.load("client-app")),
@@ -179,7 +182,8 @@ async fn a_revoked_certificate_is_refused_both_ways_and_its_successor_is_not() {
 
 #[test]
 fn an_authority_revokes_only_what_it_has_given_out_and_adds_only_to_its_own_list() {
-    let (ours, theirs) = (Files::new(), Files::new());
+    let ours = Files::new();
+    let theirs = Files::new();
     let refused = |certificate: std::path::PathBuf| match revoke(ours.path(), &certificate) {
         Err(CertificateError::Foreign { path, .. }) => path,
         other => panic!("{other:?}"),
@@ -223,7 +227,8 @@ fn files_that_do_not_fit_together_are_errors_that_name_them() {
 fn clients_are_shown_a_certificate_and_may_be_asked_for_one() {
     let files = Files::new();
     let file = |name: &str| files.path().join(name);
-    let (certificate, key) = (file("node-1.pem"), file("node-1-key.pem"));
+    let certificate = file("node-1.pem");
+    let key = file("node-1-key.pem");
     assert!(tls::client_facing(&certificate, &key, None).is_ok());
     assert!(tls::client_facing(&certificate, &key, Some(of(&file("ca.pem")))).is_ok());
     assert!(tls::client_facing(&certificate, &key, Some(of(&file("none.pem")))).is_err());
@@ -233,13 +238,12 @@ fn clients_are_shown_a_certificate_and_may_be_asked_for_one() {
 #[test]
 fn a_key_that_is_given_in_place_of_a_path_is_not_told() {
     let files = Files::new();
-    let (certificate, key) = (
-        files.path().join("node-1.pem"),
-        files.path().join("node-1-key.pem"),
-    );
+    let certificate = files.path().join("node-1.pem");
+    let key = files.path().join("node-1-key.pem");
     let text = std::fs::read_to_string(&key).expect("a key");
     let secret = text.lines().nth(1).expect("a line");
-    let (text, bare) = (Path::new(&text), Path::new(secret));
+    let text = Path::new(&text);
+    let bare = Path::new(secret);
     for (certificate, key) in [(&*certificate, text), (&certificate, bare), (text, &key)] {
         let error = tls::client_facing(certificate, key, None).expect_err("no file");
         let told = format!("{error} {error:?}");
@@ -249,7 +253,8 @@ fn a_key_that_is_given_in_place_of_a_path_is_not_told() {
 
 #[test]
 fn a_certificate_that_peers_would_refuse_shows_at_the_start() {
-    let (ours, theirs) = (Files::new(), Files::new());
+    let ours = Files::new();
+    let theirs = Files::new();
     let objection = |stem: &str, node| match ours.load(stem).check(NodeId(node), "demo") {
         Err(TlsError::NotBelieved { cause, .. }) => cause,
         other => panic!("{stem}: {other:?}"),
@@ -285,7 +290,8 @@ fn a_certificate_that_peers_would_refuse_shows_at_the_start() {
 fn revocation_list_behind_an_older_one_is_an_error_and_revoking_again_merges_both() {
     let files = Files::new();
     let file = |name: &str| files.path().join(name);
-    let (authority, list) = (file("ca.pem"), file("revoked.pem"));
+    let authority = file("ca.pem");
+    let list = file("revoked.pem");
     let [older, newer] = ["client-app", "node-2"].map(|stem| {
         files.revoke(stem);
         std::fs::read_to_string(&list).expect("a list")
@@ -299,7 +305,8 @@ fn revocation_list_behind_an_older_one_is_an_error_and_revoking_again_merges_bot
         revoked: Some(&list),
         ..of(&authority)
     };
-    let (certificate, key) = (file("node-1.pem"), file("node-1-key.pem"));
+    let certificate = file("node-1.pem");
+    let key = file("node-1-key.pem");
     for error in [
         PeerTls::load(trust, &certificate, &key).err(),
         tls::client_facing(&certificate, &key, Some(trust)).err(),
@@ -316,7 +323,8 @@ fn revocation_list_behind_an_older_one_is_an_error_and_revoking_again_merges_bot
 #[tokio::test]
 async fn replaced_trust_disconnects_a_revoked_peer_until_it_has_a_new_certificate() {
     let files = Files::new();
-    let (first, second) = (files.load("node-1"), files.load("node-2"));
+    let first = files.load("node-1");
+    let second = files.load("node-2");
     let (transports, records) = meet(first.clone(), 2, Some(second.clone())).await;
     assert_eq!(next(&records[0].reachable).await, (NodeId(2), true));
 

@@ -15,7 +15,8 @@ async fn messages_arrive_both_ways_in_order_on_both_lanes() {
     for number in 0..20_u8 {
         a.send(NodeId(2), vec![number; large + usize::from(number)]);
     }
-    let (mut small, mut long) = (0_u32, 0_u8);
+    let mut small = 0_u32;
+    let mut long = 0_u8;
     while small < 2_000 || long < 20 {
         let (from, frame) = next(&at_b.messages).await;
         assert_eq!(from, NodeId(1));
@@ -168,7 +169,9 @@ async fn other_tasks_run_between_any_two_long_frames() {
     let (_, counted) = a.peers().next().expect("a peer");
     let frame = Bytes::from(vec![1; 256 << 10]);
     (0..FRAMES).for_each(|_| a.send(NodeId(2), frame.clone()));
-    let (mut sent, mut received, started) = (0, 0, std::time::Instant::now());
+    let mut sent = 0;
+    let mut received = 0;
+    let started = std::time::Instant::now();
     while received < FRAMES {
         assert!(started.elapsed() < LIMIT, "only {received} have come");
         tokio::task::yield_now().await;

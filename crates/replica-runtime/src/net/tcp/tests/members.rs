@@ -57,7 +57,8 @@ async fn peers_are_added_and_removed_while_the_transport_runs() {
 #[tokio::test]
 async fn address_is_announced_only_after_the_upgrade() {
     let (mut listeners, nodes) = listeners(2).await;
-    let (own, address) = (listeners.remove(0), nodes[0].1.clone());
+    let own = listeners.remove(0);
+    let address = nodes[0].1.clone();
     let one = TcpTransport::start_open(own, options(1, &nodes), recorder().0, address.clone());
     let (_stream, frame) = first_frame(&listeners[0]).await;
     let hello = Hello::decode(&frame, VERSIONS).expect("a hello");

@@ -473,7 +473,8 @@ async fn a_late_answer_to_a_heartbeat_costs_nothing_that_was_sent_before_a_stop(
     const FRAMES: usize = 500;
     const FRAME: usize = 2_000;
     let (one, _records, peers) = node_one(|options| {
-        (options.timeouts.dead, options.timeouts.stop) = (LIMIT, LIMIT);
+        options.timeouts.dead = LIMIT;
+        options.timeouts.stop = LIMIT;
     })
     .await;
     let held = play_both_lanes(&one, &peers[0]).await;

@@ -40,7 +40,8 @@ impl<V: Value<Policy = Lww>> Registers<V> {
 
     /// Executes a command. A write also reaches the nodes beyond its quorum, as scenarios assume.
     fn execute(&self, id: NodeId, command: Command) -> Result<Outcome, RequestError> {
-        let (nodes, key) = (&self.nodes, command.key().clone());
+        let nodes = &self.nodes;
+        let key = command.key().clone();
         let node = nodes.node(id).ok_or(RequestError::NodeFailed(id))?;
         let call = node.to_raw().execute(command).timeout(self.timeout);
         let outcome = nodes
@@ -117,7 +118,8 @@ impl<V: Value<Policy = Lww>> scenario::Driver for Registers<V> {
     fn recover(&mut self, id: NodeId, accepts_loss: bool) -> bool {
         let sources = self.nodes.running().count();
         self.nodes.restart(id);
-        let (node, runtime) = (self.nodes.cluster.node(id.0), &self.nodes.runtime);
+        let node = self.nodes.cluster.node(id.0);
+        let runtime = &self.nodes.runtime;
         assert!(comes_true(|| node.status().state != NodeState::Starting));
         if accepts_loss {
             runtime.block_on(node.accept_data_loss()).expect("it runs");
@@ -238,7 +240,8 @@ impl siblings::Driver for WithClocks {
     }
 
     fn get(&mut self, node: u32, key: &str) -> Values {
-        let (found, expected) = (self.versions(node, key), self.model.versions(node, key));
+        let found = self.versions(node, key);
+        let expected = self.model.versions(node, key);
         let expected = expected
             .into_iter()
             .map(|(value, clock)| (lossy(&value.into()), clock));

@@ -76,9 +76,11 @@ impl<V: Value> Nodes<V> {
         let bind = |_| TcpListener::bind("127.0.0.1:0").expect("a free port");
         let sockets: Arc<[_]> = (0..count).map(bind).collect();
         let network = Arc::default();
-        let (shared, on_disk) = (Arc::clone(&network), on_disk(directory.path()));
+        let shared = Arc::clone(&network);
+        let on_disk = on_disk(directory.path());
         let configure = move |id, builder| {
-            let (sockets, network) = (Arc::clone(&sockets), Arc::clone(&shared));
+            let sockets = Arc::clone(&sockets);
+            let network = Arc::clone(&shared);
             let link = move |handler| Link::start(NodeId(id), &sockets, network, handler);
             let builder = on_disk(id, builder)
                 .partitions(1)

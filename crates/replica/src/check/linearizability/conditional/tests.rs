@@ -14,12 +14,14 @@ fn text(number: i64) -> Option<Bytes> {
 }
 
 fn write(number: i64) -> Call {
-    let (value, version) = (text(number), None);
+    let value = text(number);
+    let version = None;
     Call::Write { value, version }
 }
 
 fn read(number: i64) -> Call {
-    let (value, version) = (text(number), None);
+    let value = text(number);
+    let version = None;
     Call::Read { value, version }
 }
 
@@ -69,7 +71,8 @@ fn lost_updates_are_rejected() {
     assert!(is_linearizable(&race(increment(2))));
     assert!(!is_linearizable(&race(increment(1))));
     let overwritten = |last| {
-        let (swap, put) = ((swap(0, 1, true), 1, Some(4)), (write(7), 2, Some(3)));
+        let swap = (swap(0, 1, true), 1, Some(4));
+        let put = (write(7), 2, Some(3));
         is_linearizable(&[swap, put, (read(last), 5, Some(6))])
     };
     assert!(overwritten(7) && !overwritten(1));
@@ -146,7 +149,8 @@ fn search_agrees_with_brute_force_on_small_histories() {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
         let calls: Vec<Timed> = (0..rng.random_range(2..=7))
             .map(|_| {
-                let (a, b) = (rng.random_range(0..3), rng.random_range(0..3));
+                let a = rng.random_range(0..3);
+                let b = rng.random_range(0..3);
                 let calls = [
                     write(a),
                     read(a),

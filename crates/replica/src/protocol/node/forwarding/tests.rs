@@ -18,7 +18,8 @@ const fn at(elapsed_ms: u64) -> Now {
 
 fn config() -> Config {
     let mut config = Config::new(NodeId(4), 4);
-    (config.request_timeout_ms, config.resend_ms) = (1_000, 100);
+    config.request_timeout_ms = 1_000;
+    config.resend_ms = 100;
     config
 }
 
@@ -32,7 +33,8 @@ fn put() -> Request {
 }
 
 fn ask(forwards: &mut Forwards<Lww>, id: u64, request: Request) -> Option<Next<Lww>> {
-    let (id, owners) = (RequestId(id), OWNERS.to_vec());
+    let id = RequestId(id);
+    let owners = OWNERS.to_vec();
     forwards.start(id, PartitionId(7), owners, request, &config(), START)
 }
 
@@ -99,11 +101,13 @@ fn no_more_are_pending_than_the_limit() {
     config.max_pending = 2;
     let mut forwards = Forwards::<Lww>::new(1);
     let mut ask = |id| {
-        let (id, owners) = (RequestId(id), OWNERS.to_vec());
+        let id = RequestId(id);
+        let owners = OWNERS.to_vec();
         forwards.start(id, PartitionId(7), owners, get(), &config, START)
     };
     assert_ne!(sent(ask(1)).1, sent(ask(2)).1, "each has its number");
-    let (pending, limit) = (2, 2);
+    let pending = 2;
+    let limit = 2;
     let overloaded = Err(RequestError::Overloaded { pending, limit });
     assert_eq!(reply(ask(3)), (3, overloaded));
 }
@@ -164,7 +168,8 @@ fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
     let (third, ..) = sent(forwards.note_answer(second, number, refusal(second), at(201)));
     let (again, ..) = sent(forwards.note_answer(third, number, refusal(third), at(202)));
     let last = forwards.note_answer(again, number, refusal(again), at(203));
-    let (denied, owners) = (0, OWNERS.len());
+    let denied = 0;
+    let owners = OWNERS.len();
     let unknown = RequestError::OutcomeUnknown { denied, owners };
     assert_eq!(reply(last), (1, Err(unknown)));
     // Where nobody was silent, nothing was changed.
@@ -362,7 +367,8 @@ fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
             (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), START));
         }
         let last = reply(forwards.note_answer(asked, number, refusal(asked), START));
-        let (denied, owners) = (0, OWNERS.len());
+        let denied = 0;
+        let owners = OWNERS.len();
         let expected = match lives {
             1 => refusal(asked),
             _ => Err(RequestError::OutcomeUnknown { denied, owners }),

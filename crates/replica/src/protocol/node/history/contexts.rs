@@ -117,7 +117,8 @@ fn of_listing<C: Cell>(listing: &StoreListing<C>, replace: Replace<'_>) -> Optio
                 return None;
             };
             let mut known = replace(known)?;
-            let (cell, covered) = (listing.cell(), listing.covered().iter().copied());
+            let cell = listing.cell();
+            let covered = listing.covered().iter().copied();
             known.extend(cell.dot_ranges());
             known.extend(covered.clone());
             let claim = Claim::Context(Arc::new(known));
@@ -125,7 +126,8 @@ fn of_listing<C: Cell>(listing: &StoreListing<C>, replace: Replace<'_>) -> Optio
             new.ok().map(Listing::Key)
         }
         Listing::Interval(listing) => {
-            let (mut known, cells) = (replace(listing.known())?, listing.cells());
+            let mut known = replace(listing.known())?;
+            let cells = listing.cells();
             let live = cells.iter().flat_map(|(_, cell)| cell.dot_ranges());
             known.join(&live.collect());
             let interval = listing.interval().clone();

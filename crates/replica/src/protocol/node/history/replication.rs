@@ -83,7 +83,8 @@ impl History {
             return;
         }
         let is_same = self.view == *view && self.closed == *closed;
-        (self.view, self.closed) = (Arc::clone(view), Arc::clone(closed));
+        self.view = Arc::clone(view);
+        self.closed = Arc::clone(closed);
         if !is_same {
             let new = Snapshot::new(self.partition, view, closed);
             if let Some(old) = std::mem::replace(&mut self.current, new) {
@@ -92,7 +93,8 @@ impl History {
             }
         } else if let Some(current) = &mut self.current {
             // The partition recognises its own view by its address.
-            (current.view, current.closed) = (Arc::clone(view), Arc::clone(closed));
+            current.view = Arc::clone(view);
+            current.closed = Arc::clone(closed);
         }
     }
 
@@ -108,7 +110,8 @@ impl History {
         envelope: &mut Envelope<C>,
     ) -> Option<Tag> {
         let current = self.current.as_ref()?;
-        let (digest, mut omitted) = (current.digest, 0);
+        let digest = current.digest;
+        let mut omitted = 0;
         if self.peers.get(&to) != Some(&digest) {
             return Some(Tag { digest, omitted });
         }

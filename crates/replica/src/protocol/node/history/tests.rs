@@ -42,7 +42,8 @@ impl Side {
     }
 
     fn seal(&mut self, losses: u16) {
-        let (mut view, mut closed) = (OwnerView::default(), Closed::default());
+        let mut view = OwnerView::default();
+        let mut closed = Closed::default();
         for number in 0..=losses {
             view.record(1, writer(number));
         }
@@ -119,7 +120,8 @@ fn size(message: &Wire) -> usize {
 
 /// Returns two replicas with the same history. `A` has heard from `B`.
 fn acquainted(losses: u16) -> (Side, Side) {
-    let (mut a, mut b) = (Side::replica(losses), Side::replica(losses));
+    let mut a = Side::replica(losses);
+    let mut b = Side::replica(losses);
     let hello = b.send(A, b.wrap(ping()));
     assert_eq!(a.receive(B, &hello), (Some(b.wrap(ping())), None));
     (a, b)
@@ -127,7 +129,8 @@ fn acquainted(losses: u16) -> (Side, Side) {
 
 /// Returns a forwarding node `A` that has received the surviving events, and the replica `B`.
 fn introduced(losses: u16) -> (Side, Side) {
-    let (mut a, mut b) = (Side::forwarder(), Side::replica(losses));
+    let mut a = Side::forwarder();
+    let mut b = Side::replica(losses);
     let first = a.send(B, forward(CausalContext::default(), None));
     let survivors = b.receive(A, &first).1.unwrap();
     assert_eq!(a.receive(B, &survivors).1, None);
@@ -135,7 +138,8 @@ fn introduced(losses: u16) -> (Side, Side) {
 }
 
 fn forward(floor: CausalContext, context: Option<CausalContext>) -> Wire {
-    let (key, write) = (KEY, 1);
+    let key = KEY;
+    let write = 1;
     let command = Command::Write {
         key,
         write,
@@ -175,7 +179,8 @@ fn cell_in(known: &CausalContext) -> Value {
 fn key_listing(known: CausalContext) -> StoreListing<Value> {
     let last = known.ranges().last();
     let covered = last.map(|range| Dot::new(range.replica, range.first));
-    let (cell, claim) = (cell_in(&known), Claim::Context(Arc::new(known)));
+    let cell = cell_in(&known);
+    let claim = Claim::Context(Arc::new(known));
     Listing::Key(KeyListing::new(KEY, cell, claim, covered).unwrap())
 }
 
@@ -232,8 +237,11 @@ fn context() -> impl Strategy<Value = CausalContext> {
 fn message() -> impl Strategy<Value = Wire> {
     let losses = || prop_oneof![3 => Just(3), 1 => 0..5_u16];
     (0..12, context(), context(), losses(), losses()).prop_map(|(kind, x, y, in_view, in_body)| {
-        let (dot, read, side) = (Dot::new(writer(3), 1), 1, Side::replica(in_body));
-        let (listing, known) = (Arc::new(key_listing(x.clone())), Arc::new(y.clone()));
+        let dot = Dot::new(writer(3), 1);
+        let read = 1;
+        let side = Side::replica(in_body);
+        let listing = Arc::new(key_listing(x.clone()));
+        let known = Arc::new(y.clone());
         let message = match kind {
             0 => Message::Write {
                 dot,
@@ -322,7 +330,8 @@ proptest! {
         mut message in message(), omitted in prop_oneof![0..16_u8, any::<u8>()],
         losses in 0..5_u16,
     ) {
-        let (known, mut b) = (Side::replica(3), Side::replica(losses));
+        let known = Side::replica(3);
+        let mut b = Side::replica(losses);
         let digest = Digest::of(PARTITION, &(known.view(), known.closed()));
         if let NodeMessage::Replication { header, .. } = &mut message {
             header.history = Some(Tag { digest, omitted });
@@ -393,7 +402,8 @@ fn low_watermarks_of_sealed_incarnations_are_dropped_and_all_others_kept() {
     let with_promises = |side: &Side, numbers: std::ops::Range<u16>| {
         let mut promises = Promises::default();
         for number in numbers {
-            let (time, counter) = (Timestamp(5), 5);
+            let time = Timestamp(5);
+            let counter = 5;
             promises.record(writer(number), Promise { time, counter });
         }
         let mut answer = sync_answer(side, &events(0..3, u64::MAX), events(0..3, 5));

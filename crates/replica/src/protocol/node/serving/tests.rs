@@ -16,7 +16,8 @@ fn serve(serving: &mut Serving<Lww>, asked: Asked) -> Served<Lww> {
 
 #[test]
 fn a_write_that_was_served_is_not_served_again() {
-    let (from, boot_id) = (NodeId(9), 3);
+    let from = NodeId(9);
+    let boot_id = 3;
     let mut serving = Serving::<Lww>::new(1, KEPT);
     let ask = |serving: &mut Serving<Lww>, number| serve(serving, (from, boot_id, number));
     assert!(matches!(ask(&mut serving, 5), Served::New));
@@ -49,7 +50,8 @@ fn a_read_is_made_once_at_a_time_and_its_answer_is_not_kept() {
 
 #[test]
 fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
-    let (from, boot_id) = (NodeId(9), 3);
+    let from = NodeId(9);
+    let boot_id = 3;
     let mut serving = Serving::<Lww>::new(1, KEPT);
     let mut write = |number| {
         assert!(matches!(
@@ -129,7 +131,9 @@ fn write_of_an_earlier_epoch_is_neither_executed_nor_cached() {
 /// If each delayed write began an epoch, the write in flight would fail with an unknown outcome.
 #[test]
 fn delayed_write_does_not_end_the_current_epoch() {
-    let (from, old, new) = (NodeId(9), 100, 101);
+    let from = NodeId(9);
+    let old = 100;
+    let new = 101;
     let mut serving = Serving::<Lww>::new(1, KEPT);
     assert!(matches!(serve(&mut serving, (from, old, 1)), Served::New));
     let Served::OtherEpoch(epoch) = serving.serve_write((from, new, 1), None) else {
@@ -150,7 +154,8 @@ fn delayed_write_does_not_end_the_current_epoch() {
 #[test]
 fn restart_of_one_forwarding_node_keeps_the_replies_of_another() {
     let mut serving = Serving::<Lww>::new(1, KEPT);
-    let (one, other) = ((NodeId(8), 1, 5), (NodeId(9), 1, 5));
+    let one = (NodeId(8), 1, 5);
+    let other = (NodeId(9), 1, 5);
     assert!(matches!(serve(&mut serving, one), Served::New));
     serving.note_served(one, &written(1));
     assert!(matches!(serve(&mut serving, other), Served::New));

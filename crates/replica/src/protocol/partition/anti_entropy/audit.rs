@@ -47,7 +47,8 @@ impl Audits {
     /// The checksum takes time linear in the number of entries, so the audits of a node's
     /// partitions are spread over the interval.
     pub(super) fn send_if_due<P: Policy>(&mut self, cx: &mut Context<P>) {
-        let (interval_ms, now_ms) = (cx.config.audit_interval_ms, cx.now.elapsed_ms);
+        let interval_ms = cx.config.audit_interval_ms;
+        let now_ms = cx.now.elapsed_ms;
         if interval_ms == 0 {
             return;
         }

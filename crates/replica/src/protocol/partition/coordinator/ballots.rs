@@ -40,7 +40,8 @@ impl<P: Policy> Jobs<P> {
         key: &Bytes,
         above: Timestamp,
     ) -> Option<Timestamp> {
-        let (owner, now_ms) = (cx.local.id(), cx.now.elapsed_ms);
+        let owner = cx.local.id();
+        let now_ms = cx.now.elapsed_ms;
         let queue = self.get(key)?;
         let paused_until_ms = queue.paused_until_ms.max(queue.turns.waits_until_ms());
         let reported = queue.fence;
@@ -79,7 +80,8 @@ impl<P: Policy> Jobs<P> {
         ballot: Timestamp,
         query: Query,
     ) {
-        let (from, key) = (node_of(owner), &query.key);
+        let from = node_of(owner);
+        let key = &query.key;
         if cx.fences.is_withdrawn(ballot, owner) {
             return;
         }
@@ -106,7 +108,8 @@ impl<P: Policy> Jobs<P> {
             }
             return send_state(cx, from, query, None);
         }
-        let (read, fence) = (query.read, cx.fences.bound(key));
+        let read = query.read;
+        let fence = cx.fences.bound(key);
         cx.send(from, Message::Refused { read, fence });
     }
 
@@ -123,7 +126,9 @@ impl<P: Policy> Jobs<P> {
             return None;
         }
         let queue = self.get_mut(key)?;
-        let (unix_ms, mut results, seen) = (cx.now.unix_ms, Vec::new(), live_writes(cx, key));
+        let unix_ms = cx.now.unix_ms;
+        let mut results = Vec::new();
+        let seen = live_writes(cx, key);
         let written = cx.local.change(key, None, |edit| {
             for job in queue.in_round() {
                 results.push(execute::<P>(edit, job, Execution::new(ballot, unix_ms)));
@@ -142,7 +147,8 @@ impl<P: Policy> Jobs<P> {
         };
         cx.fences.close(ballot);
         let (round, (_, update)) = queue.round.as_mut().zip(written)?;
-        (round.ballot, round.results) = (None, results.into());
+        round.ballot = None;
+        round.results = results.into();
         let listing = covering(update.listing, seen);
         notify_leavers(cx, queue.turns.rivals(), &listing);
         Some(listing)
@@ -280,7 +286,8 @@ fn execute<P: Policy>(
 /// live event, and the write that it amends. Also returns the ballots' events that lost a tie to
 /// it.
 fn live_writes<P: Policy>(cx: &Context<P>, key: &Bytes) -> Vec<Dot> {
-    let (cell, mut dots) = (cx.local.cell(key), Vec::new());
+    let cell = cx.local.cell(key);
+    let mut dots = Vec::new();
     let time = cell.and_then(P::time_of).unwrap_or_default();
     for (_, writer) in cx.members.view().currents() {
         let live = cell.into_iter().flat_map(DotStore::dots);
@@ -307,7 +314,8 @@ fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<S
     if let Claim::Context(claimed) = delta.claim() {
         known.extend(claimed.ranges());
     }
-    let (key, cell) = (delta.key().clone(), delta.cell().clone());
+    let key = delta.key().clone();
+    let cell = delta.cell().clone();
     let claim = Claim::Context(known.into());
     KeyListing::new(key, cell, claim, seen).map_or(listing, |it| Arc::new(Listing::Key(it)))
 }

@@ -44,7 +44,9 @@ impl<P: Policy> Jobs<P> {
         let deadline_ms = in_round().map(|job| job.timer.deadline_ms()).max();
         let above = in_round().map(|job| job.floor.time).max();
         let timeout_ms = deadline_ms.map(|ms| ms.saturating_sub(cx.now.elapsed_ms));
-        let (request, floor, met) = (first.request, first.floor.clone(), first.met);
+        let request = first.request;
+        let floor = first.floor.clone();
+        let met = first.met;
         let ballot = if first.is_atomic {
             Some(self.open_ballot(cx, key, above.unwrap_or_default())?)
         } else {
@@ -160,7 +162,8 @@ pub(super) fn next_step<P: Policy>(
     if let Err(error) = sessions::check_nothing_lost(cx, &job.floor) {
         return Next::Fail(error);
     }
-    let (config, level) = (&cx.config, job.met.level);
+    let config = &cx.config;
+    let level = job.met.level;
     if job.is_plain_read() {
         return Next::Start;
     }

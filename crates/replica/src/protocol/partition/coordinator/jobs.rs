@@ -106,7 +106,8 @@ impl<W: Clone> Job<W> {
 
     /// Creates the atomic repetition of an operation that has been executed with this `reply`.
     pub(super) fn of_fallback(write: &NewWrite<W>, reply: Bytes) -> Self {
-        let (request, query) = (write.request, None);
+        let request = write.request;
+        let query = None;
         Self {
             write: Some(write.write.clone()),
             mode: Mode::AfterRead,
@@ -117,7 +118,8 @@ impl<W: Clone> Job<W> {
 
     /// Creates an atomic operation that completes `write` if its event is the latest of the key.
     pub(super) fn of_doubted(write: PendingWrite<W>) -> Self {
-        let (request, query) = (write.id, None);
+        let request = write.id;
+        let query = None;
         let read = Self::of_read(Reader { request, query }, write.met, write.timer);
         Self {
             first_reply: Some(Bytes::new()),
@@ -240,7 +242,8 @@ impl<P: Policy> Jobs<P> {
 
     /// Removes all operations, and returns their requests.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
-        (self.count, self.due_ms) = (0, None);
+        self.count = 0;
+        self.due_ms = None;
         let queues = std::mem::take(&mut self.queues).into_values();
         queues.flat_map(|queue| queue.jobs).map(|job| job.request)
     }

@@ -12,13 +12,16 @@ pub(super) fn check_limits<P: Policy>(
     operations: &Operations,
     pending: usize,
 ) -> Result<(), RequestError> {
-    let (config, level) = (&cx.config, request.level);
-    let (size, limit) = (request.command.key().len(), config.max_key_bytes);
+    let config = &cx.config;
+    let level = request.level;
+    let size = request.command.key().len();
+    let limit = config.max_key_bytes;
     if size > limit {
         return Err(RequestError::KeyTooLarge { size, limit });
     }
     if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
-        let (size, limit) = (caught::<P, _>(|| P::size(write))?, config.max_value_bytes);
+        let size = caught::<P, _>(|| P::size(write))?;
+        let limit = config.max_value_bytes;
         if size > limit && P::LIMITS_WRITE_SIZE {
             return Err(RequestError::ValueTooLarge { size, limit });
         }
@@ -90,7 +93,8 @@ fn check_linearizable<P: Policy>(config: &Config) -> Result<(), RequestError> {
         return Err(RequestError::TimestampsAreNotMoments);
     }
     let k = config.replication_factor;
-    let (w, r) = (config.write_quorum, config.read_quorum);
+    let w = config.write_quorum;
+    let r = config.read_quorum;
     if r + w <= k || 2 * w <= k {
         Err(RequestError::LevelNotOffered { k, w, r })
     } else {

@@ -281,7 +281,8 @@ impl<P: Policy> PendingRead<P> {
     }
 
     pub(super) fn query(&self, read: u64) -> Message<P::Cell> {
-        let (key, held) = (self.key.clone(), self.queried_digest);
+        let key = self.key.clone();
+        let held = self.queried_digest;
         let with_knowledge = self.with_knowledge;
         match (&self.purpose, self.known.clone()) {
             (Some(Purpose::Ballot(_, ballot)), _) => Message::Prepare {

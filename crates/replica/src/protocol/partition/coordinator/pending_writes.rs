@@ -276,7 +276,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
     ) {
         let requests = self.by_key.get_mut(key).map(|w| &mut w.requests);
         for request in requests.into_iter().flatten().filter(|r| r.dot == lost) {
-            (request.dot, request.timestamp) = (reissued, timestamp);
+            request.dot = reissued;
+            request.timestamp = timestamp;
         }
         self.forget_idle(key);
     }
@@ -293,7 +294,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
         let (key, attempt) = self.attempt_mut(dot)?;
         attempt.note_status(from, status);
         if attempt.with_status(EventStatus::Held) >= intersecting {
-            (attempt.ordered_after, attempt.is_effective) = (Some(dot.counter), true);
+            attempt.ordered_after = Some(dot.counter);
+            attempt.is_effective = true;
         }
         self.take_completed(key, dot)
     }
@@ -343,10 +345,12 @@ impl<W, C: Clone> PendingWrites<W, C> {
 
     /// Advances all timers. Returns the keys with an expired request, and the keys to retransmit.
     pub(super) fn run_timers(&mut self, now: Now) -> (Vec<Bytes>, Vec<Bytes>) {
-        let (mut expired, mut resend) = (Vec::new(), Vec::new());
+        let mut expired = Vec::new();
+        let mut resend = Vec::new();
         self.due_ms = None;
         for (key, writes) in &mut self.by_key {
-            let (mut has_expired, mut resends) = (false, false);
+            let mut has_expired = false;
+            let mut resends = false;
             for PendingWrite { timer, .. } in &mut writes.requests {
                 if timer.has_expired(now) {
                     has_expired = true;
@@ -393,7 +397,9 @@ impl<W, C: Clone> PendingWrites<W, C> {
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W, C> {
         let mut all: Vec<_> = self.by_key.drain().collect();
         all.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        (self.keys, self.count, self.due_ms) = (HashMap::default(), 0, None);
+        self.keys = HashMap::default();
+        self.count = 0;
+        self.due_ms = None;
         let requests = all.into_iter().flat_map(|(_, writes)| writes.requests);
         requests.map(|request| request.id)
     }
@@ -459,7 +465,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
         let Some(writes) = self.by_key.get_mut(key) else {
             return;
         };
-        let (requests, keys) = (&writes.requests, &mut self.keys);
+        let requests = &writes.requests;
+        let keys = &mut self.keys;
         writes.attempts.retain(|attempt| {
             let is_awaited = requests.iter().any(|r| completes(attempt.dot, r.dot));
             if !is_awaited {

@@ -161,7 +161,8 @@ impl<P: Policy> PendingReads<P> {
         if replicas < pending.needed || pending.sloppy.is_waiting() {
             return None;
         }
-        let (key, met) = (pending.key.clone(), pending.met);
+        let key = pending.key.clone();
+        let met = pending.met;
         if pending.purpose.is_some() && !sessions::is_satisfied(cx, &key, &pending.floor) {
             return None;
         }
@@ -202,7 +203,8 @@ impl<P: Policy> PendingReads<P> {
 
     /// Advances all timers, and sends the queries of overdue hedged reads.
     pub(super) fn run_timers(&mut self, cx: &mut Context<P>) -> DueReads<P::Cell> {
-        let (mut due, mut due_ms) = (DueReads::default(), None);
+        let mut due = DueReads::default();
+        let mut due_ms = None;
         due.sloppy = self.overdue_sloppy_reads(cx);
         for (read, pending) in self.iter_mut() {
             if pending.timer.has_expired(cx.now) {

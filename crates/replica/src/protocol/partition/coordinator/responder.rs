@@ -81,7 +81,8 @@ pub(super) fn judge_write<P: Policy>(
     listing: &KeyListing<Bytes, P::Cell>,
     verdict: Verdict,
 ) -> Option<Message<P::Cell>> {
-    let (key, cell) = (listing.key(), listing.cell());
+    let key = listing.key();
+    let cell = listing.cell();
     let fence = cx.fences.bound(key);
     if fence > Timestamp::default() {
         // A later entry does not show the timestamp of `dot`.

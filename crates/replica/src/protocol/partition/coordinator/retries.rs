@@ -189,7 +189,8 @@ mod tests {
         assert!(retry.not_executed.is_empty());
         retry.note(NodeId(2), OperationAnswer::NotHere, true);
         assert!(retry.not_executed.contains(&NodeId(2)));
-        let (denied, owners) = (2, 3);
+        let denied = 2;
+        let owners = 3;
         let unknown = RequestError::OutcomeUnknown { denied, owners };
         assert_eq!(retry.failure(3), unknown, "this node counts too");
         let event = Dot::new(ReplicaId(1), 1);

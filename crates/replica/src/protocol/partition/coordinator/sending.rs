@@ -45,7 +45,8 @@ impl<P: Policy> Writes<P> {
         (dot, key): (Dot, Bytes),
         known: Arc<CausalContext>,
     ) {
-        let (now_ms, place) = (cx.now.elapsed_ms, (from, key.clone()));
+        let now_ms = cx.now.elapsed_ms;
+        let place = (from, key.clone());
         let is_covered = |sent: &CatchUp| dot.counter <= sent.counter && now_ms < sent.until_ms;
         let is_known = cx
             .local
@@ -64,7 +65,8 @@ impl<P: Policy> Writes<P> {
             .unwrap_or(dot);
         let (update, counter) = match cx.local.changes_since(&key, &known, false) {
             Some(delta) => {
-                let (listing, requires) = (Arc::new(delta), Some(known));
+                let listing = Arc::new(delta);
+                let requires = Some(known);
                 (
                     Update { listing, requires },
                     cx.local.replica().own_counter(),
@@ -111,7 +113,8 @@ impl<P: Policy> Writes<P> {
 }
 
 fn original<C>(attempt: &Attempt<C>) -> Option<Update<C>> {
-    let (listing, requires) = (attempt.original.clone()?, None);
+    let listing = attempt.original.clone()?;
+    let requires = None;
     Some(Update { listing, requires })
 }
 

@@ -15,7 +15,8 @@ pub(super) struct Timer {
 
 impl Timer {
     pub(super) fn new<P: Policy>(cx: &Context<P>, timeout_ms: Option<u64>) -> Self {
-        let (now_ms, limit_ms) = (cx.now.elapsed_ms, cx.config.request_timeout_ms);
+        let now_ms = cx.now.elapsed_ms;
+        let limit_ms = cx.config.request_timeout_ms;
         let resend_after_ms = cx.response_time.resend_after_ms(&cx.config);
         Self {
             started_ms: now_ms,

@@ -362,7 +362,8 @@ pub(super) fn reply_written<P: Policy>(
 ) {
     let seen = sessions::observed(cx, key, held);
     let stable = Arc::clone(cx.members.stable());
-    let (took_effect, met) = (request.took_effect, request.met);
+    let took_effect = request.took_effect;
+    let met = request.met;
     let outcome = match request.executed.clone() {
         Some((mode, reply)) => Outcome::Executed {
             reply,

@@ -65,7 +65,8 @@ impl<P: Policy> Partition<P> {
             self.switch
                 .note_handed_over(from, self.cx.local.replica().own_counter());
         }
-        let (cx, is_ready) = (&mut self.cx, self.lifecycle.is_ready());
+        let cx = &mut self.cx;
+        let is_ready = self.lifecycle.is_ready();
         let promises = extent == Extent::Complete && is_ready && !cx.is_gossip();
         let operations = self.coordinator.operations();
         let answer = SyncAnswer {
@@ -152,7 +153,8 @@ impl<P: Policy> Partition<P> {
     /// Merges an anti-entropy reply.
     pub(super) fn handle_sync_answer(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
         let sender = origin.sender;
-        let (cx, from) = (&mut self.cx, node_of(sender));
+        let cx = &mut self.cx;
+        let from = node_of(sender);
         if answer.to != cx.local.id() || answer.life != cx.boot_id() {
             return;
         }
@@ -195,7 +197,8 @@ impl<P: Policy> Partition<P> {
         if matches!(self.state(), State::Copying | State::Entering) {
             self.close_writers_that_others_closed();
         }
-        let (cx, sender) = (&mut self.cx, origin.sender);
+        let cx = &mut self.cx;
+        let sender = origin.sender;
         let from = node_of(sender);
         if let Some(promises) = &answer.promises {
             self.gc.merge(promises);
@@ -258,7 +261,8 @@ impl<P: Policy> Partition<P> {
     /// Otherwise only a full state transfer would bring this node level with that replica.
     fn close_writers_that_others_closed(&mut self) {
         let replica = self.cx.local.replica();
-        let (base, closed) = (replica.knowledge().base(), replica.closed());
+        let base = replica.knowledge().base();
+        let closed = replica.closed();
         let missing = closed.left().difference(base);
         let is_due =
             |id: &ReplicaId| !base.includes_prefix(*id, u64::MAX) && missing.last_counter(*id) == 0;

@@ -17,8 +17,10 @@ impl<P: Policy> Partition<P> {
         clock: Timestamp,
         view: &Arc<OwnerView>,
     ) {
-        let (cx, from) = (&mut self.cx, node_of(sender));
-        let (state, mut origin) = (self.lifecycle.state(), Origin::new(sender, clock, view));
+        let cx = &mut self.cx;
+        let from = node_of(sender);
+        let state = self.lifecycle.state();
+        let mut origin = Origin::new(sender, clock, view);
         let query = |read, key, held, with_knowledge, known| Query {
             read,
             key,

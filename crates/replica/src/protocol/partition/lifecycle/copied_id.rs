@@ -85,9 +85,11 @@ impl Lifecycle {
             return;
         }
         self.copied_id.is_unsaved = true;
-        let (replica, counter) = (cx.local.id(), cx.local.replica().own_counter());
+        let replica = cx.local.id();
+        let counter = cx.local.replica().own_counter();
         if incarnation_number(replica) < MAX_NUMBER {
-            let (id, is_confirmed) = (identity::next(cx), self.is_confirmed);
+            let id = identity::next(cx);
+            let is_confirmed = self.is_confirmed;
             self.adopt(cx, id);
             self.is_confirmed = is_confirmed;
             if !is_confirmed {

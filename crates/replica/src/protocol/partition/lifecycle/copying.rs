@@ -54,7 +54,8 @@ impl Copying {
 
     /// Requests the next chunk if one is missing and none is in flight. Returns whether it did.
     pub(crate) fn request_chunk<P: Policy>(&mut self, cx: &mut Context<P>) -> bool {
-        let (now_ms, timeout_ms) = (cx.now.elapsed_ms, 2 * cx.config.sync_interval_ms);
+        let now_ms = cx.now.elapsed_ms;
+        let timeout_ms = 2 * cx.config.sync_interval_ms;
         let Some(from) = self.transfer.clone() else {
             return false;
         };
@@ -80,7 +81,8 @@ impl Copying {
     ) -> bool {
         let is_requested = self.transfer.as_ref() == Some(from);
         if is_requested {
-            (self.transfer, self.source) = (next, Some(source));
+            self.transfer = next;
+            self.source = Some(source);
             self.requests = Backoff::default();
             *self.received_bytes.get_or_insert(0) += bytes;
         }
@@ -93,7 +95,8 @@ impl Copying {
 
     /// Records that a serving replica has sent all that the copy lacked.
     pub(crate) fn note_complete(&mut self) {
-        (self.transfer, self.is_complete) = (None, true);
+        self.transfer = None;
+        self.is_complete = true;
     }
 
     /// Starts another transfer, because the replicas' logs no longer reach back to the copy.

@@ -43,7 +43,8 @@ pub(super) fn random<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
 /// Only a faulty peer can report events of an ID that is not in use yet. It could have used up all
 /// counters of that ID, so such an ID is skipped.
 fn unused<P: Policy>(cx: &mut Context<P>, number: u16) -> ReplicaId {
-    let (position, random) = (cx.members.position(cx.config.node), cx.random_bits());
+    let position = cx.members.position(cx.config.node);
+    let random = cx.random_bits();
     let mut candidates = (number..=u16::MAX).flat_map(|number| {
         let bits = (0..=u16::MAX).map(move |step| random.wrapping_add(step));
         bits.map(move |bits| incarnation_at(position, number, bits))

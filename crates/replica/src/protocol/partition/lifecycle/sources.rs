@@ -30,7 +30,8 @@ impl Sources {
 
     /// Returns the sources whose reported events this node has.
     pub(super) fn covered<P: Policy>(&self, cx: &Context<P>) -> Vec<NodeId> {
-        let (own, targets) = (cx.local.knowledge(), self.targets.iter());
+        let own = cx.local.knowledge();
+        let targets = self.targets.iter();
         let covered = targets.filter(|(_, (_, target))| own.includes(target));
         covered.map(|(node, _)| *node).collect()
     }
@@ -110,7 +111,8 @@ impl Sources {
     /// Prefers a source that knows something that this node lacks. All sources may have the same
     /// entries while only one of them has closed a writer.
     pub(super) fn request_chunk<P: Policy>(&mut self, cx: &mut Context<P>, sources: &[NodeId]) {
-        let (now_ms, timeout_ms) = (cx.now.elapsed_ms, 2 * cx.config.sync_interval_ms);
+        let now_ms = cx.now.elapsed_ms;
+        let timeout_ms = 2 * cx.config.sync_interval_ms;
         let Some(cut) = self.transfer.clone() else {
             return;
         };

@@ -125,7 +125,8 @@ impl<C: Cell> Step<C> {
         };
         let is_new = |dot: &Dot| dot.replica == first.replica && dot.counter >= first.counter;
         let covered: SmallVec<_> = listing.covered().iter().copied().filter(is_new).collect();
-        let (cell, events) = (listing.cell().clone(), covered.iter().copied().collect());
+        let cell = listing.cell().clone();
+        let events = covered.iter().copied().collect();
         Some(Self::new::<P>(cell, Arc::clone(claim), events, covered))
     }
 
@@ -195,7 +196,8 @@ impl<C: Cell> History<C> {
         if later == self.steps.len() && !self.start.is_in(known) {
             return None;
         }
-        let (mut cell, mut claim) = (C::default(), CausalContext::default());
+        let mut cell = C::default();
+        let mut claim = CausalContext::default();
         let mut covered = Vec::new();
         for (step, _) in self.steps.range(self.steps.len() - later..) {
             if step.events.is_empty() || !known.includes(&step.events) {
@@ -233,7 +235,9 @@ impl<C: Cell> History<C> {
     }
 
     pub(super) const fn set_weight(&mut self, weight: usize) {
-        (self.measured_bytes, self.added_bytes, self.estimate) = (weight, 0, weight);
+        self.measured_bytes = weight;
+        self.added_bytes = 0;
+        self.estimate = weight;
     }
 
     /// Drops the steps that every replica has.

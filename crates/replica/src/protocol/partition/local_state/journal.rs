@@ -154,7 +154,8 @@ impl Journal {
             let open = self.open.swap_remove(at);
             self.close_range(open);
         }
-        let (range, row) = (dot.into(), Vec::new());
+        let range = dot.into();
+        let row = Vec::new();
         self.open.push(OpenRange { range, row, key });
     }
 
@@ -180,7 +181,8 @@ impl Journal {
 
     /// Records the row of a range. The next batch removes the row unless its events are in the log.
     pub(super) fn note_stored_range(&mut self, range: DotRange, is_logged: bool) {
-        let (first, last) = (Dot::new(range.replica, range.first), range.last);
+        let first = Dot::new(range.replica, range.first);
+        let last = range.last;
         if is_logged {
             let untrimmed = last - range.first + 1;
             self.ranges.insert(first, StoredRange { last, untrimmed });

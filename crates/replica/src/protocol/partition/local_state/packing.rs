@@ -59,7 +59,8 @@ fn pack<P: Policy>(key: &Bytes, cell: &P::Cell) -> (Bytes, P::Cell) {
 /// Copies both slices into one allocation with their reference count, unless they are too long.
 fn concatenate(key: &[u8], value: &[u8]) -> Option<Bytes> {
     fn inline<const N: usize>(key: &[u8], value: &[u8]) -> Bytes {
-        let (mut array, length) = ([0; N], key.len() + value.len());
+        let mut array = [0; N];
+        let length = key.len() + value.len();
         array[..key.len()].copy_from_slice(key);
         array[key.len()..length].copy_from_slice(value);
         let mut bytes = Bytes::from_owner(array);

@@ -73,7 +73,8 @@ impl<P: Policy> LocalState<P> {
         config: &Config,
         now: Now,
     ) -> Result<Applied<P::Cell>, RequestError> {
-        let (key, needs_event) = (request.key, request.needs_event);
+        let key = request.key;
+        let needs_event = request.needs_event;
         // The horizon may have risen since the request arrived.
         self.check_timestamp(P::timestamp_of(request.write))?;
         let mut applied = if self.track(key) {
@@ -96,11 +97,17 @@ impl<P: Policy> LocalState<P> {
         config: &Config,
         now: Now,
     ) -> Result<Applied<P::Cell>, RequestError> {
-        let (key, given) = (request.key, P::timestamp_of(request.write));
-        let (limit, mut is_modified) = (limit_of::<P>(request.write, config), false);
+        let key = request.key;
+        let given = P::timestamp_of(request.write);
+        let limit = limit_of::<P>(request.write, config);
+        let mut is_modified = false;
         let mut time = given.ok_or(RequestError::TimestampNeeded);
-        let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
-        let (clock, mut reply, is_encoded) = (&mut self.clock, Bytes::new(), self.is_encoded);
+        let mut held = None;
+        let mut took_effect = false;
+        let mut fits = Ok(());
+        let clock = &mut self.clock;
+        let mut reply = Bytes::new();
+        let is_encoded = self.is_encoded;
         // Everything that needs the cell runs inside the edit, so that one look-up suffices.
         let change = |edit: &mut Edit<'_, P::Cell>| {
             if given.is_none() {
@@ -125,7 +132,8 @@ impl<P: Policy> LocalState<P> {
                 let may_take_effect = false;
                 fits = Err(RequestError::ClockExhausted { may_take_effect });
             }
-            (held, is_modified) = (P::time_of(edit), Edit::modification_count(edit) > 0);
+            held = P::time_of(edit);
+            is_modified = Edit::modification_count(edit) > 0;
             fits.is_ok()
         };
         let written = caught::<P, _>(|| self.replica.edit(key.clone(), request.context, change))?;
@@ -172,7 +180,8 @@ impl<P: Policy> LocalState<P> {
             }));
         };
         let requires = Some(Arc::new(history.requires()));
-        let (replica, backup) = (&mut self.replica, &mut history.backup);
+        let replica = &mut self.replica;
+        let backup = &mut history.backup;
         let written =
             caught::<P, _>(|| replica.edit_with_backup(key.clone(), seen, backup, change));
         if P::IS_TRUSTED {
@@ -216,7 +225,8 @@ impl<P: Policy> LocalState<P> {
         let held = self.time_of(key);
         let next = self.clock.tick_for_key(held, request.above, now);
         let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
-        let (limit, is_encoded) = (limit_of::<P>(write, config), self.is_encoded);
+        let limit = limit_of::<P>(write, config);
+        let is_encoded = self.is_encoded;
         // Weighing the value takes linear time, so an upper estimate decides whether to do it.
         let estimate = self
             .histories
@@ -231,7 +241,9 @@ impl<P: Policy> LocalState<P> {
         if is_near_limit {
             self.back_up(key);
         }
-        let (mut took_effect, mut fits, mut measured) = (false, Ok(()), None);
+        let mut took_effect = false;
+        let mut fits = Ok(());
+        let mut measured = None;
         let written = self.change(key, request.context, |edit| {
             took_effect = execute::<P>(edit, write, &mut execution, is_encoded);
             // The size of an application's write need not bound its effect.

@@ -220,7 +220,8 @@ impl Peers {
     /// Forgets all complete replies, because their recipient has lost events since.
     pub(super) fn forget_complete(&mut self) {
         for peer in self.peers.values_mut() {
-            (peer.complete, peer.copied) = (None, None);
+            peer.complete = None;
+            peer.copied = None;
         }
     }
 

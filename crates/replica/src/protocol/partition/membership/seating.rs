@@ -108,7 +108,8 @@ impl Membership {
     /// Returns whether `id` marks the end of a seat that may have ended. Another replica can learn
     /// before this node that the leavers are gone.
     pub(crate) fn is_end_of_seat(&self, id: ReplicaId) -> bool {
-        let (position, node) = (position_of(id), node_of(id));
+        let position = position_of(id);
+        let node = node_of(id);
         let is_in_use = self.is_held(position) && self.is_replica(node);
         id == last_incarnation(position) && self.epoch() > 0 && !is_in_use
     }

@@ -61,7 +61,8 @@ impl<P: Simulated> Player<P> {
     /// Waits for the plans of unknown outcome, and returns whether one has taken effect after all.
     fn changes_late(&mut self) -> bool {
         self.follow_layout();
-        let (config, before) = (&self.schedule.node, self.simulation.layout().cloned());
+        let config = &self.schedule.node;
+        let before = self.simulation.layout().cloned();
         let in_flight_ms = self.schedule.network.longest_ms() + config.request_timeout_ms;
         let limit_ms = in_flight_ms + LATE_INTERVALS * config.sync_interval_ms;
         let has_changed = |player: &Self| player.simulation.layout() != before.as_ref();
@@ -186,7 +187,8 @@ impl<P: Simulated> Player<P> {
                 .collect();
             let is_seated = |id| assignment.seats().any(|s| s.position() == position_of(id));
             replicas.iter().find_map(|own| {
-                let (node, replica) = (own.config().node, own.replica());
+                let node = own.config().node;
+                let replica = own.replica();
                 let mut writers = replica.knowledge().base().ranges().map(|r| r.replica);
                 if let Some(id) =
                     writers.find(|id| !is_seated(*id) && !replica.closed().contains(*id))
@@ -236,7 +238,8 @@ impl<P: Simulated> Player<P> {
     fn wrong_results(&self) -> Vec<String> {
         let all = || self.operators.applied.values();
         let wrong = all().filter(|applied| {
-            let (plan, dead) = (&applied.proposal.plan, &applied.proposal.dead);
+            let plan = &applied.proposal.plan;
+            let dead = &applied.proposal.dead;
             let is_adopted = |version| {
                 let adopted = self.simulation.layout_at(version);
                 adopted.is_some_and(|adopted| **adopted == *plan.layout())

@@ -121,7 +121,8 @@ impl Host {
         mail: &mut Mail,
         ledger: &mut Ledger<A>,
     ) {
-        let (now_ms, was_idle) = (cluster.now_ms(), self.is_idle());
+        let now_ms = cluster.now_ms();
+        let was_idle = self.is_idle();
         let inbox = mail.entry(self.node).or_default();
         for (_, message) in inbox.extract_if(.., |(at_ms, _)| *at_ms <= now_ms) {
             match message {
@@ -260,7 +261,8 @@ impl Host {
                 ToNode::Open(open) => {
                     self.cache.leave(*member);
                     self.last_member += 1;
-                    (*channel, *member) = (id, self.last_member);
+                    *channel = id;
+                    *member = self.last_member;
                     self.cache.open(*member, open.digest, open.token == "true");
                 }
                 ToNode::Pong => {}

@@ -219,7 +219,8 @@ impl<A: Application> User<A> {
 
     /// Injects a random fault.
     pub(super) fn disturb(&mut self, cluster: &mut Cluster, ledger: &mut Ledger<A>) {
-        let (now_ms, rng) = (cluster.now_ms(), cluster.rng());
+        let now_ms = cluster.now_ms();
+        let rng = cluster.rng();
         let fault = match (rng.random_range(0..8), &self.socket) {
             (0, Some(socket)) => {
                 socket.is_silent.set(true);

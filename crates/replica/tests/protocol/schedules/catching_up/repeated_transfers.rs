@@ -8,7 +8,8 @@ const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 /// C has lost its data. A and B each have events that the other lacks and that no log has.
 fn diverged_sources(keys: &[&'static str]) -> Bench {
     let mut bench = Bench::new(3, |config| {
-        (config.chunk_keys, config.max_log_events) = (1, 1);
+        config.chunk_keys = 1;
+        config.max_log_events = 1;
     });
     for node in [A, B, A, B] {
         for key in keys {

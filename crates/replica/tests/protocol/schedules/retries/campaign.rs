@@ -75,7 +75,8 @@ impl World {
         let at = |which: usize, count: usize| (count > 0).then(|| which % count);
         match step {
             Step::Ask { node, operation } => {
-                let (id, write) = (OperationId::new(*operation as u128), add(more(*operation)));
+                let id = OperationId::new(*operation as u128);
+                let write = add(more(*operation));
                 let is_tried = std::mem::replace(&mut self.is_tried[*operation], true);
                 let request = if is_tried {
                     write.retry_of(id)

@@ -112,7 +112,8 @@ fn what_was_deleted_meanwhile_does_not_come_back_with_an_old_disk() {
 fn the_disk_of_a_life_that_nobody_has_heard_of_brings_nothing_back() {
     for way in WAYS {
         let mut bench = Bench::new(3, |config| {
-            (config.durable, config.restart_patience_ms) = (true, u64::MAX);
+            config.durable = true;
+            config.restart_patience_ms = u64::MAX;
         });
         let old = write_and_replace(&mut bench, Some("lost"));
         delete_later(&mut bench);

@@ -88,7 +88,8 @@ pub(super) fn sum(hash: &Hash, name: &Bytes, by: i64) -> Result<i64, RecordError
 /// Writes a field, and returns whether the field is new.
 pub(super) fn set(hash: &mut Edit<'_, Hash>, name: &Bytes, value: &Bytes, unix_ms: u64) -> bool {
     hash.update(name.clone(), |field| {
-        let (is_new, value) = (field.is_empty(), value.clone());
+        let is_new = field.is_empty();
+        let value = value.clone();
         let base = Base { unix_ms, value };
         field.replace(Entry { base, added: 0 });
         is_new
@@ -98,7 +99,8 @@ pub(super) fn set(hash: &mut Edit<'_, Hash>, name: &Bytes, value: &Bytes, unix_m
 /// Adds to a field. The caller has checked the [`sum`].
 pub(super) fn add(hash: &mut Edit<'_, Hash>, name: &Bytes, by: i64) {
     hash.update(name.clone(), |edit| {
-        let (base, by) = (base(edit), i128::from(by));
+        let base = base(edit);
+        let by = i128::from(by);
         let (field, delta, events) = edit.parts();
         let writer = events.next_dot().replica;
         let has_first = field.iter().any(|(dot, _)| dot.replica == writer);
@@ -107,7 +109,8 @@ pub(super) fn add(hash: &mut Edit<'_, Hash>, name: &Bytes, by: i64) {
         let total = added_to(&base, replaced());
         let gone: CausalContext = replaced().map(|(dot, ..)| dot).collect();
         gone.dots().for_each(|dot| events.supersede(dot));
-        (*field, *delta) = (field.unknown_to(&gone), delta.unknown_to(&gone));
+        *field = field.unknown_to(&gone);
+        *delta = delta.unknown_to(&gone);
         let mut add = |base, added| {
             edit.add(Entry { base, added });
         };

@@ -71,7 +71,8 @@ pub(super) fn read(
     let state = state.as_of(unix_ms);
     step.check_kind(kinds(&state.store))?;
     if *step == RecordStep::Describe {
-        let (((counter, _), _), deadline_ms) = (&state.store, state.deadline());
+        let ((counter, _), _) = &state.store;
+        let deadline_ms = state.deadline();
         return Ok(RecordReply::Summary(RecordSummary {
             kinds: kinds(&state.store),
             counter: counter::value(counter),
@@ -134,13 +135,15 @@ fn page<const N: usize>(
     range: &ScanRange,
     budget: &mut Budget,
 ) -> RecordResult {
-    let (mut items, mut last) = (Vec::new(), None::<Bytes>);
+    let mut items = Vec::new();
+    let mut last = None::<Bytes>;
     for entry in entries {
         let mut rest = *budget;
         match rest.take_all(entry.into_iter()) {
             Err(error) if last.is_none() => return Err(error),
             Ok(entry) if items.len() / N < range.count.max(1) => {
-                (last, *budget) = (entry.first().cloned(), rest);
+                last = entry.first().cloned();
+                *budget = rest;
                 items.extend(entry);
             }
             _ => return Ok(RecordReply::Page { items, next: last }),

@@ -35,7 +35,8 @@ impl Key {
 
     /// Executes a write, and checks that it reports any change to the cell.
     fn write(&mut self, write: &RecordWrite) -> (Bytes, Causal<RecordCell>) {
-        let (before, mut changed) = (self.cell().clone(), false);
+        let before = self.cell().clone();
+        let mut changed = false;
         let mut execution = Execution::new(Timestamp(1), self.unix_ms);
         let delta =
             (self.replica).change(|it| changed = Records::execute(it, write, &mut execution));
@@ -115,7 +116,8 @@ fn scan(after: Option<&'static str>, count: usize) -> ScanRange {
 }
 
 fn page(items: &str, next: Option<&'static str>) -> RecordReply {
-    let (items, next) = (list(items), next.map(Bytes::from));
+    let items = list(items);
+    let next = next.map(Bytes::from);
     Page { items, next }
 }
 
@@ -184,7 +186,8 @@ fn counter_exists_after_adding_zero_and_restarts_after_a_delete() {
 
 #[test]
 fn failed_step_changes_nothing_and_later_steps_run() {
-    let (mut hash, mut counter) = (Key::new(1), Key::new(1));
+    let mut hash = Key::new(1);
+    let mut counter = Key::new(1);
     hash.expect([(hset("text 01 max 9223372036854775807"), Count(2))]);
     counter.expect([(Step::CounterAdd(i64::MIN), Integer(i64::MIN))]);
     let [of_hash, of_counter] = [&mut hash, &mut counter].map(|it| it.summary().kinds);
@@ -289,7 +292,8 @@ fn concurrent_changes_to_a_field_merge_as_documented() {
         let [mut a, mut b] = [1, 2].map(Key::new);
         a.steps(vec![hset("f 10"), hincr("f", 1)]);
         a.exchange(&mut b);
-        (a.unix_ms, b.unix_ms) = (2_000, 3_000);
+        a.unix_ms = 2_000;
+        b.unix_ms = 3_000;
         a.run(at_a).expect("a hash");
         b.run(at_b).expect("a hash");
         a.exchange(&mut b);
@@ -362,7 +366,8 @@ fn ambiguous_encodings_of_a_cell_are_rejected() {
     let marker = [1, 0, 1, 0, 0, 0];
     let decode = |rest: &[&[u8]]| postcard::from_bytes::<RecordCell>(&rest.concat());
     // The lifetime has one event, which removes the deadline.
-    let (empty, lifetime) = ([0], [1, 1, 1, 2]);
+    let empty = [0];
+    let lifetime = [1, 1, 1, 2];
     assert!(decode(&[&marker, &empty, &empty, &empty, &lifetime]).is_ok());
     assert!(decode(&[&marker, &empty, &empty, &empty, &empty]).is_err());
     assert!(decode(&[&marker, &marker, &empty, &empty, &lifetime]).is_err());
@@ -409,7 +414,8 @@ proptest! {
         let mut old = [1, 2].map(|id| CausalReplica::<StoredRecord>::new(ObjectId(1), ReplicaId(id)));
         let mut new = [1, 2].map(Key::new);
         for (at, write, is_delivered) in writes {
-            let (made, record) = (MadeWrite::from(write.clone()), RecordWrite::from(write));
+            let made = MadeWrite::from(write.clone());
+            let record = RecordWrite::from(write);
             prop_assert_eq!(encode(&made), encode(&record));
             prop_assert_eq!(Types::size(&made), Records::size(&record));
             let old_delta = old[at].change(|it| _ = Types::apply(it, &made, Timestamp(1)));

@@ -53,7 +53,8 @@ impl RecordWrite {
     /// Returns the command that executes `steps` on `key`. The reply is a list of
     /// [`RecordResult`]s in postcard, with at most `max_reply_bytes` of members, fields and values.
     pub fn command(key: Bytes, steps: Vec<RecordStep>, max_reply_bytes: usize) -> Command<Self> {
-        let (mode, max_reply_bytes) = (RecordStep::mode_of(&steps), max_reply_bytes as u64);
+        let mode = RecordStep::mode_of(&steps);
+        let max_reply_bytes = max_reply_bytes as u64;
         let form = Form::Steps {
             steps,
             max_reply_bytes,
@@ -79,7 +80,8 @@ impl RecordWrite {
         if let Some(write) = self.typed() {
             return self.execute_typed(&write, state, unix_ms);
         }
-        let (mut changed, mut counter_reads) = (false, 0);
+        let mut changed = false;
+        let mut counter_reads = 0;
         execution.reply = self.reply(|step, budget| {
             let needs_counter = counter_reads >= RecordStep::IF_COUNTER.len();
             counter_reads = if *step == RecordStep::CounterGet {

@@ -179,7 +179,8 @@ fn wiped_founder_that_bootstraps_again_stops_serving_and_the_nodes_with_data_sta
 
 #[test]
 fn node_with_data_refuses_to_join_through_a_member_of_an_unrelated_cluster() {
-    let (mut cluster, other) = (Cluster::of_one(4, &[]), Cluster::of_one(4, &[]));
+    let mut cluster = Cluster::of_one(4, &[]);
+    let other = Cluster::of_one(4, &[]);
     cluster.join(&[2], 1);
     cluster.kill(2);
     cluster.start(2, &["--join", &other.peer_address(1)]);

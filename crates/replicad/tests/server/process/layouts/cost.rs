@@ -50,10 +50,12 @@ fn key(number: usize) -> String {
 /// Alternates `SET` and `GET` of random keys, and returns the latency of each request.
 async fn probe(port: u16, seed: u64, stop: &AtomicBool) -> Vec<Duration> {
     let mut client = Client::connect(port).await.expect("the node listens");
-    let (mut random, mut latencies, keys) =
-        (ChaCha8Rng::seed_from_u64(seed), Vec::new(), key_count());
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let mut latencies = Vec::new();
+    let keys = key_count();
     while !stop.load(Ordering::Relaxed) {
-        let (key, started) = (key(random.random_range(0..keys)), Instant::now());
+        let key = key(random.random_range(0..keys));
+        let started = Instant::now();
         let reply = match latencies.len() % 2 {
             0 => client.call(&[b"SET", key.as_bytes(), &VALUE]).await,
             _ => client.call(&[b"GET", key.as_bytes()]).await,
@@ -91,13 +93,15 @@ fn holdings(cluster: &Cluster, nodes: &[u32]) -> Holdings {
 fn measure(cluster: &Cluster, nodes: &[u32], change: &str) -> Vec<String> {
     let before = holdings(cluster, nodes);
     thread::sleep(REST);
-    let (started, mut result) = (Instant::now(), serde_json::Value::Null);
+    let started = Instant::now();
+    let mut result = serde_json::Value::Null;
     let during = latencies(cluster, nodes, || result = cluster.change(1, change));
     let took = started.elapsed();
     thread::sleep(REST);
     let quiet = latencies(cluster, nodes, || thread::sleep(took));
 
-    let (after, members) = (holdings(cluster, nodes), cluster.members(2));
+    let after = holdings(cluster, nodes);
+    let members = cluster.members(2);
     let copies: usize = after.values().map(BTreeSet::len).sum();
     assert_eq!(copies, REPLICAS * key_count());
     let gained = |node| after[node].difference(&before[node]).count();

@@ -74,7 +74,8 @@ impl Load {
         println!("the clients use seed {seed}");
         let ports = Arc::new(Mutex::new(vec![port]));
         let start = |(client, pipeline)| {
-            let (ports, batches) = (Arc::clone(&ports), Arc::new(AtomicU64::new(0)));
+            let ports = Arc::clone(&ports);
+            let batches = Arc::new(AtomicU64::new(0));
             let counted = Arc::clone(&batches);
             let random = ChaCha8Rng::seed_from_u64(seed ^ client as u64);
             let mut writer = Writer { client, random };
@@ -130,7 +131,8 @@ struct Writer {
 
 impl Writer {
     async fn run(&mut self, pipeline: usize, ports: &Mutex<Vec<u16>>, done: &AtomicU64) -> Ledger {
-        let (mut ledger, mut connections) = (Ledger::default(), BTreeMap::new());
+        let mut ledger = Ledger::default();
+        let mut connections = BTreeMap::new();
         let mut batch: Vec<_> = (0..STRINGS).map(|key| self.set(key)).collect();
         loop {
             let ports = ports.lock().expect("not poisoned").clone();
@@ -202,7 +204,8 @@ impl Ledger {
     pub(super) fn check(&mut self, port: u16) {
         let items = self.items.keys().cloned().map(Operation::Read);
         let counters = self.counters.keys().cloned().map(Operation::Count);
-        let (reads, failed) = (Vec::from_iter(items.chain(counters)), self.failures.len());
+        let reads = Vec::from_iter(items.chain(counters));
+        let failed = self.failures.len();
         runtime().block_on(async {
             let mut client = Client::connect(port).await.expect("the node listens");
             self.exchange(&mut client, &reads).await;

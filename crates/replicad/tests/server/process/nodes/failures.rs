@@ -8,7 +8,8 @@ use replicad::client::Value;
 #[test]
 fn status_and_page_count_the_partitions_without_a_quorum() {
     let cluster = Cluster::of(4, "[store]\nreplication_factor = 3\npartitions = 16\n");
-    let (port, metrics) = (cluster.clients[0].to_string(), free_ports());
+    let port = cluster.clients[0].to_string();
+    let metrics = free_ports();
     append(
         &cluster.config(0),
         &format!("[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n"),

@@ -8,7 +8,8 @@ use std::net::TcpStream;
 
 /// Starts a cluster, and returns it with the metrics port of its first node.
 fn cluster_with_metrics() -> (Cluster, u16) {
-    let (cluster, port) = (Cluster::new(), free_ports());
+    let cluster = Cluster::new();
+    let port = free_ports();
     let setting = format!("[metrics]\nlisten = \"127.0.0.1:{port}\"\n");
     append(&cluster.config(0), &setting);
     (cluster.begin(), port)
@@ -124,7 +125,8 @@ fn a_node_over_its_memory_limit_rejects_new_data_and_still_reads_deletes_and_rep
 #[test]
 fn keys_over_a_lowered_limit_can_be_read_and_deleted_but_not_written() {
     let mut cluster = Cluster::of(3, "[limits]\nmax_value_bytes = 20\n").begin();
-    let (key, set) = ("k".repeat(30), "s".repeat(30));
+    let key = "k".repeat(30);
+    let set = "s".repeat(30);
     assert_eq!(ask(&cluster, &format!("SET {key} v")), text("OK"));
     ask(&cluster, &format!("SADD {set} a b"));
     restart_all(&mut cluster, "limits.max_key_bytes=10");

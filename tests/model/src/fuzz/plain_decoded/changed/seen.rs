@@ -48,7 +48,8 @@ impl Changed for VersionVector {
 
 impl Changed for CausalContext {
     fn change(&mut self, what: u8, which: u8) -> Self {
-        let (id, first) = (replica(what), u64::from(which));
+        let id = replica(what);
+        let first = u64::from(which);
         let last = match what / 32 {
             0 | 1 => first,
             2..=4 => first + u64::from(what / 16),
@@ -116,7 +117,8 @@ impl Changed for CausalContext {
 
 impl Changed for OwnerView {
     fn change(&mut self, what: u8, which: u8) -> Self {
-        let (position, id) = (u32::from(what % 4), ReplicaId(u64::from(which)));
+        let position = u32::from(what % 4);
+        let id = ReplicaId(u64::from(which));
         let mut delta = Self::default();
         delta.record(position, id);
         let is_new = !self.incarnations().any(|known| known == (position, id));
@@ -135,7 +137,8 @@ impl Changed for OwnerView {
 
 impl Changed for Promises {
     fn change(&mut self, what: u8, which: u8) -> Self {
-        let (time, counter) = (Timestamp(u64::from(what)), u64::from(which / 4));
+        let time = Timestamp(u64::from(what));
+        let counter = u64::from(which / 4);
         let promise = Promise { time, counter };
         let mut delta = Self::default();
         delta.record(replica(which), promise);
@@ -151,7 +154,9 @@ impl Changed for Promises {
         view.record(0, own);
         let mut base = CausalContext::default();
         for (position, (id, promise)) in self.iter().enumerate() {
-            let (replica, first, last) = (id, 1, promise.counter);
+            let replica = id;
+            let first = 1;
+            let last = promise.counter;
             base.insert_range(DotRange {
                 replica,
                 first,
@@ -159,7 +164,8 @@ impl Changed for Promises {
             });
             view.record(position as u32 + 1, id);
         }
-        let (owners, clock) = (view.currents().count(), Timestamp(u64::MAX));
+        let owners = view.currents().count();
+        let clock = Timestamp(u64::MAX);
         let horizon = self.horizon(&view, owners, own, &base, clock);
         let horizon = horizon.expect("all have promised, and all of it is here");
         let others = self.iter().filter(|(id, _)| *id != own);
@@ -250,7 +256,8 @@ impl Changed for Knowledge<u8> {
 
 impl Changed for Closed {
     fn change(&mut self, what: u8, which: u8) -> Self {
-        let (id, before) = (replica(what), self.clone());
+        let id = replica(what);
+        let before = self.clone();
         let first = u64::from(which) + 1;
         let left = [first, first + u64::from(what / 8)].map(|counter| Dot::new(id, counter));
         let mut delta = Self::default();

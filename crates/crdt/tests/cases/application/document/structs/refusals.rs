@@ -159,8 +159,10 @@ fn late_refusal_of_a_closed_handle_does_not_stop_sync_with_its_upgraded_successo
 #[test]
 fn refusal_settles_after_loss_duplication_and_reordering() -> Outcome {
     for seed in 0..std::env::var_os("FULL_TESTS").map_or(30, |_| 2_000) {
-        let (mut pair, mut random) = (Pair::new(false), Random(seed));
-        let (Pair { new, old, .. }, mut sent) = (&mut pair, [Vec::new(), Vec::new()]);
+        let mut pair = Pair::new(false);
+        let mut random = Random(seed);
+        let Pair { new, old, .. } = &mut pair;
+        let mut sent = [Vec::new(), Vec::new()];
         new.change(|board| board.labels().clear());
         new.change(|board| board.labels().add("x".repeat(600)));
         for step in 0..150 {

@@ -42,7 +42,8 @@ where
         let mut history = History::new(&doc).unwrap();
         let mut views = vec![doc.to_json()];
         for _ in 0..16 {
-            let (action, operations) = (choices.pick(4), 1 + choices.pick(3));
+            let action = choices.pick(4);
+            let operations = 1 + choices.pick(3);
             for _ in 0..=choices.pick(5) {
                 let change = |edit: &mut Edit<'_, T>| {
                     (0..operations).for_each(|_| generate(edit, choices, seed));

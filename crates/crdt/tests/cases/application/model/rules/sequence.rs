@@ -134,7 +134,8 @@ impl Place {
 
     /// Returns the items in order. Items without a position are last, ordered by ID.
     pub(super) fn items(&self, wins: Wins) -> Vec<Id> {
-        let (mut placed, mut unplaced) = (BTreeMap::new(), Vec::new());
+        let mut placed = BTreeMap::new();
+        let mut unplaced = Vec::new();
         for (key, item) in self.children.iter().filter(|(_, item)| item.is_live()) {
             let id = key.item();
             let is_hidden = wins == Wins::Removal && item.creations() == 0;

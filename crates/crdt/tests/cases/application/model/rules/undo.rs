@@ -151,7 +151,8 @@ impl<'a> Change<'a> {
     /// Restores the old writes with their times, if the step's write is live, or if the step only
     /// removed and nothing has been written since.
     fn revert_writes(self, now: &mut Place, writer: &mut Writer) {
-        let (added, mut others) = (only_in(self.new, self.old), Vec::from_iter(now.live()));
+        let added = only_in(self.new, self.old);
+        let mut others = Vec::from_iter(now.live());
         let mut own = Vec::new();
         for (id, fact) in self.new.live() {
             // The undo of a later step states a fact again, under a new ID of this writer.

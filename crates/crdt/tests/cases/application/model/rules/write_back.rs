@@ -86,7 +86,8 @@ pub(super) fn assign_text(place: &mut Place, writer: &mut Writer, text: &str) ->
     let start = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
     let backwards = old[start..].iter().rev().zip(new[start..].iter().rev());
     let end = backwards.take_while(|(a, b)| a == b).count();
-    let (removed, inserted) = (start..old.len() - end, &new[start..new.len() - end]);
+    let removed = start..old.len() - end;
+    let inserted = &new[start..new.len() - end];
     if old[removed.clone()].iter().any(|it| new.contains(it))
         || inserted.iter().any(|it| old.contains(it))
     {
@@ -146,7 +147,8 @@ fn assign_array(
     }
 
     // Each inserted or moved item lands directly after its predecessor in `new`.
-    let (array, mut previous) = (place.child_mut(ARRAY), None);
+    let array = place.child_mut(ARRAY);
+    let mut previous = None;
     for (index, value) in new.iter().enumerate() {
         let current = array.items(Wins::Update);
         let index_of = |id| current.iter().position(|it| *it == id).unwrap();
@@ -200,7 +202,8 @@ fn is_same_item(old: &Value, new: &Value) -> bool {
     if !old["id"].is_null() {
         return old["id"] == new["id"];
     }
-    let (mut old_ids, mut new_ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut old_ids = BTreeSet::new();
+    let mut new_ids = BTreeSet::new();
     let is_rest_equal = without_records(old, &mut old_ids) == without_records(new, &mut new_ids);
     old == new || (is_rest_equal && !old_ids.is_disjoint(&new_ids))
 }
@@ -248,7 +251,8 @@ fn overwritten_scalars(
     unmoved: &[Pair],
 ) -> Vec<Pair> {
     let is_scalar = |value: &Value| !value.is_object() && !value.is_array();
-    let (mut scalars, mut start) = (Vec::new(), (0, 0));
+    let mut scalars = Vec::new();
+    let mut start = (0, 0);
     for end in unmoved.iter().chain(&[(old.len(), new.len())]) {
         for (from, to) in (start.0..end.0).zip(start.1..end.1) {
             let is_free = pairs.iter().all(|it| it.0 != from && it.1 != to);

@@ -67,7 +67,8 @@ impl<P: Policy> Coordinator<P> {
         let Some((job, _)) = self.jobs.remove(key, index) else {
             return;
         };
-        let (request, level) = (job.request, job.met.level);
+        let request = job.request;
+        let level = job.met.level;
         match job.write {
             Some(write) if job.mode != Mode::Read => {
                 let write = NewWrite {
@@ -116,7 +117,9 @@ impl<P: Policy> Coordinator<P> {
         let Some(Purpose::Ballot(first, ballot)) = pending.purpose else {
             return;
         };
-        let (key, needed, timer) = (pending.key.clone(), pending.needed, pending.timer);
+        let key = pending.key.clone();
+        let needed = pending.needed;
+        let timer = pending.timer;
         let is_latest = cx.local.cell(&key).and_then(P::time_of) < Some(ballot);
         let event = (ballot, Some(cx.local.id()));
         if !is_latest || !cx.fences.confirms(&key, event, true) {
@@ -187,7 +190,8 @@ impl<P: Policy> Coordinator<P> {
                 written.cell().dots().next().zip(P::time_of(written.cell()))
             && written.covered().contains(&event)
         {
-            let (key, covered) = (written.key(), written.covered());
+            let key = written.key();
+            let covered = written.covered();
             let ballot = (key.clone(), time, event.replica);
             let is_named = matches!(written.claim(), Claim::Context(_));
             let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
@@ -211,7 +215,8 @@ impl<P: Policy> Coordinator<P> {
         if let Some(queue) = self.jobs.get_mut(key).filter(|_| from != cx.config.node) {
             let turn_ms = cx.response_time.turn_ms(&cx.config);
             queue.turns.end_other(from, cx.now.elapsed_ms, turn_ms);
-            (queue.paused_until_ms, queue.refusals) = (0, 0);
+            queue.paused_until_ms = 0;
+            queue.refusals = 0;
             self.advance(cx, key);
         }
     }

@@ -73,7 +73,8 @@ impl<P: Policy> Coordinator<P> {
     /// Fails the requests that are past their deadline, and advances no other request. Returns the
     /// next deadline.
     pub(crate) fn fail_expired(&mut self, cx: &mut Context<P>) -> Option<u64> {
-        let (now, mut deadlines) = (cx.now, Vec::new());
+        let now = cx.now;
+        let mut deadlines = Vec::new();
         for key in self.writes.pending.keys() {
             self.writes.fail_expired(cx, &key);
             let writes = self.writes.pending.requests(&key);
@@ -202,7 +203,8 @@ impl<P: Policy> Coordinator<P> {
         let Listing::Key(listing) = &*listing else {
             return;
         };
-        let (own, verdict) = (cx.local.id(), P::verdict(cx.local.cell(key), dot));
+        let own = cx.local.id();
+        let verdict = P::verdict(cx.local.cell(key), dot);
         let Some(reply) = judge_write(cx, cx.config.node, dot, listing, verdict) else {
             return;
         };

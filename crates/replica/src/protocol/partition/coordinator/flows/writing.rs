@@ -53,7 +53,9 @@ impl<P: Policy> Coordinator<P> {
         } else {
             1
         };
-        let (key, met, timer) = (write.key.clone(), write.met, write.timer);
+        let key = write.key.clone();
+        let met = write.met;
+        let timer = write.timer;
         write.queried_after = Some(cx.local.replica().own_counter());
         let purpose = Purpose::Write(Box::new(write));
         self.query(cx, purpose, key, needed, (floor, met), timer);
@@ -233,7 +235,8 @@ impl<P: Policy> Coordinator<P> {
             queried_after: Some(cx.local.replica().own_counter()),
             ..write.clone()
         });
-        let (purpose, key) = (Purpose::Retry(Box::new(retry)), write.key.clone());
+        let purpose = Purpose::Retry(Box::new(retry));
+        let key = write.key.clone();
         let session = (Floor::default(), write.met);
         self.query(cx, purpose, key, 1, session, write.timer);
         true
