@@ -29,7 +29,7 @@ enum Block {
 #[derive(Crdt)]
 struct Book {
     blocks: RecordList<OneOf<Block>>,
-    counts: OrMap<bool, crdt::Merged<crdt::GCounter>>,
+    counts: OrMap<bool, crdt::Merged<crdt::counter::GCounter>>,
     data: Json,
     lists: OrMap<bool, List<Text>>,
     records: RecordMap<bool, Text>,

@@ -8,7 +8,8 @@ mod show;
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::{Command, Config, Counters, NodeId, Outcome, RequestError};
+use replica::protocol::Counters;
+use replica::{Command, Config, NodeId, Outcome, RequestError};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use drivers::{Simulated, Threaded, config};

@@ -1,7 +1,8 @@
 //! The persistent lattices beside `SetUnion` and `MapOf`, whose clones copy every element.
 
+use crdt::Lattice;
 use crdt::lattice::persistent::{PersistentMap, PersistentSet};
-use crdt::{Lattice, MapOf, Max, SetUnion};
+use crdt::lattice::{MapOf, Max, SetUnion};
 
 use crate::measure::Contest;
 use crate::report::Report;

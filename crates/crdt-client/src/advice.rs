@@ -1,7 +1,7 @@
 //! What to do about a local copy that does not open.
 
-use crdt::EnvelopeError;
 use crdt::document::DocumentError;
+use crdt::encoding::EnvelopeError;
 
 pub(crate) const fn advice(cause: &DocumentError) -> &'static str {
     match cause {

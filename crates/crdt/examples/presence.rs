@@ -2,9 +2,8 @@
 //!
 //! Run with `cargo run -p crdt --example presence`.
 
-use crdt::{
-    CausalReplica, DisableWinsFlag, EnableWinsFlag, IdentityReused, ObjectId, OrMap, ReplicaId,
-};
+use crdt::causal::IdentityReused;
+use crdt::{CausalReplica, DisableWinsFlag, EnableWinsFlag, ObjectId, OrMap, ReplicaId};
 
 /// Online status per user. A login wins over a concurrent logout on another device.
 type Online = OrMap<String, EnableWinsFlag>;

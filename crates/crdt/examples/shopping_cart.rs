@@ -3,9 +3,9 @@
 //!
 //! Run with `cargo run -p crdt --example shopping_cart`.
 
-use crdt::{
-    CausalReplica, IdentityReused, Lattice as _, ObjectId, OrMap, ReplicaId, ResettableCounter,
-};
+use crdt::causal::IdentityReused;
+use crdt::counter::ResettableCounter;
+use crdt::{CausalReplica, Lattice as _, ObjectId, OrMap, ReplicaId};
 
 /// Maps each product name to its quantity.
 type Cart = OrMap<String, ResettableCounter>;

@@ -31,7 +31,8 @@ use core::fmt::Debug;
 /// Use the functions in [`laws`](crate::laws) to test an implementation.
 ///
 /// ```
-/// use crdt::{Lattice, VersionVector, ReplicaId};
+/// use crdt::causal::VersionVector;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// let (a, b) = (ReplicaId(1), ReplicaId(2));
 /// let mut left: VersionVector = [(a, 2)].into_iter().collect();
@@ -106,7 +107,9 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
 ///   as far, even the entries that `other` already has.
 ///
 /// ```
-/// use crdt::{Difference, Lattice, ReplicaId, VersionVector};
+/// use crdt::causal::VersionVector;
+/// use crdt::lattice::Difference;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// let a: VersionVector = [(ReplicaId(1), 4), (ReplicaId(2), 2)].into_iter().collect();
 /// let mut b: VersionVector = [(ReplicaId(1), 4), (ReplicaId(3), 1)].into_iter().collect();

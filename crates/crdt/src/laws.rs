@@ -156,7 +156,8 @@ pub(crate) fn check_merge<T: PartialEq + Debug>(
 /// The first violated law.
 ///
 /// ```
-/// use crdt::{laws, ReplicaId, VersionVector};
+/// use crdt::causal::VersionVector;
+/// use crdt::{laws, ReplicaId};
 ///
 /// let [a, b, c]: [VersionVector; 3] =
 ///     [1, 2, 3].map(|n| [(ReplicaId(n), n)].into_iter().collect());
@@ -249,7 +250,8 @@ pub fn check_delta<L: Lattice>(before: &L, after: &L, delta: &L) -> Result<(), L
 /// The first violated law.
 ///
 /// ```
-/// use crdt::{laws, ReplicaId, VersionVector};
+/// use crdt::causal::VersionVector;
+/// use crdt::{laws, ReplicaId};
 ///
 /// let [a, b]: [VersionVector; 2] = [1, 2].map(|n| [(ReplicaId(n), n)].into_iter().collect());
 /// laws::check_difference(&a, &b)?;
@@ -324,7 +326,8 @@ pub fn check_least_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViol
 /// The first violated law.
 ///
 /// ```
-/// use crdt::{laws, Dot, CausalContext, ReplicaId};
+/// use crdt::causal::{Dot, CausalContext};
+/// use crdt::{laws, ReplicaId};
 ///
 /// let dots = [1, 2, 3].map(|counter| Dot::new(ReplicaId(7), counter));
 /// let forwards: CausalContext = dots.into_iter().collect();

@@ -5,11 +5,13 @@ use crdt::document::cluster::internal::{
     Operation, Syncable as _, ToDevice, check_name, copy_file, object_id, open_state,
 };
 use crdt::document::cluster::{DocumentType, SyncError};
+use crdt::encoding::Shape as _;
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{Causal, Document, Edit, Shape as _};
+use crdt::{Causal, Document, Edit};
+use replica::Command;
+use replica::api::{Floor, Mode};
 use replica::policies::chunks::Chunks;
-use replica::{Command, Floor, Mode};
 use serde::Serialize;
 use std::convert::Infallible;
 use std::marker::PhantomData;

@@ -34,7 +34,7 @@ pub mod wire;
 
 use bytes::Bytes;
 use replica::NodeId;
-use replica::liveness::PhiAccrual;
+use replica::driver::liveness::PhiAccrual;
 use std::fmt;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -25,8 +25,10 @@ mod value;
 mod writers;
 
 use bytes::Bytes;
-use crdt::{Cut, Interval, Timestamp};
-use replica::{Floor, Guarantees, Lww, NodeId, Policy, RequestError, Session};
+use crdt::Timestamp;
+use crdt::store::{Cut, Interval};
+use replica::api::Floor;
+use replica::{Guarantees, Lww, NodeId, Policy, RequestError, Session};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -217,7 +219,7 @@ impl<V: Value> Node<V> {
     #[doc(hidden)]
     pub async fn inspect<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&replica::Node<V::Policy>) -> T + Send + 'static,
+        read: impl FnOnce(&replica::protocol::Node<V::Policy>) -> T + Send + 'static,
     ) -> Option<T> {
         let mailbox = self.engine.mailbox().ok()?;
         mailbox.inspect(|machine| read(&machine.node)).await

@@ -20,7 +20,8 @@ mod sibling;
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::{Command, Floor, Level, Lww, LwwWrite, MultiValue, Policy as _, RequestError};
+use replica::api::{Floor, LwwWrite};
+use replica::{Command, Level, Lww, MultiValue, Policy as _, RequestError};
 use std::sync::Arc;
 
 use crate::node::{Builder, Call, Error, Node, Value, key as to_key};

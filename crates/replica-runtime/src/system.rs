@@ -1,6 +1,6 @@
 //! Clocks, random numbers, locks and blocking work, for all other modules.
 
-use replica::Now;
+use replica::protocol::Now;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};

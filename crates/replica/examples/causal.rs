@@ -7,7 +7,8 @@
 //! cargo run -p replica --example causal
 //! ```
 
-use replica::{CausalStore, RequestError, SessionError, Token};
+use replica::stores::SessionError;
+use replica::{CausalStore, RequestError, Token};
 use std::error::Error;
 use std::time::Duration;
 

@@ -9,7 +9,8 @@
 //! cargo run -p replica --example documents
 //! ```
 
-use crdt::{AddWinsSet, Edit, OrMap, ResettableCounter};
+use crdt::counter::ResettableCounter;
+use crdt::{AddWinsSet, Edit, OrMap};
 use replica::{CausalValue, CausalWrite, Cluster, Command, Level, NodeId, Request, RequestError};
 use serde::{Deserialize, Serialize};
 use std::error::Error;

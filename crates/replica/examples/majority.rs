@@ -6,7 +6,8 @@
 //! cargo run -p replica --example majority
 //! ```
 
-use replica::{MajorityError, MajorityStore};
+use replica::MajorityStore;
+use replica::stores::MajorityError;
 use std::error::Error;
 use std::thread;
 use std::time::Duration;

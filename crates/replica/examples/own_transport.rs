@@ -14,7 +14,8 @@
     reason = "a driver has the sockets, the threads and the clock that the protocol is passed"
 )]
 
-use replica::{Command, Config, Level, Lww, MessageOf, Node, NodeId, NodeOutput, Now, Request};
+use replica::protocol::{MessageOf, Node, NodeOutput, Now};
+use replica::{Command, Config, Level, Lww, NodeId, Request};
 use std::error::Error;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -61,7 +62,7 @@ fn drive(config: Config, inputs: &Receiver<Input>, addresses: [SocketAddr; 3]) {
         match input {
             Ok(Input::Message((from, message))) => node.handle_message(from, message, now),
             Ok(Input::Request(request, client)) => {
-                node.handle_request(replica::RequestId(clients.len() as u64), request, now);
+                node.handle_request(replica::api::RequestId(clients.len() as u64), request, now);
                 clients.push(client);
             }
             Err(_) => {}

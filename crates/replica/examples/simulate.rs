@@ -62,7 +62,7 @@ struct Options {
     #[arg(long)]
     actions: Option<usize>,
     /// Number of nodes. By default, the seed decides.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(3..=i64::from(replica::MAX_NODES)))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(3..=i64::from(replica::api::MAX_NODES)))]
     nodes: Option<u32>,
     /// Number of peers that a node contacts in each gossip round.
     #[arg(long, default_value_t = Campaign::default().fanout, value_parser = clap::value_parser!(u32).range(1..))]

@@ -13,7 +13,7 @@
     reason = "a caller that makes timestamps reads the clock"
 )]
 
-use crdt::HybridClock;
+use crdt::clock::HybridClock;
 use replica::{NodeId, Outcome, TimestampedStore};
 use std::error::Error;
 use std::time::{Duration, SystemTime};

@@ -22,7 +22,8 @@
 //! ```
 //! use bytes::Bytes;
 //! use replica::protocol::{Now, Output, Partition};
-//! use replica::{Command, Config, Level, NodeId, Request, RequestId};
+//! use replica::api::RequestId;
+//! use replica::{Command, Config, Level, NodeId, Request};
 //!
 //! let now = Now::default();
 //! let start = |i| Partition::bootstrap(Config::new(NodeId(i), 3), u64::from(i), now);

@@ -13,9 +13,10 @@
 )]
 
 use bytes::Bytes;
+use replica::driver::SubscriptionError;
 use replica::{
     Cluster, Command, Guarantees, Level, NodeHandle, NodeId, Outcome, Request, RequestError,
-    Session, SubscriptionError,
+    Session,
 };
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
 use shuttle::{Config, MaxSteps, Runner, thread};

@@ -9,8 +9,9 @@ pub mod verification;
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::api::Placement;
 use replica::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError};
-use replica::{Level, NodeId, Placement, RequestError};
+use replica::{Level, NodeId, RequestError};
 use serde::{Deserialize, Serialize};
 use std::future::ready;
 use std::path::PathBuf;

@@ -6,8 +6,10 @@
 
 use bytes::{Bytes, BytesMut};
 use redis_protocol::{resp2, resp3};
+use replica::api::RequestId;
 use replica::policies::register::Register;
-use replica::{Config, Level, MultiValue, Node, NodeId, Now, Policy, RequestId};
+use replica::protocol::{Node, Now};
+use replica::{Config, Level, MultiValue, NodeId, Policy};
 use replica_runtime::host::wire;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -234,7 +236,7 @@ fn peer_of<S: StringPolicy + PartialEq>(frame: &[u8]) {
 }
 
 /// Delivers a message to a serving node and to a recovering node.
-fn told<P: StorePolicy>(message: &replica::MessageOf<P>, write: &Operation) {
+fn told<P: StorePolicy>(message: &replica::protocol::MessageOf<P>, write: &Operation) {
     let now = |elapsed_ms| Now {
         elapsed_ms,
         unix_ms: 1_700_000_000_000 + elapsed_ms,

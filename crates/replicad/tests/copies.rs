@@ -5,12 +5,15 @@
 #![expect(deprecated, reason = "uses the message types of version 0.1.0")]
 
 use bytes::Bytes;
-use crdt::{Budget, Cut, Dot, Edit, Interval, IntervalListing, Listing, MapReplica, Timestamp};
-use replica::{
-    Command, Config, Envelope, Extent, Floor, Level, Lww, Message, MessageOf, Met, MultiValue,
-    Node, NodeId, NodeMessage, NodeOutput, Now, Outcome, Output, Partition, PartitionId, Request,
-    RequestId, SyncAnswer,
+use crdt::causal::Dot;
+use crdt::store::{Budget, Cut, Interval, IntervalListing, Listing, MapReplica};
+use crdt::{Edit, Timestamp};
+use replica::api::{Floor, Met, PartitionId, RequestId};
+use replica::protocol::{
+    Envelope, Extent, Message, MessageOf, Node, NodeMessage, NodeOutput, Now, Output, Partition,
+    SyncAnswer,
 };
+use replica::{Command, Config, Level, Lww, MultiValue, NodeId, Outcome, Request};
 use replicad::node::wire::{SpaceMessage, WireMessage};
 use replicad::policies::{StorePolicy as _, StringPolicy, Types};
 use replicad::store::{Operation, StoreAnswer, StoreRequest};
@@ -66,7 +69,7 @@ fn values<S: StringPolicy>(message: &WireMessage<S>) -> Vec<Bytes> {
     let mut note = |value: &Bytes| values.push(value.clone());
     match message {
         WireMessage::Space(SpaceMessage::Strings(message)) => {
-            replica::visit_values::<S>(message, 0, &mut note);
+            replica::protocol::visit_values::<S>(message, 0, &mut note);
         }
         _ => panic!("of another space"),
     }
@@ -188,7 +191,7 @@ fn no_message_copies_a_large_value_at_either_end() {
         let upgraded = released.iter().filter_map(NodeMessage::envelope);
         let upgraded = upgraded.map(|(partition, envelope)| NodeMessage::Replication {
             partition,
-            header: replica::Header::default(),
+            header: replica::protocol::Header::default(),
             envelope: envelope.clone(),
         });
         for message in released.iter().cloned().chain(upgraded) {

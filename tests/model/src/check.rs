@@ -1,6 +1,8 @@
 //! The invariants, checked against the model.
 
-use crdt::{CausalMap, Change, Dot, DotStore as _, Knows as _, Lattice as _, Listing};
+use crdt::Lattice as _;
+use crdt::causal::{Dot, DotStore as _, Knows as _};
+use crdt::store::{CausalMap, Change, Listing};
 use std::collections::BTreeSet;
 
 use crate::kind::{Content, Event, KEYS, Key, Kind};
@@ -159,7 +161,7 @@ pub(crate) fn visible(content: &Content) -> Content {
 }
 
 /// A listing is a small state of the same lattice: this is it.
-pub(crate) fn as_map<C: crdt::Cell>(listing: &Listing<Key, C>) -> CausalMap<Key, C> {
+pub(crate) fn as_map<C: crdt::causal::Cell>(listing: &Listing<Key, C>) -> CausalMap<Key, C> {
     let mut map = CausalMap::default();
     map.join_listing(listing);
     map
@@ -168,7 +170,7 @@ pub(crate) fn as_map<C: crdt::Cell>(listing: &Listing<Key, C>) -> CausalMap<Key,
 /// The law of delta mutators. A cell that proves itself is listed with its live dot covered, even where
 /// the writer itself knows that dot of some keys only: then the delta says more than the full state, but
 /// of nothing that is live.
-pub(crate) fn check_delta<C: crdt::Cell>(
+pub(crate) fn check_delta<C: crdt::causal::Cell>(
     before: &CausalMap<Key, C>,
     after: &CausalMap<Key, C>,
     delta: &CausalMap<Key, C>,

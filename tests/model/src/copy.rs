@@ -1,6 +1,7 @@
 //! Copies of replicas, which are not `Clone`: two that wrote would give one dot to two events.
 
-use crdt::{Cell, MapReplica};
+use crdt::causal::Cell;
+use crdt::store::MapReplica;
 use std::fmt::Debug;
 use std::hash::Hash;
 

@@ -1,9 +1,9 @@
 //! The kinds of cells, and what the known events of a key resolve to.
 
-use crdt::{
-    AddWinsSet, CausalContext, Cell, Dot, DotStore as _, Edit, LwwCell, LwwEntry, MapReplica,
-    MvCell, ResettableCounter, Timestamp, Written,
-};
+use crdt::causal::{CausalContext, Cell, Dot, DotStore as _};
+use crdt::counter::ResettableCounter;
+use crdt::store::{LwwCell, LwwEntry, MapReplica, Written};
+use crdt::{AddWinsSet, Edit, MvCell, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;

@@ -1,8 +1,10 @@
 //! A worked example: a type of one's own, put to the laws of `crdt`, once with a planted bug.
 
 use arbitrary::{Arbitrary as _, Unstructured};
+use crdt::causal::VersionVector;
+use crdt::lattice::Difference;
 use crdt::laws::{Choice, History, Script, Subject, check_and_shrink};
-use crdt::{Difference, Lattice, ReplicaId, VersionVector};
+use crdt::{Lattice, ReplicaId};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 

@@ -1,6 +1,8 @@
 //! The end of a run: everything is exchanged, and all replicas must agree.
 
-use crdt::{Budget, CausalContext, Cut, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
+use crdt::store::{Budget, Cut};
 
 use crate::check::visible;
 use crate::kind::{Event, KEYS, Kind};

@@ -1,9 +1,11 @@
 //! Replicas, the network between them, and what a script does to them.
 
-use crdt::{
-    Budget, Cut, Delta, Dot, DotStore as _, Knowledge, Knows as _, LamportClock, Lattice as _,
-    Listing, MapReplica, OwnerView, Promise, Promises, ReplicaId, Timestamp,
+use crdt::causal::{Dot, DotStore as _, Knows as _};
+use crdt::clock::LamportClock;
+use crdt::store::{
+    Budget, Cut, Delta, Knowledge, Listing, MapReplica, OwnerView, Promise, Promises,
 };
+use crdt::{Lattice as _, ReplicaId, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,12 @@
 //! The drivers that scenarios are played on.
 
 use crdt::Timestamp;
+use replica::api::{Placement, StoredCell};
+use replica::protocol::{Counters, Partition, State};
 use replica::sim::{SimConfig, Simulation};
 use replica::{
-    ClockKind, Cluster, Command, Config, Counters, Guarantees, Level, NodeHandle, NodeId, Outcome,
-    Partition, Placement, Request, RequestError, Session, State, StoredCell,
+    ClockKind, Cluster, Command, Config, Guarantees, Level, NodeHandle, NodeId, Outcome, Request,
+    RequestError, Session,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Barrier;
@@ -375,7 +377,7 @@ impl Driver for Simulated {
 
     fn checksum(&mut self, node: NodeId) -> Option<u128> {
         let partition = self.simulation.partition(node)?;
-        Some(replica::checksum(partition.replica().map()))
+        Some(replica::protocol::checksum(partition.replica().map()))
     }
 
     fn incarnation(&mut self, node: NodeId) -> Option<u64> {

@@ -1,10 +1,9 @@
 //! The kinds of nodes that keep siblings.
 
 use bytes::Bytes;
+use replica::api::SiblingWrite;
 use replica::sim::{SimConfig, Simulation};
-use replica::{
-    Cluster, Command, Config, Level, MultiValue, NodeId, Request, SiblingWrite, siblings,
-};
+use replica::{Cluster, Command, Config, Level, MultiValue, NodeId, Request, siblings};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -2,10 +2,12 @@
 //! through the public interface, on threads and in the simulator.
 
 use bytes::Bytes;
+use replica::api::SiblingWrite;
 use replica::sim::{SimConfig, Simulation};
+use replica::stores::SessionError;
 use replica::{
     CausalStore, ClockKind, Cluster, Command, Config, Guarantees, Level, MultiValue, NodeId,
-    Outcome, Request, RequestError, Session, SessionError, SiblingWrite, Token,
+    Outcome, Request, RequestError, Session, Token,
 };
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -3,10 +3,12 @@
 
 use bytes::Bytes;
 use crdt::{AddWinsSet, Edit, Timestamp};
-use replica::codec::{Codec, CodecError, CodedNode, CodedOutput, Json, Postcard};
+use replica::api::{PartitionId, RequestId};
+use replica::driver::codec::{Codec, CodecError, CodedNode, CodedOutput, Json, Postcard};
+use replica::protocol::{Envelope, Message, MessageOf, Node, NodeMessage, Now};
 use replica::{
-    CausalValue, CausalWrite, Command, Config, Envelope, Level, Lww, Message, MessageOf, Node,
-    NodeId, NodeMessage, Now, Outcome, PartitionId, Policy, Request, RequestError, RequestId,
+    CausalValue, CausalWrite, Command, Config, Level, Lww, NodeId, Outcome, Policy, Request,
+    RequestError,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -67,7 +69,7 @@ struct PartitionFrame {
 
 impl<C, W> Codec<NodeMessage<C, W>> for ProtocolBuffers
 where
-    C: crdt::Cell + Serialize + DeserializeOwned,
+    C: crdt::causal::Cell + Serialize + DeserializeOwned,
     W: Serialize + DeserializeOwned,
 {
     fn encode(message: &NodeMessage<C, W>) -> Result<Vec<u8>, CodecError> {

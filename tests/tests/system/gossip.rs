@@ -4,10 +4,11 @@
 use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
+use replica::api::{Gossip, PartitionId, SiblingWrite};
 use replica::sim::{SimConfig, Simulated, Simulation};
 use replica::{
-    Cluster, ClusterError, Command, Config, ConfigError, Gossip, GossipStore, Level, Lww,
-    MultiValue, NodeId, PartitionId, Request, RequestError, SiblingWrite,
+    Cluster, ClusterError, Command, Config, ConfigError, GossipStore, Level, Lww, MultiValue,
+    NodeId, Request, RequestError,
 };
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -3,10 +3,10 @@
 
 mod stress;
 
-use replica::{
-    Cluster, ClusterError, Command, Level, MajorityError, MajorityStore, NodeId, RecoverError,
-    RequestError, State,
-};
+use replica::driver::RecoverError;
+use replica::protocol::State;
+use replica::stores::MajorityError;
+use replica::{Cluster, ClusterError, Command, Level, MajorityStore, NodeId, RequestError};
 use std::time::Duration;
 use system_tests::scenario::{
     Driver as _, Expect, Request, Simulated, Step, config, get, play, play_everywhere, put,

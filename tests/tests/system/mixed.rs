@@ -1,10 +1,12 @@
 //! The mixed workload on the registers of `replica`.
 
 use bytes::Bytes;
+use replica::api::RequestId;
 use replica::policies::register::{
     Condition, Expiry, Register, RegisterCell, RegisterWrite, Step, StepResult,
 };
-use replica::{Config, MessageOf, Node, NodeId, NodeOutput, Now, Outcome, RequestId, Start};
+use replica::protocol::{MessageOf, Node, NodeOutput, Now, Start};
+use replica::{Config, NodeId, Outcome};
 use std::collections::BTreeMap;
 use system_tests::mixed::{self, Command, Failure, Outputs, Reply, Request, Subject};
 

@@ -61,7 +61,7 @@ impl Serialize for Lossy {
     }
 }
 
-impl crdt::Shape for Lossy {
+impl crdt::encoding::Shape for Lossy {
     const SHAPE: u32 = u32::SHAPE;
 }
 

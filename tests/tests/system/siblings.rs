@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use replica::codec::{Codec, CodecError, Json, Postcard};
+use replica::driver::codec::{Codec, CodecError, Json, Postcard};
 use replica::siblings::{ConnectedNode, Limits, Node, Update, UpdateError, connected};
 use std::collections::BTreeSet;
 use system_tests::siblings::{all as scenarios, play_everywhere};

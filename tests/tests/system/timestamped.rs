@@ -2,7 +2,8 @@
 //! the simulator. B8 needs a disk, and is tested with the network.
 
 use bytes::Bytes;
-use crdt::{HybridClock, Timestamp};
+use crdt::Timestamp;
+use crdt::clock::HybridClock;
 use replica::{
     ClockKind, ClusterError, Command, Config, ConfigError, Level, NodeId, Outcome, ReadMode,
     Request, RequestError, TimestampedStore,

@@ -5,7 +5,8 @@ pub mod keys;
 pub mod note;
 pub mod outline;
 
-use crdt::{Edit, Shape, undo::Undo, view::View};
+use crdt::encoding::Shape;
+use crdt::{Edit, undo::Undo, view::View};
 use loro::LoroDoc;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;

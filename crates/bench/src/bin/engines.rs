@@ -10,7 +10,9 @@
 
 use cpu_time::{ProcessTime, ThreadTime};
 use redb::{ReadableDatabase as _, TableDefinition};
-use replica::{NodeId, PartitionId, Table, WriteBatch};
+use replica::NodeId;
+use replica::api::PartitionId;
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{Space, Store, StoreOptions, StoreOwner, SyncPolicy};
 use std::error::Error;

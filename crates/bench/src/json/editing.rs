@@ -2,8 +2,9 @@
 
 use cpu_time::ThreadTime;
 use crdt::document::{Format, SavePoint};
+use crdt::encoding::Shape;
 use crdt::view::Observer;
-use crdt::{Crdt, Document, ObjectId, RecordList, Shape, Text, sequence};
+use crdt::{Crdt, Document, ObjectId, RecordList, Text, sequence};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::hash::{BuildHasher as _, RandomState};

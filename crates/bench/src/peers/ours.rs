@@ -1,8 +1,9 @@
 //! Our types.
 
+use crdt::causal::{DotStore, VersionVector};
+use crdt::map::LwwMap;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, DotStore, Edit, Lattice, LwwMap, MvCell, ObjectId, OrMap,
-    ReplicaId, Timestamp, VersionVector,
+    AddWinsSet, Causal, CausalReplica, Edit, Lattice, MvCell, ObjectId, OrMap, ReplicaId, Timestamp,
 };
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Hybrid clocks beside `uhlc` and `datacake-crdt`.
 
-use crdt::HybridClock;
+use crdt::clock::HybridClock;
 use datacake_crdt::HLCTimestamp;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -131,7 +131,7 @@ fn two_threads(report: &mut Report) {
         return;
     }
     let row = Row::new(name, Unit::Nanoseconds);
-    let shared = crdt::SharedHybridClock::new(clock());
+    let shared = crdt::clock::SharedHybridClock::new(clock());
     let tick = || shared.tick(unix_ms()).expect("no error");
     let hlc = uhlc::HLC::default();
     let last = AtomicU64::new(0);

@@ -1,7 +1,8 @@
 //! Used as a map of documents: 10,000 string keys, beside the text-editing libraries.
 
 use automerge::{AutoCommit, ReadDoc, transaction::Transactable};
-use crdt::{Causal, CausalReplica, Lattice, LwwMap, MvCell, OrMap, ReplicaId, Timestamp};
+use crdt::map::LwwMap;
+use crdt::{Causal, CausalReplica, Lattice, MvCell, OrMap, ReplicaId, Timestamp};
 use loro::{ExportMode, LoroDoc};
 use yrs::updates::decoder::Decode;
 use yrs::{Doc, Map, ReadTxn, StateVector, Transact, Update};

@@ -3,7 +3,8 @@
 
 mod differences;
 
-use crdt::{Causal, CausalContext, Dot, DotRange, Lattice, ReplicaId};
+use crdt::causal::{CausalContext, Dot, DotRange};
+use crdt::{Causal, Lattice, ReplicaId};
 use std::hint::black_box;
 
 use super::OURS;

@@ -1,6 +1,8 @@
 //! The store of a node by itself: how many puts it makes durable where a hundred share a commit.
 
-use replica::{NodeId, PartitionId, Table, WriteBatch};
+use replica::NodeId;
+use replica::api::PartitionId;
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{Space, Store, StoreOptions, StoreOwner};
 use std::error::Error;

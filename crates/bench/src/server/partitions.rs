@@ -4,10 +4,9 @@
 //! the storage batches and encoding and decoding every message, but no I/O.
 
 use bytes::Bytes;
-use replica::{
-    Command, Config, Level, NodeId, Now, Output, Partition, PartitionId, Request, RequestId,
-    checksum,
-};
+use replica::api::{PartitionId, RequestId};
+use replica::protocol::{Now, Output, Partition, checksum};
+use replica::{Command, Config, Level, NodeId, Request};
 use std::hint::black_box;
 use std::time::Instant;
 

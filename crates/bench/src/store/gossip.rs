@@ -1,6 +1,7 @@
 //! One write among a thousand nodes that gossip over a network that loses messages.
 
-use replica::{Gossip, Level, NodeId};
+use replica::api::Gossip;
+use replica::{Level, NodeId};
 
 use super::OURS;
 use super::nodes::{Nodes, config, wire_bytes};
@@ -84,7 +85,7 @@ fn quiet_exchange_bytes() -> f64 {
         bytes += wire_bytes(message);
         probes += usize::from(matches!(
             message.envelope.message,
-            replica::Message::Probe { .. }
+            replica::protocol::Message::Probe { .. }
         ));
     });
     bytes as f64 / probes as f64

@@ -2,8 +2,9 @@
 //! counts is that a figure stays where it is, or grows no faster than its number.
 
 use cpu_time::ThreadTime;
+use replica::api::Gossip;
 use replica::sim::{SimConfig, Simulation};
-use replica::{Cluster, Config, Gossip, Level, NodeId};
+use replica::{Cluster, Config, Level, NodeId};
 
 use super::convergence::heap_of;
 use super::gossip::rounds_p99;
@@ -261,9 +262,12 @@ fn quiet(report: &mut Report) {
     }
     let name = "growth: quiet, what 1000 replicas have written, as one shows it: bytes";
     once(report, name, Unit::Bytes, || {
-        let mut known = crdt::CausalContext::default();
+        let mut known = crdt::causal::CausalContext::default();
         for node in 1..=1_000 {
-            known.insert(crdt::Dot::new(replica::incarnation(NodeId(node), 0, 7), 1));
+            known.insert(crdt::causal::Dot::new(
+                replica::api::incarnation(NodeId(node), 0, 7),
+                1,
+            ));
         }
         encoded(&known) as f64
     });

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use cpu_time::ThreadTime;
-use replica::{Command, Level, NodeHandle, PartitionId, Request};
+use replica::api::PartitionId;
+use replica::{Command, Level, NodeHandle, Request};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Barrier, RwLock};
 use std::time::{Duration, Instant};

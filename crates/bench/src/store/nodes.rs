@@ -1,9 +1,9 @@
 //! State machines of some nodes with a queue between them: no threads, no clock, nothing else that costs.
 
 use bytes::Bytes;
-use replica::{
-    Command, Config, Envelope, Level, NodeId, Now, Output, Partition, Request, RequestId, State,
-};
+use replica::api::RequestId;
+use replica::protocol::{Envelope, Now, Output, Partition, State};
+use replica::{Command, Config, Level, NodeId, Request};
 use std::collections::VecDeque;
 
 use super::{keys, value};

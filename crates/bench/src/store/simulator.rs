@@ -1,8 +1,9 @@
 //! How fast the simulator runs.
 
 use cpu_time::ThreadTime;
+use replica::api::Gossip;
 use replica::sim::{Campaign, SimConfig, Simulation, run_seed};
-use replica::{Command, Gossip, Level, NodeId, Request};
+use replica::{Command, Level, NodeId, Request};
 
 use super::nodes::config;
 use super::{OURS, key, value};

@@ -105,7 +105,7 @@ impl Pair {
         self.catch_up(|message| {
             sum.bytes += wire_bytes(message);
             for listing in message.envelope.message.listings() {
-                let replica::StoreListing::Key(listing) = listing else {
+                let replica::protocol::StoreListing::Key(listing) = listing else {
                     continue;
                 };
                 sum.entry_bytes += encoded(&(listing.key(), listing.cell()));

@@ -3,12 +3,13 @@
 //! Each types at the end of a passage of its own. It applies all other edits to a second copy of
 //! the text, which it never reads.
 
+use crdt::causal::{Dot, DotStore as _};
 use crdt::document::Format;
 use crdt::document::cluster::internal::{
     CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL_2, Summary, Syncable as _, ToDevice,
     ToNode, encode, object_id,
 };
-use crdt::{Document, Dot, DotStore as _, ReplicaId, Text};
+use crdt::{Document, ReplicaId, Text};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;

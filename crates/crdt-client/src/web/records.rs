@@ -1,7 +1,8 @@
 //! The exports of `RecordJson`, and of a `Tree` of it.
 
+use crdt::causal::Dot;
 use crdt::json::JsonError;
-use crdt::{Document, Dot, Edit, ObjectId, RecordJson, Text, Tree};
+use crdt::{Document, Edit, ObjectId, RecordJson, Text, Tree};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::ops::Range;

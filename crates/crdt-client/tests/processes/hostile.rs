@@ -1,9 +1,10 @@
 //! The costliest input that devices can send.
 
+use crdt::causal::Digest;
 use crdt::document::Format;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Entry, Syncable as _, ToDevice, ToNode, object_id};
-use crdt::{Digest, Document, Edit, Json, RichText, Text};
+use crdt::{Document, Edit, Json, RichText, Text};
 use futures_util::SinkExt as _;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -4,7 +4,8 @@
 //! `LOAD_SECONDS=300 .ci/full devices` runs it. An unoptimised build sends smaller inputs, and does
 //! not compare the latencies.
 
-use crdt::{Digest, Text};
+use crdt::Text;
+use crdt::causal::Digest;
 use crdt_client::{Client, SharedDocument};
 use futures_util::future::try_join_all;
 use replica_runtime::net::descriptors;

@@ -1,10 +1,12 @@
 //! A WebSocket that sends the messages of a device as the test chooses.
 
+use crdt::Causal;
+use crdt::causal::Digest;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{
     CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, ToDevice, ToNode, encode,
 };
-use crdt::{Causal, Digest, Shape as _};
+use crdt::encoding::Shape as _;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::net::SocketAddr;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -1,6 +1,6 @@
 //! The bounds on the memory, the buffers and the sockets that devices can take from a node.
 
-use crdt::Digest;
+use crdt::causal::Digest;
 use crdt::document::cluster::internal::{
     Bytes, Entry, MAX_FRAME_BYTES, PROTOCOL, Syncable as _, ToDevice, ToNode,
 };

@@ -1,10 +1,11 @@
 //! The frozen bytes. A failure here means that deployed devices, nodes or stored data would break.
 
+use crdt::ReplicaId;
+use crdt::causal::{Digest, Dot};
 use crdt::document::cluster::internal::{
     Announcement, Bytes, Decoder, Entry, Open, Operation, PROTOCOL, Reply, Syncable as _, ToDevice,
     ToNode, object_id,
 };
-use crdt::{Digest, Dot, ReplicaId};
 use crdt_client::SyncError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

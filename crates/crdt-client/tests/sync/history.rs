@@ -1,9 +1,10 @@
 //! Documents with a long history: their limits, their copies and their reconnections.
 
+use crdt::causal::Digest;
 use crdt::document::cluster::internal::{CONNECTION, Summary, Syncable as _, ToDevice, ToNode};
 use crdt::sequence::Expand;
 use crdt::view::View as _;
-use crdt::{Crdt, Digest, Edit, Json, OneOf, OrMap, RecordJson, RecordList, RichText, Text, Tree};
+use crdt::{Crdt, Edit, Json, OneOf, OrMap, RecordJson, RecordList, RichText, Text, Tree};
 use crdt_client::SyncError;
 use replica_runtime::Error;
 use serde_json::json;

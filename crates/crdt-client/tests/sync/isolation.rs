@@ -2,8 +2,10 @@
 //!
 //! These tests run on one worker thread, so costly work on a worker would stop everything.
 
+use crdt::AddWinsSet;
+use crdt::causal::Digest;
 use crdt::document::cluster::internal::{Bytes, Entry, Open, Syncable as _, ToDevice, ToNode};
-use crdt::{AddWinsSet, Digest, Shape};
+use crdt::encoding::Shape;
 use replica_runtime::sync::Access;
 use replica_runtime::{Documents, Node};
 use serde::{Deserialize, Serialize};

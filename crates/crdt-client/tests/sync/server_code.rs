@@ -1,6 +1,7 @@
 //! Documents in the code of a server.
 
-use crdt::{DotStore as _, Json, Text};
+use crdt::causal::DotStore as _;
+use crdt::{Json, Text};
 use crdt_client::SyncError;
 use futures_util::future::try_join_all;
 use replica_runtime::sync::Access;

@@ -14,7 +14,8 @@ use crate::causal::{CausalContext, Cell, DotSet, DotStore, Edit};
 ///
 /// ```
 /// use crdt::causal::Clear;
-/// use crdt::{AddWinsSet, CausalContext, CausalReplica, Counter, ObjectId, ReplicaId};
+/// use crdt::causal::CausalContext;
+/// use crdt::{AddWinsSet, CausalReplica, Counter, ObjectId, ReplicaId};
 ///
 /// let mut a = CausalReplica::<(Counter, AddWinsSet<u8>)>::new(ObjectId(1), ReplicaId(1));
 /// let _delta = a.change(|record| record.second().add(7));

@@ -80,7 +80,8 @@ impl fmt::Display for DotRange {
 /// time for r replicas. A context of up to three replicas without gaps does not allocate.
 ///
 /// ```
-/// use crdt::{CausalContext, Dot, ReplicaId};
+/// use crdt::causal::{CausalContext, Dot};
+/// use crdt::ReplicaId;
 ///
 /// let a = ReplicaId(1);
 /// let mut seen = CausalContext::default();

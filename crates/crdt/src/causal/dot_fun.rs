@@ -31,7 +31,8 @@ use crate::memory_use::spilled_bytes;
 /// event does not allocate.
 ///
 /// ```
-/// use crdt::{Causal, CausalReplica, DotFun, ObjectId, ReplicaId};
+/// use crdt::causal::DotFun;
+/// use crdt::{Causal, CausalReplica, ObjectId, ReplicaId};
 ///
 /// let mut a = CausalReplica::<DotFun<&str>>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<DotFun<&str>>::new(ObjectId(1), ReplicaId(2));

@@ -21,7 +21,8 @@ use crate::collections::text;
 /// does not allocate.
 ///
 /// ```
-/// use crdt::{CausalReplica, DotSet, ObjectId, ReplicaId};
+/// use crdt::causal::DotSet;
+/// use crdt::{CausalReplica, ObjectId, ReplicaId};
 ///
 /// let mut a = CausalReplica::<DotSet>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<DotSet>::new(ObjectId(1), ReplicaId(2));

@@ -9,7 +9,8 @@ use crate::causal::{Dot, ObjectId, ReplicaId};
 /// Each of those types parses from the text that its `Display` prints.
 ///
 /// ```
-/// use crdt::{Dot, ObjectId, ReplicaId};
+/// use crdt::causal::Dot;
+/// use crdt::{ObjectId, ReplicaId};
 ///
 /// assert_eq!("3.7".parse(), Ok(Dot::new(ReplicaId(3), 7)));
 /// assert!("3.7".parse::<ObjectId>().is_err());

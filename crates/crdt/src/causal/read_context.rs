@@ -17,7 +17,8 @@ use crate::causal::{CausalContext, ObjectId};
 /// error:
 ///
 /// ```
-/// use crdt::{CausalReplica, MvCell, ObjectId, ReadContextError, ReplicaId};
+/// use crdt::causal::ReadContextError;
+/// use crdt::{CausalReplica, MvCell, ObjectId, ReplicaId};
 /// let name = CausalReplica::<MvCell<u8>>::new(ObjectId(1), ReplicaId(1));
 /// let mut title = CausalReplica::<MvCell<u8>>::new(ObjectId(2), ReplicaId(1));
 /// let (read, here) = (ObjectId(1), ObjectId(2));

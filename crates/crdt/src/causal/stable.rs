@@ -74,7 +74,8 @@ impl Report {
 /// linear in the total number of ranges in the digests.
 ///
 /// ```
-/// use crdt::{CausalReplica, NotStable, ObjectId, RemoveWinsSet, ReplicaId, Stability};
+/// use crdt::causal::{NotStable, Stability};
+/// use crdt::{CausalReplica, ObjectId, RemoveWinsSet, ReplicaId};
 ///
 /// let mut a = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));

@@ -40,7 +40,8 @@ const MAX_LIST: usize = 512;
 /// replica ID as the difference from the previous ID; text formats store the ID itself.
 ///
 /// ```
-/// use crdt::{ReplicaId, VersionVector};
+/// use crdt::causal::VersionVector;
+/// use crdt::ReplicaId;
 ///
 /// let (a, b) = (ReplicaId(1), ReplicaId(2));
 /// let mut left = VersionVector::default();
@@ -165,7 +166,9 @@ impl VersionVector {
     /// unchanged.
     ///
     /// ```
-    /// use crdt::{CounterOverflow, Dot, ReplicaId, VersionVector};
+    /// use crdt::causal::{Dot, VersionVector};
+    /// use crdt::counter::CounterOverflow;
+    /// use crdt::ReplicaId;
     ///
     /// let (a, b) = (ReplicaId(1), ReplicaId(2));
     /// let mut forged: VersionVector = [(a, u64::MAX)].into_iter().collect();

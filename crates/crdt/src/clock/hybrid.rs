@@ -37,7 +37,7 @@ const SLOT_BITS: u32 = 10;
 /// **Cost.** The state is three integers, and an operation takes a few shifts and comparisons.
 ///
 /// ```
-/// use crdt::{HybridClock, HYBRID_EPOCH_UNIX_MS};
+/// use crdt::clock::{HybridClock, HYBRID_EPOCH_UNIX_MS};
 ///
 /// let now = HYBRID_EPOCH_UNIX_MS + 5_000;
 /// let mut clock = HybridClock::new(7, 60_000)?;

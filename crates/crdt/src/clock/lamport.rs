@@ -21,7 +21,8 @@ use crate::clock::{ClockError, Timestamp};
 /// **Cost.** The state is one integer, and an operation takes one comparison.
 ///
 /// ```
-/// use crdt::{LamportClock, Timestamp};
+/// use crdt::clock::LamportClock;
+/// use crdt::Timestamp;
 ///
 /// let mut clock = LamportClock::default();
 /// assert_eq!(clock.tick(), Ok(Timestamp(1)));

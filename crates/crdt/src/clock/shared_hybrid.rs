@@ -13,7 +13,7 @@ use crate::clock::{ClockError, HybridClock, Timestamp};
 /// **Cost.** An operation takes one compare-and-swap, which is retried under contention.
 ///
 /// ```
-/// use crdt::{HYBRID_EPOCH_UNIX_MS, HybridClock, SharedHybridClock};
+/// use crdt::clock::{HYBRID_EPOCH_UNIX_MS, HybridClock, SharedHybridClock};
 ///
 /// let now = HYBRID_EPOCH_UNIX_MS + 5_000;
 /// let clock = SharedHybridClock::new(HybridClock::new(7, 60_000)?);

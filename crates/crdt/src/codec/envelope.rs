@@ -163,7 +163,9 @@ const fn advice(cause: &postcard::Error) -> &'static str {
 ///   fails.
 ///
 /// ```
-/// use crdt::{EnvelopeError, ReplicaId, VersionVector, decode, encode};
+/// use crdt::causal::VersionVector;
+/// use crdt::encoding::{EnvelopeError, decode, encode};
+/// use crdt::ReplicaId;
 ///
 /// let vector: VersionVector = [(ReplicaId(1), 3)].into_iter().collect();
 /// let bytes = encode(&vector)?;

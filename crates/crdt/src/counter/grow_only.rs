@@ -22,7 +22,8 @@ use crate::lattice::{Difference, Lattice};
 /// permanently takes 16 to 32 bytes. The counter does not allocate for up to four replicas.
 ///
 /// ```
-/// use crdt::{GCounter, Lattice, ReplicaId};
+/// use crdt::counter::GCounter;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// let (mut left, mut right) = (GCounter::default(), GCounter::default());
 /// let three = left.increment(ReplicaId(1), 3)?;

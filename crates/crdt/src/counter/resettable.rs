@@ -43,7 +43,8 @@ use run::{Run, Runs, overlaps};
 /// the replicas that the delta names, unless the counter is a value in a map.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, ReplicaId, ResettableCounter};
+/// use crdt::counter::ResettableCounter;
+/// use crdt::{CausalReplica, ObjectId, ReplicaId};
 ///
 /// let mut a = CausalReplica::<ResettableCounter>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<ResettableCounter>::new(ObjectId(1), ReplicaId(2));

@@ -40,7 +40,8 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// changes and joins visit the whole state. A delta holds one count.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, ReplicaId, RunningTotalCounter};
+/// use crdt::counter::RunningTotalCounter;
+/// use crdt::{CausalReplica, ObjectId, ReplicaId};
 ///
 /// let mut a = CausalReplica::<RunningTotalCounter>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<RunningTotalCounter>::new(ObjectId(1), ReplicaId(2));
@@ -55,7 +56,8 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// ```
 ///
 /// ```compile_fail
-/// use crdt::{CausalReplica, ObjectId, OrMap, ReplicaId, RunningTotalCounter};
+/// use crdt::counter::RunningTotalCounter;
+/// use crdt::{CausalReplica, ObjectId, OrMap, ReplicaId};
 ///
 /// let mut map = CausalReplica::<OrMap<u8, RunningTotalCounter>>::new(ObjectId(1), ReplicaId(1));
 /// let delta = map.change(|map| map.remove(&7));

@@ -58,7 +58,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// receive the full state instead.
 ///
 /// ```
-/// use crdt::{Causal, CausalReplica, DeltaBuffer, MvCell, ObjectId, ReplicaId};
+/// use crdt::delta::DeltaBuffer;
+/// use crdt::{Causal, CausalReplica, MvCell, ObjectId, ReplicaId};
 ///
 /// let (id_a, id_b) = (ReplicaId(1), ReplicaId(2));
 /// let mut a = CausalReplica::<MvCell<&str>>::new(ObjectId(1), id_a);

@@ -10,7 +10,8 @@ use core::fmt;
 /// which rejects the packet if earlier deltas are missing:
 ///
 /// ```compile_fail
-/// use crdt::{Packet, VersionVector};
+/// use crdt::causal::VersionVector;
+/// use crdt::delta::Packet;
 /// fn peek(packet: &Packet<VersionVector>) -> &VersionVector {
 ///     &packet.payload
 /// }

@@ -13,7 +13,7 @@ use crate::causal::{Digest, ObjectId, ReplicaId, Report, Stability};
 ///
 /// ```
 /// use crdt::ObjectId;
-/// use crdt::legacy::ReportWithoutObject;
+/// use crdt::encoding::legacy::ReportWithoutObject;
 ///
 /// let stored = [9, 0, 0];
 /// let report = postcard::from_bytes::<ReportWithoutObject>(&stored)?.about(ObjectId(7));

@@ -20,7 +20,8 @@ use crate::lattice::{Difference, Lattice};
 /// **Cost.** A join takes one comparison. The state is one value, with no metadata.
 ///
 /// ```
-/// use crdt::{Lattice, Max};
+/// use crdt::lattice::Max;
+/// use crdt::Lattice;
 ///
 /// let mut left = Max::of(3);
 /// let mut right = Max::of(5);
@@ -126,7 +127,8 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
 /// **Cost.** A join takes one comparison. The state is one value, with no metadata.
 ///
 /// ```
-/// use crdt::{Lattice, Min};
+/// use crdt::lattice::Min;
+/// use crdt::Lattice;
 ///
 /// let mut earliest = Min::of(30);
 /// assert!(earliest.join(&Min::of(20)));

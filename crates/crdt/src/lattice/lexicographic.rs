@@ -22,7 +22,8 @@ use crate::lattice::{Difference, Lattice};
 /// **Cost.** A join compares the two versions and then joins the states at most once.
 ///
 /// ```
-/// use crdt::{Lattice, LexicographicPair, Max};
+/// use crdt::lattice::{LexicographicPair, Max};
+/// use crdt::Lattice;
 ///
 /// let mut left = LexicographicPair::of(1, Max::of(50));
 /// let mut right = left.clone();

@@ -27,7 +27,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// The map adds no metadata.
 ///
 /// ```
-/// use crdt::{Lattice, MapOf, Max};
+/// use crdt::lattice::{MapOf, Max};
+/// use crdt::Lattice;
 ///
 /// let (mut left, mut right) = (MapOf::default(), MapOf::default());
 /// let one = left.update("height", |max: &mut Max<u32>| max.raise(170));

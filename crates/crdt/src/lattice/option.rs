@@ -15,7 +15,8 @@ use crate::lattice::{Difference, Lattice};
 /// **Cost.** The same as the inner lattice.
 ///
 /// ```
-/// use crdt::{Lattice, Max};
+/// use crdt::lattice::Max;
+/// use crdt::Lattice;
 ///
 /// let mut unset: Option<Max<u8>> = None;
 /// assert!(unset.join(&Some(Max::default())), "even an empty `Some` is greater than `None`");

@@ -19,7 +19,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 /// **Cost.** The sum of the costs of the components. The pair adds no metadata.
 ///
 /// ```
-/// use crdt::{Lattice, Max, Min, Pair};
+/// use crdt::lattice::{Max, Min, Pair};
+/// use crdt::Lattice;
 ///
 /// let mut left = Pair { first: Min::of(3), second: Max::of(3) };
 /// let mut right = Pair { first: Min::of(5), second: Max::of(5) };

@@ -23,7 +23,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// set. The set stores no metadata.
 ///
 /// ```
-/// use crdt::{Lattice, SetUnion};
+/// use crdt::lattice::SetUnion;
+/// use crdt::Lattice;
 ///
 /// let (mut left, mut right) = (SetUnion::default(), SetUnion::default());
 /// let tea = left.insert("tea");

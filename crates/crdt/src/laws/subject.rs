@@ -57,7 +57,8 @@ impl Choice {
 /// ```
 /// use crdt::laws::{check_script, check_small_scope};
 /// use crdt::laws::{Choice, History, Script, SmallScope, Step, Subject};
-/// use crdt::{Difference, Lattice, ReplicaId};
+/// use crdt::lattice::Difference;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// /// Ordered by score and then by player. This total order is the lattice order.
 /// #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Hash)]

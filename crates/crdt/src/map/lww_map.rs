@@ -42,7 +42,8 @@ use crate::store::Horizon;
 /// with a lower `p` contains every entry at or below this map's `p`.
 ///
 /// ```
-/// use crdt::{Lattice, LwwMap, Timestamp};
+/// use crdt::map::LwwMap;
+/// use crdt::{Lattice, Timestamp};
 ///
 /// let (mut left, mut right) = (LwwMap::default(), LwwMap::default());
 /// let red = left.insert("colour", "red", Timestamp(1));
@@ -177,7 +178,8 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
     /// `None` for a tombstone.
     ///
     /// ```
-    /// use crdt::{LwwMap, Timestamp};
+    /// use crdt::map::LwwMap;
+    /// use crdt::Timestamp;
     ///
     /// let mut colours: LwwMap<String, u32> = LwwMap::default();
     /// let _delta = colours.insert("red".into(), 0xff0000, Timestamp(1));

@@ -25,7 +25,8 @@ use crate::register::lww_order::LwwWrite;
 /// The timestamp is the only metadata. A deleted register keeps its timestamp as a tombstone.
 ///
 /// ```
-/// use crdt::{Lattice, LwwRegister, Timestamp};
+/// use crdt::register::LwwRegister;
+/// use crdt::{Lattice, Timestamp};
 ///
 /// let (mut left, mut right) = (LwwRegister::default(), LwwRegister::default());
 /// let tea = left.write(Timestamp(5), "tea");

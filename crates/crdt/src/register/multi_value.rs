@@ -71,7 +71,8 @@ impl<V: Ord> Version<V> {
 /// your writes already have dots, [`MvCell`](crate::MvCell) avoids the per-version clocks.
 ///
 /// ```
-/// use crdt::{Lattice, MvRegister, ReplicaId};
+/// use crdt::register::MvRegister;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// let (mut left, mut right) = (MvRegister::default(), MvRegister::default());
 /// let tea = left.write(ReplicaId(1), "tea")?;

@@ -33,7 +33,9 @@ use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_st
 /// sibling and one causal context for all siblings.
 ///
 /// ```
-/// use crdt::{CausalReplica, ObjectId, ReadContext, ReplicaId, Siblings};
+/// use crdt::causal::ReadContext;
+/// use crdt::register::Siblings;
+/// use crdt::{CausalReplica, ObjectId, ReplicaId};
 ///
 /// let key = ObjectId(1);
 /// let mut server = CausalReplica::<Siblings<&str>>::new(key, ReplicaId(1));

@@ -32,7 +32,8 @@ use crate::store::Horizon;
 /// of joins.
 ///
 /// ```
-/// use crdt::{Lattice, LwwSet, Timestamp};
+/// use crdt::set::LwwSet;
+/// use crdt::{Lattice, Timestamp};
 ///
 /// let (mut left, mut right) = (LwwSet::default(), LwwSet::default());
 /// let inserted = left.insert("tea", Timestamp(5));

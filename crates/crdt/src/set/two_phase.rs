@@ -27,7 +27,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// metadata.
 ///
 /// ```
-/// use crdt::{Lattice, TwoPhaseSet};
+/// use crdt::set::TwoPhaseSet;
+/// use crdt::Lattice;
 ///
 /// let (mut left, mut right) = (TwoPhaseSet::default(), TwoPhaseSet::default());
 /// let inserted = left.insert("job 7");

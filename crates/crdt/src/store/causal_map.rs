@@ -63,7 +63,8 @@ use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 /// deleted key immediately.
 ///
 /// ```
-/// use crdt::{MapReplica, MvCell, ReplicaId, Lattice};
+/// use crdt::store::MapReplica;
+/// use crdt::{MvCell, ReplicaId, Lattice};
 ///
 /// let mut a: MapReplica<&str, MvCell<&str>> = MapReplica::new(ReplicaId(1));
 /// let mut b = MapReplica::new(ReplicaId(2));

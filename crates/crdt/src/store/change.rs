@@ -9,7 +9,8 @@ use crate::causal::{Change, Dot};
 /// Use this to update a secondary index without comparing the old and new maps.
 ///
 /// ```
-/// use crdt::{Change, MapReplica, MvCell, ReplicaId};
+/// use crdt::store::{Change, MapReplica};
+/// use crdt::{MvCell, ReplicaId};
 ///
 /// let mut a: MapReplica<&str, MvCell<&str>> = MapReplica::new(ReplicaId(1));
 /// let mut b: MapReplica<&str, MvCell<&str>> = MapReplica::new(ReplicaId(2));

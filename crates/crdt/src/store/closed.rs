@@ -30,7 +30,9 @@ use crate::lattice::{Difference, Lattice};
 /// left in the writer's events.
 ///
 /// ```
-/// use crdt::{CausalContext, Closed, Dot, Lattice, ReplicaId};
+/// use crdt::causal::{CausalContext, Dot};
+/// use crdt::store::Closed;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// let dead = ReplicaId(7);
 /// let seen: CausalContext = [1, 2, 3].map(|counter| Dot::new(dead, counter)).into_iter().collect();

@@ -22,7 +22,9 @@ use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
 /// other event.
 ///
 /// ```
-/// use crdt::{Dot, EventLog, ReplicaId};
+/// use crdt::causal::Dot;
+/// use crdt::store::EventLog;
+/// use crdt::ReplicaId;
 ///
 /// let [first, second] = [1, 2].map(|counter| Dot::new(ReplicaId(1), counter));
 /// let mut log = EventLog::default();

@@ -16,7 +16,8 @@ impl<K: Ord + Hash + Clone + Debug, C: Cell> MapReplica<K, C> {
     /// In the same cases as [`write`](Self::write).
     ///
     /// ```
-    /// use crdt::{MapReplica, MvCell, ReplicaId};
+    /// use crdt::store::MapReplica;
+    /// use crdt::{MvCell, ReplicaId};
     ///
     /// let mut here = MapReplica::<&str, MvCell<u8>>::new(ReplicaId(1));
     /// let mut there = MapReplica::new(ReplicaId(2));

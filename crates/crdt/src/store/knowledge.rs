@@ -34,7 +34,8 @@ use crate::store::exceptions::Exceptions;
 /// number of exceptions, if there are any.
 ///
 /// ```
-/// use crdt::{Knowledge, Lattice, MapReplica, MvCell, ReplicaId};
+/// use crdt::store::{Knowledge, MapReplica};
+/// use crdt::{Lattice, MvCell, ReplicaId};
 ///
 /// let mut a: MapReplica<&str, MvCell<u8>> = MapReplica::new(ReplicaId(1));
 /// let _tea = a.write("tea", |cell, dot| cell.write(dot, 1));

@@ -86,7 +86,9 @@ impl<V: Ord> LwwEntry<V> {
 /// if the timestamps are equal.
 ///
 /// ```
-/// use crdt::{Cell, CausalContext, Dot, DotStore, LwwCell, ReplicaId, Timestamp};
+/// use crdt::causal::{Cell, CausalContext, Dot, DotStore};
+/// use crdt::store::LwwCell;
+/// use crdt::{ReplicaId, Timestamp};
 ///
 /// let (a, b) = (Dot::new(ReplicaId(1), 1), Dot::new(ReplicaId(2), 1));
 /// let mut left = LwwCell::entry(a, Timestamp(5), Some("tea"));

@@ -57,7 +57,8 @@ use crate::store::stability::Horizon;
 /// [`note_closed`](Self::note_closed).
 ///
 /// ```compile_fail
-/// use crdt::{MapReplica, MvCell, ReplicaId};
+/// use crdt::store::MapReplica;
+/// use crdt::{MvCell, ReplicaId};
 /// let replica: MapReplica<u8, MvCell<u8>> = MapReplica::new(ReplicaId(1));
 /// let twin: MapReplica<u8, MvCell<u8>> = replica.clone();
 /// ```
@@ -67,7 +68,8 @@ use crate::store::stability::Horizon;
 /// that the peer lacks. A purge takes time proportional to the tombstones that it removes.
 ///
 /// ```
-/// use crdt::{Budget, MapReplica, MvCell, ReplicaId};
+/// use crdt::store::{Budget, MapReplica};
+/// use crdt::{MvCell, ReplicaId};
 ///
 /// let [mut a, mut b] = [1, 2].map(|id| MapReplica::<&str, MvCell<&str>>::new(ReplicaId(id)));
 /// let _lost = a.write("drink", |cell, dot| cell.write(dot, "tea"));
@@ -195,7 +197,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// and later calls may panic.
     ///
     /// ```
-    /// use crdt::{MapReplica, MvCell, ReplicaId};
+    /// use crdt::store::MapReplica;
+    /// use crdt::{MvCell, ReplicaId};
     ///
     /// let mut replica: MapReplica<String, MvCell<u8>> = MapReplica::new(ReplicaId(1));
     /// replica.order_by_bytes(String::as_bytes);

@@ -47,7 +47,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// additional causal context.
     ///
     /// ```
-    /// use crdt::{MapReplica, MvCell, ReplicaId};
+    /// use crdt::store::MapReplica;
+    /// use crdt::{MvCell, ReplicaId};
     ///
     /// let mut replica: MapReplica<u64, MvCell<u64>> = MapReplica::new(ReplicaId(1));
     /// for key in 0..100 {

@@ -27,7 +27,8 @@ use crate::lattice::{Difference, Lattice};
 /// **Cost.** The view stores one replica ID per position, plus one per data loss.
 ///
 /// ```
-/// use crdt::{Lattice, OwnerView, ReplicaId};
+/// use crdt::store::OwnerView;
+/// use crdt::{Lattice, ReplicaId};
 ///
 /// let (mut here, mut there) = (OwnerView::default(), OwnerView::default());
 /// here.record(0, ReplicaId(11));
@@ -181,7 +182,9 @@ pub struct Promise {
 /// view.
 ///
 /// ```
-/// use crdt::{CausalContext, Dot, Lattice, OwnerView, Promise, Promises, ReplicaId, Timestamp};
+/// use crdt::causal::{CausalContext, Dot};
+/// use crdt::store::{OwnerView, Promise, Promises};
+/// use crdt::{Lattice, ReplicaId, Timestamp};
 ///
 /// let (me, other) = (ReplicaId(1), ReplicaId(2));
 /// let mut view = OwnerView::default();

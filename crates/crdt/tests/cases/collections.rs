@@ -1,10 +1,13 @@
 //! Sets and maps as collections: loops, both ends of iterators, `collect` and `extend`.
 
+use crdt::causal::DotStore;
+use crdt::lattice::{MapOf, Max};
+use crdt::map::LwwMap;
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{LwwCell, LwwEntry, MapReplica};
 use crdt::{
-    AddWinsSet, CausalReplica, Edit, GSet, LwwCell, LwwMap, LwwSet, MapOf, MapReplica, Max,
-    ObjectId, OrMap, RemoveWinsSet, ReplicaId, Timestamp, TwoPhaseSet,
+    AddWinsSet, CausalReplica, Edit, GSet, ObjectId, OrMap, RemoveWinsSet, ReplicaId, Timestamp,
 };
-use crdt::{DotStore, LwwEntry};
 
 fn replica<S: DotStore>(change: impl FnOnce(&mut Edit<'_, S>)) -> CausalReplica<S> {
     let mut replica = CausalReplica::<S>::new(ObjectId(1), ReplicaId(1));

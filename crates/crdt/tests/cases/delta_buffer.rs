@@ -3,12 +3,17 @@
 
 mod subjects;
 
+use crdt::causal::{CausalContext, DotFun, DotSet, VersionVector};
+use crdt::counter::{GCounter, ResettableCounter};
+use crdt::delta::{AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received};
+use crdt::lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair};
+use crdt::map::LwwMap;
+use crdt::register::{LwwRegister, MvRegister, Siblings};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{Closed, LwwCell, OwnerView, Promises};
 use crdt::{
-    AcknowledgeError, AddWinsSet, Causal, CausalContext, CausalReplica, Closed, DeltaBuffer,
-    Difference, DisableWinsFlag, DotFun, DotSet, EnableWinsFlag, GCounter, GSet, Gap, Lattice as _,
-    LexicographicPair, LwwCell, LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister,
-    ObjectId, OrMap, OwnerView, Packet, Pair, PnCounter, Promises, ReceiveError, Received,
-    RemoveWinsSet, ReplicaId, ResettableCounter, Siblings, TwoPhaseSet, VersionVector,
+    AddWinsSet, Causal, CausalReplica, DisableWinsFlag, EnableWinsFlag, GSet, Lattice as _, MvCell,
+    ObjectId, OrMap, PnCounter, RemoveWinsSet, ReplicaId,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;

@@ -1,9 +1,11 @@
 //! Envelopes of recursive types.
 
-use crdt::{
-    Causal, Dot, DotSet, DotStore, EnvelopeError, Enveloped, Knows, MAX_ENVELOPE_DEPTH, Max, OrMap,
-    Shape, decode, encode, shape_of,
+use crdt::causal::{Dot, DotSet, DotStore, Knows};
+use crdt::encoding::{
+    EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
 };
+use crdt::lattice::Max;
+use crdt::{Causal, OrMap};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -5,7 +5,10 @@ mod erased;
 mod values;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use crdt::{Dot, LwwCell, LwwRegister, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::register::LwwRegister;
+use crdt::store::LwwCell;
+use crdt::{ReplicaId, Timestamp};
 use erased::Erased;
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;

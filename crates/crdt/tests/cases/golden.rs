@@ -3,15 +3,26 @@
 //! A file that exists is never written again: a change of the bytes of a released version is a
 //! break.
 
-use crdt::legacy::{ReportWithoutObject, StabilityWithoutObject};
+use crdt::causal::{
+    CausalContext, Digest, Dot, DotFun, DotSet, Frontier, ReadContext, Report, Stability,
+    VersionVector,
+};
+use crdt::clock::{HybridClock, LamportClock};
+use crdt::counter::{GCounter, ResettableCounter, RunningTotalCounter};
+use crdt::delta::{DeltaBuffer, Gap, Packet};
+use crdt::encoding::legacy::{ReportWithoutObject, StabilityWithoutObject};
+use crdt::encoding::{EnvelopeError, Enveloped, decode, encode};
+use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair};
+use crdt::map::LwwMap;
+use crdt::register::{LwwRegister, MvRegister};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{
+    CausalMap, Closed, Knowledge, Listing, LwwCell, LwwEntry, MapReplica, OwnerView, Promise,
+    Promises,
+};
 use crdt::{
-    AddWinsSet, Causal, CausalContext, CausalMap, CausalReplica, Closed, DeltaBuffer, Digest,
-    DisableWinsFlag, Dot, DotFun, DotSet, Edit, EnableWinsFlag, EnvelopeError, Enveloped, Frontier,
-    GCounter, GSet, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, Listing, LwwCell,
-    LwwEntry, LwwMap, LwwRegister, LwwSet, MapOf, MapReplica, Max, Min, MvCell, MvRegister,
-    ObjectId, OrMap, OwnerView, Packet, Pair, PnCounter, Promise, Promises, ReadContext,
-    RemoveWinsSet, ReplicaId, Report, ResettableCounter, RunningTotalCounter, Stability, Timestamp,
-    TwoPhaseSet, VersionVector, decode, encode,
+    AddWinsSet, Causal, CausalReplica, DisableWinsFlag, Edit, EnableWinsFlag, GSet, MvCell,
+    ObjectId, OrMap, PnCounter, RemoveWinsSet, ReplicaId, Timestamp,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -248,11 +259,11 @@ fn key_listing() -> Listing<String, MvCell<String>> {
 }
 
 fn interval_listing() -> Listing<String, MvCell<String>> {
-    let budget = crdt::Budget {
+    let budget = crdt::store::Budget {
         events: 10,
         bytes: 100,
     };
-    let chunk = siblings().transfer_chunk(&crdt::Cut::BelowAll, budget, |_, _| 1);
+    let chunk = siblings().transfer_chunk(&crdt::store::Cut::BelowAll, budget, |_, _| 1);
     let with_cells = |l: &Listing<_, _>| matches!(l, Listing::Interval(l) if !l.cells().is_empty());
     let listing = chunk.listings.into_iter().find(with_cells);
     listing.expect("the map is not empty")
@@ -260,7 +271,7 @@ fn interval_listing() -> Listing<String, MvCell<String>> {
 
 /// A state in which two replicas made the same changes concurrently, one of them knowing a third
 /// event that it has removed again.
-fn object<S: crdt::DotStore>(change: fn(&mut Edit<'_, S>, u8)) -> Causal<S> {
+fn object<S: crdt::causal::DotStore>(change: fn(&mut Edit<'_, S>, u8)) -> Causal<S> {
     let mut a = CausalReplica::<S>::new(ObjectId(1), A);
     let mut b = CausalReplica::<S>::new(ObjectId(1), B);
     let first = a.change(|s| change(s, 1));
@@ -323,7 +334,7 @@ fn running_total(counter: &mut Edit<'_, RunningTotalCounter>, n: u8) {
     counter.add(300);
 }
 
-fn put(siblings: &mut Edit<'_, crdt::Siblings<String>>, n: u8) {
+fn put(siblings: &mut Edit<'_, crdt::register::Siblings<String>>, n: u8) {
     let put = siblings.put(n.to_string(), 2);
     put.expect("the author has seen all siblings");
 }
@@ -581,7 +592,7 @@ fn damaged_envelopes_never_panic() {
                     decodes::<Causal<DisableWinsFlag>>(bytes),
                     decodes::<Causal<ResettableCounter>>(bytes),
                     decodes::<Causal<RunningTotalCounter>>(bytes),
-                    decodes::<Causal<crdt::Siblings<String>>>(bytes),
+                    decodes::<Causal<crdt::register::Siblings<String>>>(bytes),
                     decodes::<Causal<(MvCell<String>, AddWinsSet<String>)>>(bytes),
                     decodes::<Report>(bytes),
                     decodes::<Stability>(bytes),

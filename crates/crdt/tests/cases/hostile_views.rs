@@ -1,9 +1,9 @@
 //! Bytes that no replica has sent, of what replicas know of each other: views, promises, closed writers, single
 //! cells, and what a join changed.
 
-use crdt::{
-    Change, Closed, Dot, Joined, LwwCell, OwnerView, Promise, Promises, ReplicaId, Timestamp,
-};
+use crdt::causal::Dot;
+use crdt::store::{Change, Closed, Joined, LwwCell, OwnerView, Promise, Promises};
+use crdt::{ReplicaId, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
@@ -12,7 +12,8 @@ type Key = u8;
 
 /// The same shapes, without any rule.
 mod unchecked {
-    use crdt::{CausalContext, Promise};
+    use crdt::causal::CausalContext;
+    use crdt::store::Promise;
     use serde::{Serialize, Serializer};
 
     #[derive(Serialize)]

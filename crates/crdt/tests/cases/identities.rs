@@ -4,12 +4,16 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crdt::{
-    AddWinsSet, Budget, Causal, CausalContext, CausalMap, CausalReplica, Cell, Claim,
-    CounterOverflow, Cut, Dot, DotConflict, DotRange, DotSet, IdentityReused, Interval,
-    IntervalListing, InvalidBytes, JoinError, KeyListing, Listing, LwwCell, MapReplica, MvCell,
-    ObjectId, OrMap, ReplicaId, Timestamp,
+use crdt::causal::{
+    CausalContext, Cell, Dot, DotConflict, DotRange, DotSet, IdentityReused, JoinError,
 };
+use crdt::counter::CounterOverflow;
+use crdt::encoding::InvalidBytes;
+use crdt::store::{
+    Budget, CausalMap, Claim, Cut, Interval, IntervalListing, KeyListing, Listing, LwwCell,
+    MapReplica,
+};
+use crdt::{AddWinsSet, Causal, CausalReplica, MvCell, ObjectId, OrMap, ReplicaId, Timestamp};
 
 type Mv = MvCell<u8>;
 type Lww = LwwCell<u8>;
@@ -424,7 +428,7 @@ fn a_listing_with_one_dot_under_two_keys_is_refused() {
 /// Of a closed writer all events are known, and none has to be counted out.
 #[test]
 fn a_closer_look_at_very_many_events_counts_none_out() {
-    use crdt::ResettableCounter;
+    use crdt::counter::ResettableCounter;
     let mut peer = MapReplica::<u8, ResettableCounter>::new(B);
     assert!(peer.close(A));
     let all = Arc::new(peer.knowledge().base().clone());

@@ -2,7 +2,9 @@
 
 /// Replica and version counters.
 mod clocks {
-    use crdt::{Lattice, MvRegister, PnCounter, ReplicaId, VersionVector};
+    use crdt::causal::VersionVector;
+    use crdt::register::MvRegister;
+    use crdt::{Lattice, PnCounter, ReplicaId};
 
     /// A counter that keeps the net value of each replica, or joins it by its sign, reads 1.
     #[test]
@@ -51,10 +53,11 @@ mod clocks {
 
 /// Last-writer-wins order.
 mod timestamps {
-    use crdt::{
-        CausalContext, Dot, Horizon, Lattice, LwwMap, LwwRegister, OwnerView, Promise, Promises,
-        ReplicaId, Timestamp,
-    };
+    use crdt::causal::{CausalContext, Dot};
+    use crdt::map::LwwMap;
+    use crdt::register::LwwRegister;
+    use crdt::store::{Horizon, OwnerView, Promise, Promises};
+    use crdt::{Lattice, ReplicaId, Timestamp};
 
     #[test]
     fn equal_timestamps_with_different_values_end_the_same_everywhere() {
@@ -162,10 +165,9 @@ mod timestamps {
 
 /// Causal types: what counts, what is removed, and who may mint events.
 mod counters {
-    use crdt::{
-        AddWinsSet, Causal, CausalReplica, DotConflict, DotStore, IdentityReused, Lattice, MvCell,
-        ObjectId, OrMap, ReplicaId, ResettableCounter,
-    };
+    use crdt::causal::{DotConflict, DotStore, IdentityReused};
+    use crdt::counter::ResettableCounter;
+    use crdt::{AddWinsSet, Causal, CausalReplica, Lattice, MvCell, ObjectId, OrMap, ReplicaId};
 
     type Counters = OrMap<&'static str, ResettableCounter>;
     type Registers = OrMap<&'static str, MvCell<u8>>;
@@ -302,7 +304,7 @@ mod counters {
             writer.state().clone()
         };
         let held = write("a", 1);
-        let dot = crdt::Dot::new(ReplicaId(1), 1);
+        let dot = crdt::causal::Dot::new(ReplicaId(1), 1);
         for other in [write("a", 2), write("b", 1)] {
             let mut state = held.clone();
             assert_eq!(state.join_checked(&other), Err(DotConflict { dot }));

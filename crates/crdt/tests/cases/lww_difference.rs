@@ -1,9 +1,10 @@
 //! What a difference of last-writer-wins cells names: no dot that could be left out, though no least
 //! difference exists; and why what wins is never removed.
 
-use crdt::{
-    Causal, CausalContext, Difference, DotRange, DotSet, DotStore, Lattice, LwwCell, MvCell, OrMap,
-};
+use crdt::causal::{CausalContext, DotRange, DotSet, DotStore};
+use crdt::lattice::Difference;
+use crdt::store::LwwCell;
+use crdt::{Causal, Lattice, MvCell, OrMap};
 use serde_json::{Value, json};
 
 type Object = Causal<LwwCell<u8>>;

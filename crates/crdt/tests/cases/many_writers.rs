@@ -1,8 +1,10 @@
 //! The work of joining a one-event delta does not grow with the number of writers.
 
+use crdt::causal::{CausalContext, Dot, DotRange, DotStore, Knows};
+use crdt::counter::ResettableCounter;
+use crdt::lattice::Difference;
 use crdt::{
-    AddWinsSet, Causal, CausalContext, CausalReplica, Difference, Dot, DotRange, DotStore, Edit,
-    Knows, Lattice, ObjectId, OrMap, PnCounter, ReplicaId, ResettableCounter,
+    AddWinsSet, Causal, CausalReplica, Edit, Lattice, ObjectId, OrMap, PnCounter, ReplicaId,
 };
 use std::cell::Cell;
 

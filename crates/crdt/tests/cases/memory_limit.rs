@@ -5,11 +5,13 @@ mod estimate;
 mod handle;
 mod sizes;
 
+use crdt::causal::Digest;
+use crdt::counter::GCounter;
 use crdt::document::Format;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Bytes, Cache, Output, Reply, Syncable as _};
 use crdt::document::cluster::internal::{ToDevice, object_id};
-use crdt::{AddWinsSet, Crdt, Digest, Document, Edit, GCounter, Json, List, Merged, OrMap};
+use crdt::{AddWinsSet, Crdt, Document, Edit, Json, List, Merged, OrMap};
 use crdt::{Register, RichText, Text, Tree, Value};
 use serde_json::json;
 use std::collections::BTreeMap;

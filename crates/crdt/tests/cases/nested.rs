@@ -1,9 +1,12 @@
 //! Stores inside stores: reset-remove at every depth, and large maps joined by small deltas.
 
+use crdt::causal::{DotStore, IdentityReused};
+use crdt::counter::ResettableCounter;
+use crdt::lattice::Difference as _;
+use crdt::register::Siblings;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Difference as _, DisableWinsFlag, DotStore, Edit,
-    EnableWinsFlag, IdentityReused, Lattice as _, MvCell, ObjectId, OrMap, RemoveWinsSet,
-    ReplicaId, ResettableCounter, Siblings,
+    AddWinsSet, Causal, CausalReplica, DisableWinsFlag, Edit, EnableWinsFlag, Lattice as _, MvCell,
+    ObjectId, OrMap, RemoveWinsSet, ReplicaId,
 };
 use proptest::prelude::*;
 use std::fmt::Debug;

@@ -1,8 +1,9 @@
 //! The laws of section 3.6 for every type that carries no dots, on states that runs of operations on
 //! several replicas have reached; and what travels of them.
 
+use crdt::lattice::Difference;
 use crdt::laws::{check_delta, check_lattice, check_least_difference};
-use crdt::{Difference, Lattice, ReplicaId};
+use crdt::{Lattice, ReplicaId};
 use proptest::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

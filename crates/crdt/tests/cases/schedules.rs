@@ -1,9 +1,11 @@
 //! Directed schedules: each is a counterexample to a weaker rule, kept by name.
 
-use crdt::{
-    Budget, CausalMap, Cell, Cut, Delta, Dot, Knows as _, Lattice as _, Listing, LwwCell, LwwEntry,
-    MapReplica, MvCell, OwnerView, Promise, Promises, ReplicaId, Timestamp, Truncated,
+use crdt::causal::{Cell, Dot, Knows as _};
+use crdt::store::{
+    Budget, CausalMap, Cut, Delta, Listing, LwwCell, LwwEntry, MapReplica, OwnerView, Promise,
+    Promises, Truncated,
 };
+use crdt::{Lattice as _, MvCell, ReplicaId, Timestamp};
 use crdt_model::copy_of;
 
 mod closing;
@@ -335,7 +337,7 @@ fn a_log_that_names_an_event_outside_the_knowledge_is_refused() {
     assert_eq!(restore(&log), Ok(()));
     let unknown = (Dot::new(A, 2), "k");
     let refused = restore(&[log, vec![unknown]].concat());
-    assert_eq!(refused, Err(crdt::InvalidBytes::LoggedDotUnknown));
+    assert_eq!(refused, Err(crdt::encoding::InvalidBytes::LoggedDotUnknown));
 }
 
 /// The order of last-writer-wins is total on events: otherwise each side keeps its own copy, sees the

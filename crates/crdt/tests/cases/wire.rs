@@ -2,13 +2,16 @@
 
 mod hostile;
 
-use crdt::{
-    AddWinsSet, Budget, Causal, CausalContext, CausalMap, CausalReplica, Claim, Cut, Dot, DotRange,
-    HybridClock, Interval, IntervalListing, KeyListing, Knowledge, LamportClock, Listing, LwwCell,
-    LwwEntry, LwwRegister, MapOf, MapReplica, Max, MvCell, ObjectId, OwnerView, Promise, Promises,
-    PutError, ReadContextError, ReplicaId, SetUnion, Timestamp, TooManySiblings, TwoPhaseSet,
-    VersionVector,
+use crdt::causal::{CausalContext, Dot, DotRange, ReadContextError, VersionVector};
+use crdt::clock::{HybridClock, LamportClock};
+use crdt::lattice::{MapOf, Max, SetUnion};
+use crdt::register::{LwwRegister, PutError, TooManySiblings};
+use crdt::set::TwoPhaseSet;
+use crdt::store::{
+    Budget, CausalMap, Claim, Cut, Interval, IntervalListing, KeyListing, Knowledge, Listing,
+    LwwCell, LwwEntry, MapReplica, OwnerView, Promise, Promises,
 };
+use crdt::{AddWinsSet, Causal, CausalReplica, MvCell, ObjectId, ReplicaId, Timestamp};
 use crdt_model::{Key, Kind, Lww, Mv, Script, World, copy_of};
 use proptest::prelude::*;
 use serde::Serialize;

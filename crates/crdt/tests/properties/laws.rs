@@ -1,13 +1,14 @@
 //! The lattice laws of every type, on states that one run has reached.
 
+use crdt::causal::{CausalContext, Cell as _, Dot, DotStore as _, VersionVector};
+use crdt::lattice::Difference;
 use crdt::laws::{
     LawViolation, check_delta, check_difference, check_lattice, check_least_difference,
 };
-use crdt::{
-    Budget, CausalContext, CausalMap, Cell as _, Closed, Cut, Difference, Dot, DotStore as _,
-    Knowledge, Lattice, Listing, MapReplica, OwnerView, Promise, Promises, ReplicaId, Timestamp,
-    VersionVector,
+use crdt::store::{
+    Budget, CausalMap, Closed, Cut, Knowledge, Listing, MapReplica, OwnerView, Promise, Promises,
 };
+use crdt::{Lattice, ReplicaId, Timestamp};
 use crdt_model::{Counters, Key, Kind, Lww, Mv, Script, Sets, World, copy_of, run};
 use proptest::prelude::*;
 
@@ -309,7 +310,7 @@ fn map_deltas<K: Kind>(r: &Reached<K>, _: &[[usize; 3]]) -> Result<(), LawViolat
     Ok(())
 }
 
-fn as_map<C: crdt::Cell>(listing: &Listing<Key, C>) -> CausalMap<Key, C> {
+fn as_map<C: crdt::causal::Cell>(listing: &Listing<Key, C>) -> CausalMap<Key, C> {
     let mut map = CausalMap::default();
     map.join_listing(listing);
     map

@@ -3,10 +3,13 @@
 //! goes through all that there is for each of very many things.
 
 use core::cmp::Ordering;
+use crdt::causal::{CausalContext, Dot, DotRange, DotStore, IdentityReused, JoinError};
+use crdt::counter::ResettableCounter;
+use crdt::lattice::Difference;
+use crdt::map::LwwMap;
+use crdt::store::{Budget, CausalMap, Cut, Interval, Knowledge, Listing, MapReplica};
 use crdt::{
-    AddWinsSet, Budget, Causal, CausalContext, CausalMap, CausalReplica, Cut, Difference, Dot,
-    DotRange, DotStore, Edit, IdentityReused, Interval, JoinError, Knowledge, Lattice, Listing,
-    LwwMap, MapReplica, MvCell, ObjectId, OrMap, ReplicaId, ResettableCounter, Timestamp,
+    AddWinsSet, Causal, CausalReplica, Edit, Lattice, MvCell, ObjectId, OrMap, ReplicaId, Timestamp,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

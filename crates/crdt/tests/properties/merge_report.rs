@@ -1,8 +1,10 @@
 //! A merge report says what a comparison of the maps before and after would say.
 
+use crdt::causal::{Cell, IdentityReused};
+use crdt::register::Siblings;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Cell, EnableWinsFlag, IdentityReused, Lattice as _, MvCell,
-    ObjectId, OrMap, RemoveWinsSet, ReplicaId, Siblings,
+    AddWinsSet, Causal, CausalReplica, EnableWinsFlag, Lattice as _, MvCell, ObjectId, OrMap,
+    RemoveWinsSet, ReplicaId,
 };
 use proptest::prelude::*;
 

@@ -3,11 +3,10 @@
 //! A state holds three replicas and the write deltas made so far, each of which can arrive anywhere, any
 //! number of times, at any time: loss, repetition and reordering need no steps of their own.
 
+use crdt::causal::{Dot, DotStore as _, Knows as _};
 use crdt::laws::{check_difference, check_lattice, check_least_difference};
-use crdt::{
-    Budget, CausalMap, Cut, Dot, DotStore as _, Knows as _, Listing, MapReplica, ReplicaId,
-    Timestamp,
-};
+use crdt::store::{Budget, CausalMap, Cut, Listing, MapReplica};
+use crdt::{ReplicaId, Timestamp};
 use crdt_model::{Content, Counters, Event, Key, Kind, Lww, Mv, Sets, Value, copy_of};
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,11 +1,13 @@
 //! Purging against a twin that never purges: all interleavings of a few operations, and the schedules that
 //! break weaker rules.
 
+use crdt::causal::{
+    BehindFrontier, IdentityReused, JoinError, NotStable, ReadContext, ReadContextError, Stability,
+};
 use crdt::laws::{check_delta, check_lattice, check_least_difference};
 use crdt::{
-    BehindFrontier, Causal, CausalReplica, DisableWinsFlag, Edit, IdentityReused, JoinError,
-    Lattice, NotStable, ObjectId, OrMap, ReadContext, ReadContextError, RemoveWinsSet, ReplicaId,
-    Stability,
+    Causal, CausalReplica, DisableWinsFlag, Edit, Lattice, ObjectId, OrMap, RemoveWinsSet,
+    ReplicaId,
 };
 use std::collections::{BTreeSet, VecDeque};
 

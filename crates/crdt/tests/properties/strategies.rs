@@ -1,7 +1,8 @@
 //! The generators behind the features: what they make is valid, varied, and shrinks to something valid.
 
+use crdt::causal::{CausalContext, Dot, VersionVector};
 use crdt::laws::{Script, Step, check_lattice, check_least_difference};
-use crdt::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
+use crdt::{ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 
 /// Scripts are for three to five replicas and use every kind of step.

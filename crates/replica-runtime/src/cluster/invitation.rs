@@ -1,6 +1,7 @@
 //! What a node must learn from a member before it can join a cluster.
 
-use replica::{Config, MAX_NODES, NodeId};
+use replica::api::MAX_NODES;
+use replica::{Config, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, StoreTerms};

@@ -3,7 +3,8 @@
 //! Encoded changes are a sequence of *parts*. A part is a [`Header`] and its rows, each a key and a
 //! [`Fate`], in postcard format. A later row replaces an earlier one with the same key.
 
-use replica::{PartitionId, Table, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Table, WriteBatch};
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! on the writes that it makes while opening a file, and `long_values` on its page sizes.
 
 use redb::{ReadTransaction, ReadableDatabase as _, StorageBackend, WriteTransaction};
-use replica::StorageError;
+use replica::storage::StorageError;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,7 +4,8 @@ mod progress;
 mod run;
 
 use redb::{ReadTransaction, StorageBackend};
-use replica::{PartitionId, StorageError, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{StorageError, WriteBatch};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};

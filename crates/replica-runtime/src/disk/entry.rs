@@ -5,7 +5,8 @@
 //! the value. A read therefore detects an altered or misplaced entry.
 
 use redb::TableDefinition;
-use replica::{PartitionId, Table};
+use replica::api::PartitionId;
+use replica::storage::Table;
 use twox_hash::XxHash3_64;
 
 use super::space::Space;

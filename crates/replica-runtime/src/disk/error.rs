@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::options::StoreOwner;
-use replica::StorageError;
+use replica::storage::StorageError;
 
 /// The maximum number of corrupt store files that a node keeps in quarantine, renamed with the
 /// suffix `damaged-N`. At this limit, quarantining another file fails until an operator moves the

@@ -17,7 +17,7 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
-use replica::StorageError;
+use replica::storage::StorageError;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};

@@ -1,6 +1,7 @@
 //! One partition of a store, as a [`Storage`].
 
-use replica::{PartitionId, Storage, StorageError, Table, Visitor, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Storage, StorageError, Table, Visitor, WriteBatch};
 use std::sync::Arc;
 
 use super::engine::Engine;

@@ -1,6 +1,6 @@
 //! Read access to a store from other threads.
 
-use replica::StorageError;
+use replica::storage::StorageError;
 use std::fmt;
 use std::io;
 use std::path::Path;

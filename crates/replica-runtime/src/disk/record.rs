@@ -3,7 +3,7 @@
 use redb::{
     Database, ReadTransaction, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction,
 };
-use replica::PartitionId;
+use replica::api::PartitionId;
 use serde::Serialize;
 use std::path::Path;
 

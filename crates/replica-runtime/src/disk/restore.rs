@@ -1,7 +1,8 @@
 //! Creates a data directory from a snapshot.
 
 use redb::Database;
-use replica::{Config, NodeId, PartitionId};
+use replica::api::PartitionId;
+use replica::{Config, NodeId};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};

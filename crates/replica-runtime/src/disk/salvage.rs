@@ -18,7 +18,8 @@
 mod tests;
 
 use redb::{Database, StorageBackend, WriteTransaction};
-use replica::{PartitionId, Table};
+use replica::api::PartitionId;
+use replica::storage::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;

@@ -7,7 +7,7 @@
 //! ```
 
 use redb::{Database, backends::FileBackend};
-use replica::StorageError;
+use replica::storage::StorageError;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};

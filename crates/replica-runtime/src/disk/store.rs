@@ -2,8 +2,11 @@
 
 use redb::backends::FileBackend;
 use redb::{Database, StorageBackend};
+use replica::api::PartitionId;
 use replica::layout::Layout;
-use replica::{Config, Lww, Node, Now, PartitionId, Start, Storage, StorageError, WriteBatch};
+use replica::protocol::{Node, Now, Start};
+use replica::storage::{Storage, StorageError, WriteBatch};
+use replica::{Config, Lww};
 use std::fmt;
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 //! store.
 
 use redb::backends::FileBackend;
-use replica::PartitionId;
+use replica::api::PartitionId;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 
 use redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, TableError};
 use redb::{TableHandle as _, WriteTransaction};
-use replica::Visitor;
+use replica::storage::Visitor;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -4,8 +4,11 @@
 //! releases the messages and replies that depend on them (group commit). The next batch accumulates
 //! in the inbox during the commit.
 
+use replica::api::RequestId;
 use replica::layout::ApplyError;
-use replica::{NodeId, Now, RequestError, RequestId, StorageError};
+use replica::protocol::Now;
+use replica::storage::StorageError;
+use replica::{NodeId, RequestError};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -9,10 +9,11 @@
 //! the space that the store has preallocated.
 
 use bytes::Bytes;
-use crdt::{DotStore as _, Listing};
-use replica::{
-    Message, MessageOf, Node, NodeId, NodeMessage, Now, Policy, Request, RequestError, RequestId,
-};
+use crdt::causal::DotStore as _;
+use crdt::store::Listing;
+use replica::api::RequestId;
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, Now};
+use replica::{NodeId, Policy, Request, RequestError};
 use std::time::{Duration, Instant};
 
 use super::Batches;
@@ -163,7 +164,10 @@ impl Admission {
 /// Returns whether joining `new` may add more than metadata to `key`. `is_whole` says that `new` is
 /// the key's state, and not only some of its events.
 fn adds_data<P: Policy>(node: &Node<P>, key: &Bytes, new: &P::Cell, is_whole: bool) -> bool {
-    let Some(replica) = node.partition_for(key).map(replica::Partition::replica) else {
+    let Some(replica) = node
+        .partition_for(key)
+        .map(replica::protocol::Partition::replica)
+    else {
         return !P::is_deleted(new);
     };
     let replaces = |old: &P::Cell| {
@@ -275,8 +279,10 @@ impl FreeSpace {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use replica::api::PartitionId;
     use replica::policies::register::{Register, RegisterWrite, Step};
-    use replica::{NodeOutput, PartitionId, Table, WriteBatch};
+    use replica::protocol::NodeOutput;
+    use replica::storage::{Table, WriteBatch};
     use std::io::{Read as _, Seek as _};
     use std::sync::Arc;
 

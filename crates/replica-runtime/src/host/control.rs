@@ -2,7 +2,9 @@
 
 use crdt::Timestamp;
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::{NodeId, RequestError, State, StorageError};
+use replica::protocol::State;
+use replica::storage::StorageError;
+use replica::{NodeId, RequestError};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};

@@ -1,6 +1,6 @@
 //! The interface between an actor and its store.
 
-use replica::StorageError;
+use replica::storage::StorageError;
 use std::time::Duration;
 
 use super::Batches;

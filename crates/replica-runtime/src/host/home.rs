@@ -1,6 +1,7 @@
 //! Where a node keeps its cluster membership and its data.
 
-use replica::{Config, StorageError};
+use replica::Config;
+use replica::storage::StorageError;
 use std::path::PathBuf;
 
 use super::Disk;

@@ -1,7 +1,8 @@
 //! Follows the members of the layout, plans changes of it, and invites new nodes.
 
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use replica::layout::{ApplyError, Change, Layout, Plan, PlanError};
-use replica::{MAX_NODES, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Tracks which peers are reachable and responsive, and tells the actor.
 
 use replica::NodeId;
-use replica::liveness::PhiAccrual;
+use replica::driver::liveness::PhiAccrual;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,7 +1,10 @@
 //! Builds a state machine from a node's stored data.
 
+use replica::api::PartitionId;
 use replica::layout::Layout;
-use replica::{Config, Node, Now, PartitionId, Policy, Start, Storage, StorageError};
+use replica::protocol::{Node, Now, Start};
+use replica::storage::{Storage, StorageError};
+use replica::{Config, Policy};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Instant;

@@ -1,7 +1,8 @@
 //! The layout plans that an actor is applying.
 
+use replica::api::RequestId;
 use replica::layout::{ApplyError, Plan};
-use replica::{Now, RequestId};
+use replica::protocol::Now;
 use std::collections::BTreeMap;
 
 use super::control::LayoutReply;

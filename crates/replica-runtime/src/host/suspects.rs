@@ -6,7 +6,7 @@
 //! detour. Idle peers still exchange heartbeats and are not suspected.
 
 use replica::NodeId;
-use replica::liveness::{FailureDetector, PhiAccrual};
+use replica::driver::liveness::{FailureDetector, PhiAccrual};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ impl Suspects {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use replica::liveness::PhiConfig;
+    use replica::driver::liveness::PhiConfig;
 
     const PEER: NodeId = NodeId(2);
 

@@ -1,6 +1,7 @@
 //! Logs corruption and clock skew that the protocol has detected.
 
-use replica::{Counters, NodeId};
+use replica::NodeId;
+use replica::protocol::Counters;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -4,7 +4,8 @@
 //! operation. That thread touches them only once the operation has outlasted the request timeout.
 
 use foldhash::fast::FixedState;
-use replica::{NodeId, RequestError, RequestId};
+use replica::api::RequestId;
+use replica::{NodeId, RequestError};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};

@@ -13,8 +13,9 @@ mod pieces;
 mod slices;
 
 use bytes::Bytes;
-use crdt::DotStore as _;
-use replica::{Command, MessageOf, NodeMessage, Outcome, Policy, StoreListing};
+use crdt::causal::DotStore as _;
+use replica::protocol::{MessageOf, NodeMessage, StoreListing};
+use replica::{Command, Outcome, Policy};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -131,7 +132,7 @@ impl<T> Default for LastFrame<T> {
 /// Returns whether two messages are equal, so that [`LastFrame::encode`] can reuse one encoding for
 /// both. Only messages between the replicas of a partition are compared, because only they go to
 /// several peers. Returns `false` for any other kind, such as a forwarded request.
-pub fn is_same<C: crdt::Cell, W>(a: &NodeMessage<C, W>, b: &NodeMessage<C, W>) -> bool {
+pub fn is_same<C: crdt::causal::Cell, W>(a: &NodeMessage<C, W>, b: &NodeMessage<C, W>) -> bool {
     let header = |message: &NodeMessage<C, W>| match message {
         NodeMessage::Replication { header, .. } => Some(*header),
         _ => None,
@@ -171,15 +172,17 @@ pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
 pub fn memory_bytes<P: Policy>(message: &MessageOf<P>) -> usize {
     let of_entry = |cell: &P::Cell| size_of::<StoreListing<P::Cell>>() + cell.heap_bytes();
     let of_listing = |listing: &StoreListing<P::Cell>| match listing {
-        crdt::Listing::Key(one) => {
+        crdt::store::Listing::Key(one) => {
             let ranges = match one.claim() {
-                crdt::Claim::Context(known) => known.range_count(),
-                crdt::Claim::Itself => 0,
+                crdt::store::Claim::Context(known) => known.range_count(),
+                crdt::store::Claim::Itself => 0,
             };
-            let context = size_of_val(one.covered()) + ranges * size_of::<crdt::DotRange>();
+            let context = size_of_val(one.covered()) + ranges * size_of::<crdt::causal::DotRange>();
             one.key().len() + context + of_entry(one.cell())
         }
-        crdt::Listing::Interval(range) => range.cells().iter().map(|(_, it)| of_entry(it)).sum(),
+        crdt::store::Listing::Interval(range) => {
+            range.cells().iter().map(|(_, it)| of_entry(it)).sum()
+        }
     };
     let overhead = match (message, message.envelope()) {
         (_, Some((_, envelope))) => envelope.message.listings().iter().map(of_listing).sum(),
@@ -197,8 +200,8 @@ pub fn memory_bytes<P: Policy>(message: &MessageOf<P>) -> usize {
 
 fn listing_weight<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {
     match listing {
-        crdt::Listing::Key(listing) => P::weight(listing.cell()),
-        crdt::Listing::Interval(listing) => listing
+        crdt::store::Listing::Key(listing) => P::weight(listing.cell()),
+        crdt::store::Listing::Interval(listing) => listing
             .cells()
             .iter()
             .map(|(key, cell)| key.len() + P::weight(cell))

@@ -3,7 +3,8 @@
 mod presets;
 mod starting;
 
-use replica::{Config, NodeId, Storage};
+use replica::storage::Storage;
+use replica::{Config, NodeId};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

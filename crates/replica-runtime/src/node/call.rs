@@ -1,7 +1,8 @@
 //! A request and its options.
 
 use bytes::Bytes;
-use replica::{Command, Floor, Level, OperationId, Outcome, Policy, Request, Session};
+use replica::api::{Floor, OperationId};
+use replica::{Command, Level, Outcome, Policy, Request, Session};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! Passes the keys that change on a node to its subscribers, and keeps them for those of other nodes.
 
 use bytes::Bytes;
+use replica::NodeId;
+use replica::api::Placement;
 use replica::layout::Layout;
-use replica::{NodeId, Placement};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,7 @@
 //! The errors of a node and of its builder.
 
-use replica::{ConfigError, NodeId, RequestError, TokenTooLarge};
+use replica::api::TokenTooLarge;
+use replica::{ConfigError, NodeId, RequestError};
 use std::{fmt, io};
 
 use super::Mismatch;

@@ -3,8 +3,11 @@
 //! The watermark only makes this node reject older writes. The replicas purge a tombstone once all
 //! of them reject the writes below it, so no clock can make deleted data reappear.
 
-use crdt::{Cell as _, HybridClock, Timestamp};
-use replica::{NodeId, Partition, Policy};
+use crdt::Timestamp;
+use crdt::causal::Cell as _;
+use crdt::clock::HybridClock;
+use replica::protocol::Partition;
+use replica::{NodeId, Policy};
 use std::sync::Weak;
 use std::time::Duration;
 use tokio::time;

@@ -1,9 +1,9 @@
 //! The state machine of a node with one keyspace.
 
-use replica::{
-    MessageOf, NodeId, NodeMessage, NodeOutput, Outcome, Policy, Request, RequestError, RequestId,
-    StorageError,
-};
+use replica::api::RequestId;
+use replica::protocol::{MessageOf, NodeMessage, NodeOutput};
+use replica::storage::StorageError;
+use replica::{NodeId, Outcome, Policy, Request, RequestError};
 use std::iter::once;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -17,12 +17,12 @@ pub(super) const SPACE: Space = Space::Strings;
 
 /// One [`replica::Node`] and its subscribers.
 pub(crate) struct Single<P: Policy> {
-    pub(crate) node: replica::Node<P>,
+    pub(crate) node: replica::protocol::Node<P>,
     changes: Arc<Changes>,
 }
 
 impl<P: Policy> Single<P> {
-    pub(crate) fn new(mut node: replica::Node<P>, changes: Arc<Changes>) -> Self {
+    pub(crate) fn new(mut node: replica::protocol::Node<P>, changes: Arc<Changes>) -> Self {
         node.watch_changes(true);
         node.batch_writes(true);
         node.hedge_reads(true);

@@ -1,6 +1,7 @@
 //! Opens the place where a node keeps its data.
 
-use replica::{Config, NodeId, Storage};
+use replica::storage::Storage;
+use replica::{Config, NodeId};
 use std::path::PathBuf;
 
 use super::StartError;

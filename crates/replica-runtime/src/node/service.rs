@@ -5,7 +5,9 @@
 //! further kind of packet.
 
 use bytes::Bytes;
-use replica::{Config, MessageOf, NodeId, Placement, Policy, map_values, visit_values};
+use replica::api::Placement;
+use replica::protocol::{MessageOf, map_values, visit_values};
+use replica::{Config, NodeId, Policy};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -117,7 +119,7 @@ impl<P: Policy> NodeService<P> {
     fn check_identity(&self, host: &Host, hello: &Hello) -> Result<(), Mismatch> {
         let theirs = &hello.identity;
         let partitions = hello.identity.terms.partitions;
-        let is_valid = (1..=replica::MAX_PARTITIONS).contains(&partitions);
+        let is_valid = (1..=replica::api::MAX_PARTITIONS).contains(&partitions);
         if is_valid && *theirs == self.identity.with_partitions(partitions) {
             let is_member = matches!(hello.standing, ClusterStanding::Member(_));
             // A founder of version 0.1.1 has one partition by default, and cannot take another number.
@@ -278,7 +280,8 @@ impl<P: Policy> WireFormat for Packet<P> {
 mod tests {
     use super::*;
     use crate::cluster::{ConflictPolicy, StoreTerms};
-    use replica::{Lww, NodeMessage};
+    use replica::Lww;
+    use replica::protocol::NodeMessage;
 
     #[test]
     fn frames_keep_their_bytes() {

@@ -1,6 +1,6 @@
 //! Backing up a running node.
 
-use replica::StorageError;
+use replica::storage::StorageError;
 use std::path::PathBuf;
 use std::sync::Arc;
 

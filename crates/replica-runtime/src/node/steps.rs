@@ -1,8 +1,9 @@
 //! Requests that consist of a policy's steps.
 
 use bytes::Bytes;
+use replica::Command;
+use replica::api::Floor;
 use replica::stores::StepPolicy;
-use replica::{Command, Floor};
 
 use super::{Call, Context, Error, Node, Value};
 

@@ -3,7 +3,9 @@
 //! The key of each entry starts with its partition ID, as four big-endian bytes. One more entry in
 //! [`Table::Meta`] holds the node's [`Record`] as JSON.
 
-use replica::{MemoryStorage, NodeId, PartitionId, Storage, StorageError, Table, WriteBatch};
+use replica::NodeId;
+use replica::api::PartitionId;
+use replica::storage::{MemoryStorage, Storage, StorageError, Table, WriteBatch};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

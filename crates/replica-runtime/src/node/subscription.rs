@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use futures_core::Stream;
-use replica::{NodeId, SubscriptionError};
+use replica::NodeId;
+use replica::driver::SubscriptionError;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::ops::Bound;

@@ -1,6 +1,7 @@
 //! The trait of the types that a node can replicate, and the default type of a [`Node`].
 
-use replica::{Command, Floor, Outcome, Policy};
+use replica::api::Floor;
+use replica::{Command, Outcome, Policy};
 use std::marker::PhantomData;
 
 use super::{Builder, Call, Node};

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use crdt::ReplicaId;
-use replica::{Floor, Guarantees, Outcome, Placement, Session};
+use replica::api::{Floor, Placement};
+use replica::{Guarantees, Outcome, Session};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 

@@ -5,8 +5,10 @@
 //! clocks that it replaced, in postcard format.
 
 use bytes::Bytes;
-use crdt::{Dot, MvCell};
-use replica::{Floor, Level, MAX_NODES, MultiValue, RequestError, SiblingWrite, node_of};
+use crdt::MvCell;
+use crdt::causal::Dot;
+use replica::api::{Floor, MAX_NODES, SiblingWrite, node_of};
+use replica::{Level, MultiValue, RequestError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

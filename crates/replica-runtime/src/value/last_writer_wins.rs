@@ -4,9 +4,10 @@ mod atomic;
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::api::{Floor, LwwWrite};
 use replica::policies::expiring::Ttl;
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{Command, Floor, LwwWrite, Outcome};
+use replica::{Command, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;

@@ -8,7 +8,8 @@ mod simulation;
 mod state;
 
 use bytes::Bytes;
-use crdt::{Causal, CausalContext, CausalReplica, DotStore, Edit, Lattice, ObjectId, ReplicaId};
+use crdt::causal::{CausalContext, DotStore};
+use crdt::{Causal, CausalReplica, Edit, Lattice, ObjectId, ReplicaId};
 use replica::{CausalValue, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,7 +1,8 @@
 //! Serde values of which all concurrent writes are kept.
 
 use bytes::Bytes;
-use replica::{Command, Floor, MultiValue, SiblingWrite};
+use replica::api::{Floor, SiblingWrite};
+use replica::{Command, MultiValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;

@@ -15,7 +15,9 @@ mod paths;
 mod policies;
 mod snapshots;
 
-use replica::{NodeId, PartitionId, Storage as _, StorageError, Table, WriteBatch};
+use replica::NodeId;
+use replica::api::PartitionId;
+use replica::storage::{Storage as _, StorageError, Table, WriteBatch};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{Space, Store, StoreError, StoreOptions, StoreOwner, SyncPolicy};
 use std::collections::BTreeMap;

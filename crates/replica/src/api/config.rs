@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::api::{NodeId, PartitionId, Placement};
 
 /// The maximum number of nodes in a cluster, limited by the node ID field of a hybrid timestamp.
-pub const MAX_NODES: u32 = crdt::HybridClock::MAX_SLOT as u32;
+pub const MAX_NODES: u32 = crdt::clock::HybridClock::MAX_SLOT as u32;
 
 /// The maximum value of [`Config::partitions`].
 pub const MAX_PARTITIONS: u32 = 1 << 16;

@@ -1,7 +1,7 @@
 //! Idempotency keys, with which a retried write executes at most once.
 
 use bytes::Bytes;
-use crdt::Dot;
+use crdt::causal::Dot;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use twox_hash::XxHash3_128;

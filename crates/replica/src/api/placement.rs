@@ -46,7 +46,8 @@ impl fmt::Display for PartitionId {
 /// Source: Thaler, Ravishankar, *Using Name-Based Mappings to Increase Hit Rates*, 1998.
 ///
 /// ```
-/// use replica::{NodeId, Placement};
+/// use replica::api::Placement;
+/// use replica::NodeId;
 ///
 /// let placement = Placement::new(100, 3, 1024);
 /// let owners = placement.owners(placement.partition_of(b"key"));

@@ -1,7 +1,9 @@
 //! How a store resolves conflicts.
 
 use bytes::Bytes;
-use crdt::{Cell, Dot, DotStore, Edit, LwwCell, MvCell, Timestamp};
+use crdt::causal::{Cell, Dot, DotStore};
+use crdt::store::LwwCell;
+use crdt::{Edit, MvCell, Timestamp};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
@@ -476,7 +478,8 @@ impl<W: CausalWrite> Policy for CausalValue<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crdt::{AddWinsSet, MapReplica, ReplicaId};
+    use crdt::store::MapReplica;
+    use crdt::{AddWinsSet, ReplicaId};
 
     fn bytes(text: &'static str) -> Bytes {
         Bytes::from_static(text.as_bytes())

@@ -4,7 +4,8 @@ mod error;
 mod outcome;
 
 use bytes::Bytes;
-use crdt::{CausalContext, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -360,7 +361,8 @@ mod tests {
     use super::*;
     use crate::api::StoredCell;
     use crate::{NodeId, PartitionId};
-    use crdt::{Dot, ReplicaId};
+    use crdt::ReplicaId;
+    use crdt::causal::Dot;
     use std::sync::Arc;
 
     fn floor(events: &[u64], time: u64) -> Floor {

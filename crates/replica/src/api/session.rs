@@ -2,7 +2,8 @@
 
 mod keys;
 
-use crdt::{CausalContext, Lattice as _, ReplicaId, Timestamp};
+use crdt::causal::CausalContext;
+use crdt::{Lattice as _, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -415,7 +416,8 @@ impl Session {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use crdt::{Dot, ReplicaId};
+    use crdt::ReplicaId;
+    use crdt::causal::Dot;
     use std::sync::Arc;
 
     fn seen(counter: u64) -> Floor {

@@ -1,7 +1,8 @@
 //! Operations of clients, recorded.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{CausalContext, Dot};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

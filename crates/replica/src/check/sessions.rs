@@ -30,7 +30,7 @@
 #![doc(alias("session guarantees", "causal consistency"))]
 
 use bytes::Bytes;
-use crdt::LwwEntry;
+use crdt::store::LwwEntry;
 use std::collections::BTreeMap;
 use std::fmt;
 

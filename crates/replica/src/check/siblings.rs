@@ -20,7 +20,7 @@
 #![doc(alias = "multi-value register")]
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot};
+use crdt::causal::{CausalContext, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

@@ -23,7 +23,8 @@ pub use builder::{ClusterBuilder, ClusterError};
 pub use subscription::{Subscription, SubscriptionError};
 
 use bytes::Bytes;
-use crdt::{CausalMap, Cut, DotStore as _, Interval};
+use crdt::causal::DotStore as _;
+use crdt::store::{CausalMap, Cut, Interval};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

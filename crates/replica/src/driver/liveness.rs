@@ -64,7 +64,7 @@ impl FailureDetector for AlwaysReachable {
 ///
 /// ```
 /// use replica::NodeId;
-/// use replica::liveness::{FailureDetector as _, Scripted};
+/// use replica::driver::liveness::{FailureDetector as _, Scripted};
 ///
 /// let detector = Scripted::default().down(NodeId(2), 100).up(NodeId(2), 300);
 /// let at = |now_ms| detector.is_available(NodeId(2), now_ms);
@@ -181,7 +181,7 @@ const MAX_INTERVAL_MS: u64 = 3_600_000;
 ///
 /// ```
 /// use replica::NodeId;
-/// use replica::liveness::{FailureDetector as _, PhiAccrual, PhiConfig};
+/// use replica::driver::liveness::{FailureDetector as _, PhiAccrual, PhiConfig};
 ///
 /// let mut detector = PhiAccrual::new(PhiConfig::default())?;
 /// for beat in 0..20 {

@@ -2,9 +2,9 @@
 //! causal context. Only for the other crates of this project; any release may change the API.
 
 use bytes::Bytes;
-use crdt::causal::remove_observed;
+use crdt::causal::{Dot, DotFun, DotSet, DotStore as _, remove_observed};
 use crdt::document::cluster::internal::{self as cluster, Operation, Reply};
-use crdt::{Dot, DotFun, DotSet, DotStore as _, Edit, ReplicaId, Timestamp};
+use crdt::{Edit, ReplicaId, Timestamp};
 
 use crate::api::{
     Command, Execution, Floor, Level, Mode, MultiValue, Outcome, Policy, Request, Verdict,

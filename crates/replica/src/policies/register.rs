@@ -10,7 +10,8 @@ mod step;
 mod write;
 
 use bytes::Bytes;
-use crdt::{Dot, Edit, Timestamp};
+use crdt::causal::Dot;
+use crdt::{Edit, Timestamp};
 
 use crate::api::{Execution, Policy, Verdict};
 use cell::Change;

@@ -1,7 +1,8 @@
 //! A checksum of a replica's live entries.
 
 use bytes::Bytes;
-use crdt::{CausalMap, Cell};
+use crdt::causal::Cell;
+use crdt::store::CausalMap;
 use serde::Serialize;
 use twox_hash::XxHash3_128;
 
@@ -41,7 +42,8 @@ pub fn checksum_of<'a, C: Serialize + 'a>(
 mod tests {
     use super::*;
     use crate::StoredCell;
-    use crdt::{LwwEntry, MapReplica, ReplicaId, Timestamp};
+    use crdt::store::{LwwEntry, MapReplica};
+    use crdt::{ReplicaId, Timestamp};
 
     fn write(
         replica: &mut MapReplica<Bytes, StoredCell>,

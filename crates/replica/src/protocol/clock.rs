@@ -1,6 +1,7 @@
 //! Time as the protocol sees it.
 
-use crdt::{ClockError, HybridClock, LamportClock, Timestamp};
+use crdt::Timestamp;
+use crdt::clock::{ClockError, HybridClock, LamportClock};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{ClockKind, Config};

@@ -7,10 +7,9 @@ mod values;
 mod views;
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Cell, Closed, Cut, Dot, Knowledge, Listing, OwnerView, Promises, ReplicaId,
-    Timestamp,
-};
+use crdt::causal::{CausalContext, Cell, Dot};
+use crdt::store::{Closed, Cut, Knowledge, Listing, OwnerView, Promises};
+use crdt::{ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -498,7 +497,7 @@ impl<C> Message<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crdt::MapReplica;
+    use crdt::store::MapReplica;
 
     #[test]
     fn each_message_shows_its_listings() {

@@ -2,7 +2,9 @@
 //! `partition/coordinator/sloppy.rs`.
 
 use bytes::Bytes;
-use crdt::{CausalContext, DotStore as _, Listing, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{CausalContext, DotStore as _};
+use crdt::store::Listing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
 //! The events that were minted for writes with a name, and the times of deletes.
 
 use bytes::Bytes;
-use crdt::{Dot, Listing, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::store::Listing;
+use crdt::{ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 
 use super::oracle::Simulated;

@@ -3,10 +3,9 @@
 mod register;
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Cell as _, Dot, DotStore as _, Knows as _, Lattice as _, LwwCell, LwwEntry,
-    ReplicaId, Timestamp,
-};
+use crdt::causal::{CausalContext, Cell as _, Dot, DotStore as _, Knows as _};
+use crdt::store::{LwwCell, LwwEntry};
+use crdt::{Lattice as _, ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
@@ -252,7 +251,7 @@ impl Simulated for crate::policies::chunks::Chunks {
     }
 }
 
-fn encoded(cell: &(impl crdt::Cell + serde::Serialize)) -> Option<Bytes> {
+fn encoded(cell: &(impl crdt::causal::Cell + serde::Serialize)) -> Option<Bytes> {
     let bytes = postcard::to_stdvec(cell).expect("cells serialise into memory");
     cell.is_visible().then(|| bytes.into())
 }

@@ -5,7 +5,7 @@
 //! run [`check_failed_commit`] and [`check_failed_scan`].
 //!
 //! ```
-//! use replica::MemoryStorage;
+//! use replica::storage::MemoryStorage;
 //! use replica::storage::conformance;
 //!
 //! assert_eq!(conformance::check(MemoryStorage::default, |storage| storage), Ok(()));

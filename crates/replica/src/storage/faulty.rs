@@ -90,7 +90,7 @@ pub struct FaultRates {
 ///
 /// ```
 /// use replica::storage::{CrashFault, FaultyStorage};
-/// use replica::{MemoryStorage, Storage, Table, WriteBatch};
+/// use replica::storage::{MemoryStorage, Storage, Table, WriteBatch};
 ///
 /// let mut disk = FaultyStorage::new(MemoryStorage::default())?;
 /// for name in ["first", "second"] {

@@ -8,7 +8,7 @@ use crate::api::{
     Token, TokenTooLarge,
 };
 use crate::driver::{Cluster, ClusterError, NodeHandle};
-use crdt::CausalContext;
+use crdt::causal::CausalContext;
 use std::time::Duration;
 
 /// The drift bound of the hybrid clocks, in milliseconds.
@@ -215,7 +215,8 @@ impl CausalSession {
     /// it depends on are permanently lost:
     ///
     /// ```
-    /// use replica::{CausalSession, RequestError, SessionError};
+    /// use replica::stores::{CausalSession, SessionError};
+    /// use replica::RequestError;
     ///
     /// fn go_on(session: &mut CausalSession, error: &SessionError) {
     ///     if let SessionError::Request(RequestError::SessionLost { partition, lost }) = error {

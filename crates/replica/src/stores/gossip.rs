@@ -118,7 +118,8 @@ impl<P: Policy> TryFrom<Cluster<P>> for GossipStore<P> {
     /// Wraps an existing cluster, for example one with custom latencies, limits or peer lists.
     ///
     /// ```
-    /// use replica::{Cluster, Gossip, GossipStore, NodeId};
+    /// use replica::api::Gossip;
+    /// use replica::{Cluster, GossipStore, NodeId};
     /// use std::time::Duration;
     ///
     /// // Every node starts with three seed peers, which learn of the other nodes when contacted.

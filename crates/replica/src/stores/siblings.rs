@@ -23,7 +23,9 @@ mod network;
 mod queue;
 
 use bytes::Bytes;
-use crdt::{Dot, Lattice as _, MvRegister, ReplicaId, VersionVector};
+use crdt::causal::{Dot, VersionVector};
+use crdt::register::MvRegister;
+use crdt::{Lattice as _, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

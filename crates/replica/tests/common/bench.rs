@@ -1,9 +1,9 @@
 //! The replicas of one partition, their disks, and a network that delivers only on request.
 
-use replica::{
-    Config, Envelope, Lww, MemoryStorage, NodeId, Now, Outcome, Output, Partition, Policy, Request,
-    RequestError, RequestId, Storage, StoredCell,
-};
+use replica::api::{RequestId, StoredCell};
+use replica::protocol::{Envelope, Now, Output, Partition};
+use replica::storage::{MemoryStorage, Storage};
+use replica::{Config, Lww, NodeId, Outcome, Policy, Request, RequestError};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A message in flight.

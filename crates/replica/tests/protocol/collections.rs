@@ -8,10 +8,13 @@ mod forgetting;
 mod table;
 
 use bytes::Bytes;
+use crdt::causal::DotFun;
 use crdt::counter::Count;
-use crdt::{AddWinsSet, DotFun, Edit, MapReplica, ReplicaId, Timestamp};
+use crdt::store::MapReplica;
+use crdt::{AddWinsSet, Edit, ReplicaId, Timestamp};
+use replica::api::Execution;
 use replica::policies::expiring::ExpiringValue;
-use replica::{CausalWrite, Execution, Policy};
+use replica::{CausalWrite, Policy};
 use serde::{Deserialize, Serialize};
 
 /// One replica of one key.

@@ -1,8 +1,9 @@
 //! Requests through nodes that do not own the key.
 
 use bytes::Bytes;
+use replica::api::PartitionId;
 use replica::sim::{SimConfig, Simulation};
-use replica::{Command, Config, Level, NodeId, PartitionId, Request, RequestError};
+use replica::{Command, Config, Level, NodeId, Request, RequestError};
 
 const KEY: &[u8] = b"k";
 

@@ -1,11 +1,12 @@
 //! Layout changes of the in-process cluster, through its public interface.
 
+use replica::api::{Gossip, PartitionId};
 use replica::crdt::Timestamp;
+use replica::driver::{RecoverError, SubscriptionError};
 use replica::layout::{ApplyError, Change, PlanError, WaitReason};
 use replica::{
-    Bytes, CausalStore, ClockKind, Cluster, ClusterBuilder, Command, Config, Gossip, Level,
-    MajorityStore, NodeId, PartitionId, RecoverError, Request, RequestError, SubscriptionError,
-    TimestampedStore,
+    Bytes, CausalStore, ClockKind, Cluster, ClusterBuilder, Command, Config, Level, MajorityStore,
+    NodeId, Request, RequestError, TimestampedStore,
 };
 use std::collections::BTreeSet;
 use std::error::Error;

@@ -6,7 +6,8 @@ mod cluster;
 
 use bytes::Bytes;
 use cluster::{Cluster, FORWARDER};
-use replica::{Command, Level, Lww, LwwWrite, MultiValue, NodeId, Policy, Request, SiblingWrite};
+use replica::api::{LwwWrite, SiblingWrite};
+use replica::{Command, Level, Lww, MultiValue, NodeId, Policy, Request};
 
 /// The most traffic that a history may cause, as a multiple of a new cluster's.
 const MAX_RATIO: f64 = 1.5;

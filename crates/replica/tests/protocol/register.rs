@@ -7,13 +7,15 @@ mod merging;
 mod steps;
 
 use bytes::Bytes;
-use crdt::{Edit, MapReplica, ReplicaId, Timestamp, Written};
+use crdt::store::{MapReplica, Written};
+use crdt::{Edit, ReplicaId, Timestamp};
 use proptest::prelude::*;
 use proptest::sample::select;
+use replica::Policy;
+use replica::api::Execution;
 use replica::policies::register::{
     Condition, DeadlineCondition, Expiry, Register, RegisterCell, RegisterWrite, Step, StepResult,
 };
-use replica::{Execution, Policy};
 
 type Event = Written<u8, RegisterCell>;
 

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::api::Floor;
 use replica::{
-    CausalStore, ClockKind, Cluster, ClusterError, Command, Config, ConfigError, Floor,
-    GossipStore, Guarantees, Level, MultiValue, NodeId, Outcome, Request, RequestError, Session,
+    CausalStore, ClockKind, Cluster, ClusterError, Command, Config, ConfigError, GossipStore,
+    Guarantees, Level, MultiValue, NodeId, Outcome, Request, RequestError, Session,
     TimestampedStore,
 };
 

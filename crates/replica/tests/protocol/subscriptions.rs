@@ -1,10 +1,9 @@
 //! Who subscribes to a node of the in-process cluster learns of every change, after it can be read there.
 
 use bytes::Bytes;
-use replica::{
-    Cluster, ClusterError, Command, Level, NodeHandle, NodeId, PartitionId, Request, Subscription,
-    SubscriptionError,
-};
+use replica::api::PartitionId;
+use replica::driver::SubscriptionError;
+use replica::{Cluster, ClusterError, Command, Level, NodeHandle, NodeId, Request, Subscription};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

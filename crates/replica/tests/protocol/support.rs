@@ -9,11 +9,12 @@ mod registers;
 pub(crate) use bench::{Bench, Flight, Mode};
 
 use bytes::Bytes;
-use crdt::{Dot, Timestamp};
-use replica::{
-    Command, Config, Envelope, Floor, Level, Lww, MemoryStorage, Message, NodeId, Outcome,
-    Partition, Policy, Request, RequestError, State,
-};
+use crdt::Timestamp;
+use crdt::causal::Dot;
+use replica::api::Floor;
+use replica::protocol::{Envelope, Message, Partition, State};
+use replica::storage::MemoryStorage;
+use replica::{Command, Config, Level, Lww, NodeId, Outcome, Policy, Request, RequestError};
 
 impl<C> Flight<C> {
     /// The kind of message, as a word.

@@ -1,8 +1,9 @@
 //! Schedules as text: what is printed compiles, and says all that a seed has drawn.
 
+use replica::api::Gossip;
 use replica::sim::{Campaign, Schedule, Step, System, record_seed, shrink};
 use replica::storage::CommitFault;
-use replica::{ClockKind, Config, Gossip, NodeId};
+use replica::{ClockKind, Config, NodeId};
 
 /// The text that [`printed`] is: what a shrunk schedule prints is compiled here, and run.
 mod printed {

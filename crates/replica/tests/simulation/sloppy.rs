@@ -2,11 +2,9 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::api::{OperationId, PartitionId};
 use replica::sim::{SimConfig, Simulation};
-use replica::{
-    ClockKind, Command, Config, Level, NodeId, OperationId, Outcome, PartitionId, Request,
-    RequestError,
-};
+use replica::{ClockKind, Command, Config, Level, NodeId, Outcome, Request, RequestError};
 
 const KEY: Bytes = Bytes::from_static(b"k");
 

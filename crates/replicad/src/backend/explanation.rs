@@ -1,7 +1,9 @@
 //! The replication metadata of one key, which `replicad explain` prints.
 
 use bytes::Bytes;
-use replica::{Explanation, Node, NodeId, State, node_of};
+use replica::NodeId;
+use replica::api::node_of;
+use replica::protocol::{Explanation, Node, State};
 use serde::{Deserialize, Serialize};
 
 use crate::model::policies::{StorePolicy, kinds_at};

@@ -4,8 +4,9 @@ mod state;
 mod steps;
 
 use bytes::Bytes;
+use replica::api::{Floor, Placement};
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan, Stage};
-use replica::{Config, Floor, NodeId, Placement, RequestError};
+use replica::{Config, NodeId, RequestError};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::path::PathBuf;

@@ -51,7 +51,7 @@ impl Membership {
 
 /// Counts the partitions in which too few replicas serve for a read or for a write.
 pub(crate) fn partitions_without_quorum(layout: &Layout, serving: &[NodeId]) -> usize {
-    let lacks_quorum = |partition: &replica::PartitionId| {
+    let lacks_quorum = |partition: &replica::api::PartitionId| {
         let owners = layout.owners(*partition);
         let up = owners.iter().filter(|node| serving.contains(node)).count();
         let quorums = layout.quorums_of(*partition);

@@ -1,7 +1,8 @@
 //! `replicad cert`: an authority for a cluster, and certificates.
 
 use clap::{Args, Subcommand, value_parser};
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use std::path::PathBuf;
 
 use super::{CliError, say};

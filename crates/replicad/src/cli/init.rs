@@ -3,7 +3,8 @@
 mod hosts;
 
 use clap::Args;
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use replica_runtime::net::certificates::{Authority, make_authority, make_revocation_list};
 use std::fmt::Write as _;
 use std::fs;

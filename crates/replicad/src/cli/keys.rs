@@ -1,7 +1,8 @@
 //! Lists the keys of a cluster in order, by merging the keys that each node stores.
 
 use bytes::Bytes;
-use replica::{NodeId, Placement};
+use replica::NodeId;
+use replica::api::Placement;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time;

@@ -4,7 +4,7 @@ mod joining;
 mod ordinal;
 
 use clap::Args;
-use replica::liveness::PhiAccrual;
+use replica::driver::liveness::PhiAccrual;
 use replica::{Config, NodeId};
 use std::time::Duration;
 use tokio_rustls::TlsAcceptor;

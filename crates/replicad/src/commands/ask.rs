@@ -6,8 +6,9 @@ pub(super) mod records;
 pub(super) mod steps;
 
 use bytes::Bytes;
-use crdt::CausalContext;
-use replica::{Floor, Level, TokenTooLarge};
+use crdt::causal::CausalContext;
+use replica::Level;
+use replica::api::{Floor, TokenTooLarge};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

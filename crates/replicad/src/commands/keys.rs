@@ -4,7 +4,7 @@
 //! keyspaces.
 
 use bytes::Bytes;
-use replica::Floor;
+use replica::api::Floor;
 use replica::policies::register::Step;
 use std::collections::BTreeSet;
 

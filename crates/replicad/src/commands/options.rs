@@ -4,7 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::{Floor, Level};
+use replica::Level;
+use replica::api::Floor;
 use twox_hash::XxHash3_64;
 
 use super::{is, number, quoted};
@@ -125,7 +126,8 @@ fn context(key: &[u8], text: &[u8]) -> Result<Floor, Reply> {
 mod tests {
     use super::*;
     use crate::model::levels::{LEVELS, level_name};
-    use crdt::{Dot, ReplicaId};
+    use crdt::ReplicaId;
+    use crdt::causal::Dot;
     use proptest::prelude::*;
 
     fn words(line: &str) -> Vec<Bytes> {

@@ -138,7 +138,7 @@ impl Op {
     fn is_read(&self) -> bool {
         match self {
             Self::Key(step) | Self::String(step) => step.is_read(),
-            Self::Collection(step) => step.mode() == replica::Mode::Read,
+            Self::Collection(step) => step.mode() == replica::api::Mode::Read,
         }
     }
 

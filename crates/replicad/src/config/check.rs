@@ -286,7 +286,7 @@ impl Settings {
         let caller = self.store.conflict == Conflict::Caller;
         let lost = config.gives_up().into_iter();
         let mut said: Vec<String> = lost
-            .filter(|lost| !(caller && *lost == replica::GivenUp::LaterWritesWin))
+            .filter(|lost| !(caller && *lost == replica::api::GivenUp::LaterWritesWin))
             .map(|lost| format!("store: {lost}"))
             .collect();
         let k = config.replication_factor;

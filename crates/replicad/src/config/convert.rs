@@ -1,6 +1,6 @@
 //! Converts the settings to the options of a node's components.
 
-use replica::liveness::PhiConfig;
+use replica::driver::liveness::PhiConfig;
 use replica::{ClockKind, Config, NodeId};
 use std::sync::Arc;
 use std::time::Duration;

@@ -180,7 +180,7 @@ settings! {
         /// Number of partitions of the keyspace. Each partition is synchronised, checked and recovered independently. If the
         /// replication factor is below the number of nodes, use at least 20 partitions per node to spread the keys evenly. If a
         /// node holds more than 1,000 partitions, raise timeouts.sync_interval_ms proportionally.
-        partitions: u32 = Integer(1, replica::MAX_PARTITIONS as i64, "partitions"), Preset("16");
+        partitions: u32 = Integer(1, replica::api::MAX_PARTITIONS as i64, "partitions"), Preset("16");
         /// How far a node's clock may be ahead of the clocks of most other nodes. A node whose clock is further ahead rejects
         /// string writes. Applies only if store.conflict is "hybrid".
         drift_bound_ms: u64 = Integer(1, 24 * HOUR_MS, "milliseconds"), Preset("60000");

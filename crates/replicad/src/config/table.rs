@@ -50,7 +50,7 @@ use Kind::{Address, Boolean, Choice, Hash, Integer, Name, Nodes, Path};
 /// The keys of an entry of `cluster.nodes`.
 pub(super) const NODE_KEYS: [&str; 3] = ["id", "address", "client"];
 /// The most nodes that a store can have.
-pub(super) const MAX_NODES: i64 = replica::MAX_NODES as i64;
+pub(super) const MAX_NODES: i64 = replica::api::MAX_NODES as i64;
 
 /// Declares the struct of each section, and the function `declared`, which lists the settings.
 ///

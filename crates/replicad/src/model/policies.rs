@@ -8,9 +8,10 @@ mod strings;
 mod types;
 
 use bytes::Bytes;
-use crdt::CausalContext;
+use crdt::causal::CausalContext;
+use replica::api::Floor;
 use replica::policies::register;
-use replica::{Command, Floor, Outcome, Policy, Request};
+use replica::{Command, Outcome, Policy, Request};
 use std::sync::Arc;
 
 use crate::model::store::{

@@ -13,8 +13,10 @@ mod steps;
 mod upgrade;
 
 use bytes::Bytes;
-use crdt::{CausalContext, Timestamp};
-use replica::{Floor, Level, RequestError};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
+use replica::api::Floor;
+use replica::{Level, RequestError};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::oneshot;

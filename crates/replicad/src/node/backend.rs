@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::api::Placement;
 use replica::layout::{Change, Layout, LayoutStatus, Plan};
-use replica::{Config, Level, NodeId, Placement, RequestError};
+use replica::{Config, Level, NodeId, RequestError};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{SnapshotReport, StoreReader};
 use std::future::ready;

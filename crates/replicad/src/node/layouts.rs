@@ -1,7 +1,8 @@
 //! What the current layout means for one node: the keys that it stores, and its log lines.
 
+use replica::api::Placement;
 use replica::layout::Layout;
-use replica::{Config, NodeId, Placement};
+use replica::{Config, NodeId};
 use replica_runtime::host::{Control, LayoutError};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;

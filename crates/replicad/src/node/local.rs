@@ -3,7 +3,8 @@
 mod admin;
 
 use replica::policies::register::Register;
-use replica::{ClockKind, Config, ConfigError, NodeId, StorageError};
+use replica::storage::StorageError;
+use replica::{ClockKind, Config, ConfigError, NodeId};
 use replica_runtime::disk::{
     Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader, StoreSettings,
 };

@@ -1,7 +1,7 @@
 //! The settings of one node.
 
+use replica::driver::liveness::PhiAccrual;
 use replica::layout::Layout;
-use replica::liveness::PhiAccrual;
 use replica::{Config, MultiValue, NodeId};
 use replica_runtime::disk::StoreSettings;
 use replica_runtime::host::InboxLimits;

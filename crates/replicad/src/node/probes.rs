@@ -8,10 +8,9 @@
 //! A missing mark is always safe: the front end then reads the record.
 
 use bytes::Bytes;
-use replica::{
-    Level, Message, MessageOf, Node, NodeId, NodeMessage, PartitionId, Policy, Request, RequestId,
-    Requester,
-};
+use replica::api::{PartitionId, RequestId};
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, Requester};
+use replica::{Level, NodeId, Policy, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::policies::Records;

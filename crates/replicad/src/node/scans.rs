@@ -5,8 +5,9 @@
 //! may come from other replicas, and a scan survives failures and layout changes.
 
 use bytes::Bytes;
+use replica::api::{PartitionId, Placement};
 use replica::layout::Layout;
-use replica::{Level, NodeId, PartitionId, Placement, RequestError};
+use replica::{Level, NodeId, RequestError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

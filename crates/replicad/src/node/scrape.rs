@@ -2,8 +2,8 @@
 
 mod protocol;
 
-use replica::Status;
 use replica::layout::LayoutStatus;
+use replica::protocol::Status;
 use replica_runtime::disk::StoreMetrics;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,10 +1,10 @@
 //! The two keyspaces of a node as one state machine.
 
 use bytes::Bytes;
-use replica::{
-    Command, MessageOf, Mode, Node, NodeId, NodeMessage, NodeOutput, Now, Request, RequestError,
-    RequestId, StorageError,
-};
+use replica::api::{Mode, RequestId};
+use replica::protocol::{MessageOf, Node, NodeMessage, NodeOutput, Now};
+use replica::storage::StorageError;
+use replica::{Command, NodeId, Request, RequestError};
 use replica_runtime::host::{
     self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit, Source,
 };

@@ -1,7 +1,8 @@
 //! A node's entry in `REPLICAD STATUS`, and the administrative messages between nodes.
 
 use crdt::Timestamp;
-use replica::{NodeId, Status};
+use replica::NodeId;
+use replica::protocol::Status;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -143,7 +144,7 @@ fn checksum(partitions: Vec<PartitionView>, remains: Remains) -> u128 {
 }
 
 /// Formats the causal contexts of one partition per keyspace, or counts those of many.
-fn contexts(known: &[&crdt::CausalContext], strings: usize) -> String {
+fn contexts(known: &[&crdt::causal::CausalContext], strings: usize) -> String {
     match known {
         [strings, types] if types.is_empty() => readable(strings),
         [strings, types] => format!("{} types {}", readable(strings), readable(types)),
@@ -160,14 +161,15 @@ fn contexts(known: &[&crdt::CausalContext], strings: usize) -> String {
 }
 
 /// Formats a causal context, with `all` for the events of a closed incarnation.
-fn readable(context: &crdt::CausalContext) -> String {
+fn readable(context: &crdt::causal::CausalContext) -> String {
     context.to_string().replace(&u64::MAX.to_string(), "all")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crdt::{CausalContext, Dot, ReplicaId};
+    use crdt::ReplicaId;
+    use crdt::causal::{CausalContext, Dot};
 
     #[test]
     fn a_closed_incarnation_is_not_shown_as_an_event_number() {

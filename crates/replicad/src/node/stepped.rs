@@ -1,7 +1,9 @@
 //! Nodes in memory, in virtual time and without threads, for fuzzing and tests.
 
 use bytes::Bytes;
-use replica::{Config, Node, NodeId, Now, PartitionId, Placement, RequestError, RequestId, Start};
+use replica::api::{PartitionId, Placement, RequestId};
+use replica::protocol::{Node, Now, Start};
+use replica::{Config, NodeId, RequestError};
 use replica_runtime::host::{Admission, Machine as _, Output};
 use std::collections::BTreeMap;
 use std::future::ready;

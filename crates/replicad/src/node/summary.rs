@@ -3,7 +3,8 @@
 //! `REPLICAD STATUS`, verification, the metrics and the status page all read a [`Summary`]. Taking
 //! one visits each partition, but hashes no entries.
 
-use replica::{Counters, NodeId, Status};
+use replica::NodeId;
+use replica::protocol::{Counters, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::store::Space;

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use replica::policies::register::Register;
-use replica::{Config, Level, Node, NodeId, Now, RequestError, StorageError};
+use replica::protocol::{Node, Now};
+use replica::storage::StorageError;
+use replica::{Config, Level, NodeId, RequestError};
 use replica_runtime::host::{Actor, Batches, Disk, Flush, InboxLimits, Machine as _};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

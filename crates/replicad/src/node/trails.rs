@@ -5,7 +5,9 @@
 //! what they do for it under that name. Only who logs at this level makes messages carry names. A message that does not
 //! get through, or that is answered late, does not show.
 
-use replica::{Message, NodeId, NodeMessage, RequestError, RequestId, Requester};
+use replica::api::RequestId;
+use replica::protocol::{Message, NodeMessage, Requester};
+use replica::{NodeId, RequestError};
 use std::collections::BTreeMap;
 
 use super::requests::Job;

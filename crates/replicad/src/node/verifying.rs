@@ -1,8 +1,9 @@
 //! Computes a node's checksums for `replicad verify`.
 
-use crdt::CausalContext;
+use crdt::causal::CausalContext;
+use replica::NodeId;
 use replica::layout::Layout;
-use replica::{NodeId, Status};
+use replica::protocol::Status;
 use replica_runtime::disk::StoreReader;
 use std::sync::Arc;
 use twox_hash::XxHash3_128;

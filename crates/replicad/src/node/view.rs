@@ -1,8 +1,10 @@
 //! Reads a node's keyspaces without depending on their policies.
 
 use bytes::Bytes;
-use crdt::{Cut, Interval};
-use replica::{Level, Node, PartitionId, RequestError, checksum, checksum_of};
+use crdt::store::{Cut, Interval};
+use replica::api::PartitionId;
+use replica::protocol::{Node, checksum, checksum_of};
+use replica::{Level, RequestError};
 use replica_runtime::host::Keyspace;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -15,7 +15,9 @@ mod released;
 mod slice_tests;
 
 use bytes::Bytes;
-use replica::{MessageOf, NodeId, NodeMessage, RequestError, RequestId, map_values, visit_values};
+use replica::api::RequestId;
+use replica::protocol::{MessageOf, NodeMessage, map_values, visit_values};
+use replica::{NodeId, RequestError};
 use replica_runtime::cluster::ClusterStanding;
 use replica_runtime::host::wire::{self, WireFormat, is_same, weight};
 use replica_runtime::net::Frame;

@@ -1,7 +1,8 @@
 //! Clients that write down when they asked what and what came of it, for the checkers of `replica`.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, ReplicaId, Timestamp};
+use crdt::causal::{CausalContext, Dot};
+use crdt::{ReplicaId, Timestamp};
 use rand::RngExt as _;
 use redis::{RedisResult, Value, cmd};
 use replica::NodeId;

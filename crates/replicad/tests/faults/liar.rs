@@ -3,11 +3,15 @@
 #![expect(deprecated, reason = "uses the message types of version 0.1.0")]
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cut, DotRange, Interval, IntervalListing, Listing, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, DotRange};
+use crdt::store::{Cut, Interval, IntervalListing, Listing};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use redis::Value;
-use replica::{Envelope, Header, Lww, Message, NodeId, NodeMessage, PartitionId, incarnation};
+use replica::api::{PartitionId, incarnation};
+use replica::protocol::{Envelope, Header, Message, NodeMessage};
+use replica::{Lww, NodeId};
 use replicad::node::wire::{SpaceMessage, WireMessage};
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};

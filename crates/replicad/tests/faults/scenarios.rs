@@ -1,12 +1,13 @@
 //! The scenarios of the workspace's tests, played on processes: what threads and the simulator show, processes
 //! show too.
 
-use crdt::{Dot, LwwEntry, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::store::LwwEntry;
+use crdt::{ReplicaId, Timestamp};
 use redis::{Cmd, Connection, RedisError, Value, cmd};
-use replica::{
-    ClockKind, Command, Config, Counters, Floor, NodeId, Outcome, PartitionId, RequestError,
-    StoredCell,
-};
+use replica::api::{Floor, PartitionId, StoredCell};
+use replica::protocol::Counters;
+use replica::{ClockKind, Command, Config, NodeId, Outcome, RequestError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -306,7 +307,7 @@ fn ask(node: NodeId, command: &Command, tokens: &mut Vec<String>) -> Result<Outc
             stable: Arc::default(),
             took_effect: took_effect == 1,
             acknowledged: 0,
-            met: replica::Met::default(),
+            met: replica::api::Met::default(),
         });
     }
     let shown = Shown::read(answer).expect("an answer of R.GET");
@@ -323,7 +324,7 @@ fn ask(node: NodeId, command: &Command, tokens: &mut Vec<String>) -> Result<Outc
         seen: Floor::default(),
         stable: Arc::default(),
         owners: 0,
-        met: replica::Met::default(),
+        met: replica::api::Met::default(),
     })
 }
 

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use replica::api::RequestId;
 use replica::layout::Change;
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{
-    Level, Message, MessageOf, Node, NodeId, NodeMessage, NodeOutput, Request, RequestId, Start,
-};
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Start};
+use replica::{Level, NodeId, Request};
 use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

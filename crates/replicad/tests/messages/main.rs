@@ -8,7 +8,9 @@ mod upgraded;
 use bytes::Bytes;
 use cap::Cap;
 use proptest::prelude::*;
-use replica::{Config, Level, Lww, MultiValue, Node, NodeId, NodeOutput, Now, Policy, RequestId};
+use replica::api::RequestId;
+use replica::protocol::{Node, NodeOutput, Now};
+use replica::{Config, Level, Lww, MultiValue, NodeId, Policy};
 use replicad::node::wire::{SpaceMessage, WireMessage};
 use replicad::policies::{StorePolicy, StringPolicy, Types};
 use replicad::store::{Operation, StoreRequest};
@@ -48,7 +50,7 @@ fn nodes<P: Policy>() -> Vec<Node<P>> {
 fn run<P: StorePolicy>(
     nodes: &mut [Node<P>],
     operations: &[Operation],
-    mut note: impl FnMut(NodeId, replica::MessageOf<P>),
+    mut note: impl FnMut(NodeId, replica::protocol::MessageOf<P>),
 ) {
     for step in 0..60u64 {
         let key = Bytes::from(format!("key-{}", step % 5));

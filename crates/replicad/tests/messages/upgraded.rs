@@ -1,15 +1,14 @@
 //! The messages of wire version 6: their frozen bytes, and corrupted copies of them.
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, CausalReplica, Claim, Dot, KeyListing, Listing, ObjectId, ReplicaId, Timestamp,
-};
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::{Claim, KeyListing, Listing};
+use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
 use proptest::prelude::*;
+use replica::api::{Execution, Floor, Met, Mode, RequestId};
 use replica::policies::register::{DeadlineCondition, Expiry, Register, RegisterWrite, Step};
-use replica::{
-    Command, Execution, Extent, Floor, Level, Message, Met, Mode, Node, NodeId, NodeMessage,
-    NodeOutput, Outcome, Policy, Request, RequestError, RequestId, SyncAnswer,
-};
+use replica::protocol::{Extent, Message, Node, NodeMessage, NodeOutput, SyncAnswer};
+use replica::{Command, Level, NodeId, Outcome, Policy, Request, RequestError};
 use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use replicad::policies::{RecordCell, RecordStep, RecordWrite, Records, ScanRange};
 use std::collections::BTreeMap;
@@ -72,7 +71,9 @@ fn record_steps() -> Vec<RecordStep> {
 }
 
 /// Executes the commands in an upgraded cluster, and returns the nodes and their messages.
-fn run<P: Policy>(commands: &[Command<P::Write>]) -> (Vec<Node<P>>, Vec<replica::MessageOf<P>>) {
+fn run<P: Policy>(
+    commands: &[Command<P::Write>],
+) -> (Vec<Node<P>>, Vec<replica::protocol::MessageOf<P>>) {
     let mut nodes = nodes::<P>();
     let mut messages = Vec::new();
     nodes.iter_mut().for_each(Node::handle_upgraded);
@@ -103,7 +104,10 @@ fn forward<C, W>(command: Command<W>) -> NodeMessage<C, W> {
     }
 }
 
-fn strings() -> (Vec<Node<Register>>, Vec<replica::MessageOf<Register>>) {
+fn strings() -> (
+    Vec<Node<Register>>,
+    Vec<replica::protocol::MessageOf<Register>>,
+) {
     let steps = [
         Step::put("1", Expiry::After(500)),
         Step::increment(2),
@@ -113,7 +117,10 @@ fn strings() -> (Vec<Node<Register>>, Vec<replica::MessageOf<Register>>) {
     run(&steps.map(|step| RegisterWrite::from(step).into_command("k")))
 }
 
-fn records() -> (Vec<Node<Records>>, Vec<replica::MessageOf<Records>>) {
+fn records() -> (
+    Vec<Node<Records>>,
+    Vec<replica::protocol::MessageOf<Records>>,
+) {
     let command = |key: &'static str, steps| RecordWrite::command(key.into(), steps, 1_000);
     let large = |fill| (Bytes::from(vec![fill]), Bytes::from(vec![fill; 1_100]));
     run(&[
@@ -254,7 +261,7 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
     ];
     let mut found: Vec<_> = new_kinds().iter().map(hex).collect();
     let moving = RequestError::Moving {
-        partition: replica::PartitionId(2),
+        partition: replica::api::PartitionId(2),
     };
     found.extend([hex(&executed), hex(&errors), hex(&moving)]);
     let first = Dot::new(ReplicaId(1), 2);
@@ -284,7 +291,7 @@ fn new_messages_survive_their_encoding() {
     assert!(deltas > 0);
 }
 
-fn receive<P: Policy>(nodes: &mut [Node<P>], message: &replica::MessageOf<P>) {
+fn receive<P: Policy>(nodes: &mut [Node<P>], message: &replica::protocol::MessageOf<P>) {
     nodes[0].handle_message(NodeId(2), message.clone(), at(10_000));
     nodes[0].handle_timeout(at(10_000));
     let _ready = nodes[0].take_ready();

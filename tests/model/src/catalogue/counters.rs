@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crdt::causal::Dot;
 use crdt::laws::{Event, Harness};
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::{ReplicaId, Timestamp};
 
 type Counts = BTreeMap<ReplicaId, u64>;
 

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crdt::Timestamp;
+use crdt::causal::Dot;
 use crdt::laws::{Event, Harness, History, Sample};
-use crdt::{Dot, Timestamp};
 
 /// An observed-remove set without tombstones. Its own methods are correct.
 #[derive(Debug, Clone, PartialEq, Default)]

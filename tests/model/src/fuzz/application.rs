@@ -1,12 +1,13 @@
 //! Text, lists, JSON and derived structs: generated histories, and damaged copies of their bytes.
 
 use arbitrary::{Arbitrary as _, Unstructured};
+use crdt::causal::CausalContext;
 use crdt::laws::{
     Choices, Generate, Generated, Script, check_delta, check_lattice, check_script, reached_states,
 };
 use crdt::{
-    AddWinsSet, Causal, CausalContext, CausalReplica, Counter, Crdt, Document, Float, Json,
-    Lattice as _, List, ObjectId, OrMap, RecordJson, Register, ReplicaId, Text,
+    AddWinsSet, Causal, CausalReplica, Counter, Crdt, Document, Float, Json, Lattice as _, List,
+    ObjectId, OrMap, RecordJson, Register, ReplicaId, Text,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

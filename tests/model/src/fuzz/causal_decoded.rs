@@ -3,11 +3,14 @@
 mod author;
 mod edited;
 
+use crdt::causal::{CausalContext, Cell, Digest, DotFun, DotSet, DotStore};
+use crdt::counter::ResettableCounter;
+use crdt::lattice::Difference as _;
 use crdt::laws::{LawViolation, check_lattice, check_least_difference};
+use crdt::register::Siblings;
+use crdt::store::LwwCell;
 use crdt::{
-    AddWinsSet, Causal, CausalContext, Cell, Difference as _, Digest, DisableWinsFlag, DotFun,
-    DotSet, DotStore, EnableWinsFlag, Lattice as _, LwwCell, MvCell, OrMap, RemoveWinsSet,
-    ResettableCounter, Siblings,
+    AddWinsSet, Causal, DisableWinsFlag, EnableWinsFlag, Lattice as _, MvCell, OrMap, RemoveWinsSet,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -3,11 +3,10 @@
 mod model;
 mod subject;
 
-use crdt::{AddWinsSet, ResettableCounter};
-use crdt::{
-    Causal, CausalReplica, Lattice as _, ObjectId, OrMap, ReadContext, RemoveWinsSet, ReplicaId,
-    Stability,
-};
+use crdt::AddWinsSet;
+use crdt::causal::{ReadContext, Stability};
+use crdt::counter::ResettableCounter;
+use crdt::{Causal, CausalReplica, Lattice as _, ObjectId, OrMap, RemoveWinsSet, ReplicaId};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 

@@ -1,13 +1,20 @@
 //! Envelopes and packets of any origin.
 
+use crdt::causal::{
+    CausalContext, Digest, DotFun, DotSet, Frontier, ReadContext, Report, Stability, VersionVector,
+};
+use crdt::clock::{HybridClock, LamportClock};
+use crdt::counter::{GCounter, ResettableCounter};
+use crdt::delta::{AcknowledgeError, DeltaBuffer, Gap, Packet};
+use crdt::encoding::{EnvelopeError, Enveloped, decode, encode};
+use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair};
+use crdt::map::{DotMap, LwwMap};
+use crdt::register::{LwwRegister, MvRegister, Siblings};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{CausalMap, Closed, Knowledge, Listing, LwwCell, OwnerView, Promises};
 use crdt::{
-    AcknowledgeError, AddWinsSet, Causal, CausalContext, CausalMap, CausalReplica, Closed,
-    DeltaBuffer, Digest, DisableWinsFlag, DotFun, DotMap, DotSet, EnableWinsFlag, EnvelopeError,
-    Enveloped, Frontier, GCounter, GSet, Gap, HybridClock, Knowledge, LamportClock,
-    LexicographicPair, Listing, LwwCell, LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell,
-    MvRegister, ObjectId, OwnerView, Packet, Pair, PnCounter, Promises, ReadContext, RemoveWinsSet,
-    ReplicaId, Report, ResettableCounter, Siblings, Stability, TwoPhaseSet, VersionVector, decode,
-    encode,
+    AddWinsSet, Causal, CausalReplica, DisableWinsFlag, EnableWinsFlag, GSet, MvCell, ObjectId,
+    PnCounter, RemoveWinsSet, ReplicaId,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -256,7 +263,9 @@ fn send(buffer: &mut DeltaBuffer<Causal<Set>>, replica: &CausalReplica<Set>, pee
     if packet.first() == 1 {
         let mut there = Causal::<Set>::default();
         let joined = from.receive_news(replica.id(), packet, |payload| {
-            Ok::<_, std::convert::Infallible>(crdt::Difference::join_news(&mut there, payload))
+            Ok::<_, std::convert::Infallible>(crdt::lattice::Difference::join_news(
+                &mut there, payload,
+            ))
         });
         assert_eq!(joined, Ok(last), "a first packet may be joined");
     }

@@ -1,9 +1,9 @@
 //! Maps and listings of any origin.
 
-use crdt::{
-    Budget, CausalMap, Cut, Dot, Interval, InvalidBytes, Knows as _, Lattice as _, Listing,
-    MapReplica, ReplicaId, Timestamp,
-};
+use crdt::causal::{Dot, Knows as _};
+use crdt::encoding::InvalidBytes;
+use crdt::store::{Budget, CausalMap, Cut, Interval, Listing, MapReplica};
+use crdt::{Lattice as _, ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 
 use super::decoding::take;
@@ -185,7 +185,7 @@ fn write_after<'a, K: Kind>(
     }
 }
 
-fn has_dot_twice<C: crdt::Cell>(map: &CausalMap<Key, C>) -> bool {
+fn has_dot_twice<C: crdt::causal::Cell>(map: &CausalMap<Key, C>) -> bool {
     let mut live: BTreeSet<Dot> = BTreeSet::new();
     let mut dots = map.entries().flat_map(|(_, cell)| cell.dots());
     dots.any(|dot| !live.insert(dot))
@@ -195,7 +195,7 @@ fn has_dot_twice<C: crdt::Cell>(map: &CausalMap<Key, C>) -> bool {
 /// kind that decoding refuses.
 fn check_map<C>(map: &CausalMap<Key, C>)
 where
-    C: crdt::Cell + serde::Serialize + serde::de::DeserializeOwned,
+    C: crdt::causal::Cell + serde::Serialize + serde::de::DeserializeOwned,
 {
     for (key, cell) in map.within(&Interval::all()) {
         let known = map.knowledge().of_key(key);

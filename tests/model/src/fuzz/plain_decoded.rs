@@ -2,12 +2,15 @@
 
 mod changed;
 
+use crdt::causal::{CausalContext, Digest, Stability, VersionVector};
+use crdt::counter::GCounter;
+use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crdt::laws::{LawViolation, check_delta, check_lattice, check_least_difference};
-use crdt::{
-    CausalContext, Closed, Digest, GCounter, GSet, Knowledge, LexicographicPair, LwwMap,
-    LwwRegister, LwwSet, MapOf, Max, Min, MvRegister, OwnerView, Pair, PnCounter, Promises,
-    SetUnion, Stability, TwoPhaseSet, VersionVector,
-};
+use crdt::map::LwwMap;
+use crdt::register::{LwwRegister, MvRegister};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{Closed, Knowledge, OwnerView, Promises};
+use crdt::{GSet, PnCounter};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

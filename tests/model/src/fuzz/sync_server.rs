@@ -1,10 +1,12 @@
 //! A node's end of document sync: a device's stream, the decoder, a cache and a store in memory.
 
+use crdt::causal::Dot;
+use crdt::counter::GCounter;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
     Bytes, Cache, Decoder, Incoming, Operation, Output, Reply, max_message_bytes,
 };
-use crdt::{AddWinsSet, Crdt, Dot, GCounter, Json, List, Merged, OrMap, Register, ReplicaId};
+use crdt::{AddWinsSet, Crdt, Json, List, Merged, OrMap, Register, ReplicaId};
 use crdt::{RichText, Text, Tree, Value};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,10 +1,10 @@
 //! What is done with states beside joining them: clocks, reports, horizons, closed writers, keys that are bytes.
 
-use crdt::{
-    CausalContext, CausalMap, Cell as _, DotStore as _, HybridClock, Knows as _, Lattice as _,
-    LwwCell, LwwEntry, LwwMap, MapReplica, MergeReport, MvCell, OwnerView, Promises, ReplicaId,
-    Timestamp,
-};
+use crdt::causal::{CausalContext, Cell as _, DotStore as _, Knows as _, MergeReport};
+use crdt::clock::HybridClock;
+use crdt::map::LwwMap;
+use crdt::store::{CausalMap, LwwCell, LwwEntry, MapReplica, OwnerView, Promises};
+use crdt::{Lattice as _, MvCell, ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decoding::take;

@@ -1,10 +1,11 @@
 //! Subjects: causal objects. Their specifications ask of every event whether one that had seen it
 //! undid it, and know neither dots nor contexts.
 
+use crdt::causal::{DotFun, DotStore};
 use crdt::laws::{Choice, History, Subject};
+use crdt::store::LwwCell;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, DotFun, DotStore, Edit, LwwCell, MvCell, ObjectId, OrMap,
-    ReplicaId, Timestamp,
+    AddWinsSet, Causal, CausalReplica, Edit, MvCell, ObjectId, OrMap, ReplicaId, Timestamp,
 };
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

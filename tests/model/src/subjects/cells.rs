@@ -1,7 +1,8 @@
 //! Subjects: a map of last-writer-wins cells. Its keys stay; tombstones delete.
 
 use crdt::laws::{Choice, History};
-use crdt::{Edit, LwwCell, OrMap, Timestamp};
+use crdt::store::LwwCell;
+use crdt::{Edit, OrMap, Timestamp};
 use std::collections::BTreeMap;
 
 use super::causal::Edited;

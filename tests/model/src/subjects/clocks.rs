@@ -1,8 +1,10 @@
 //! Subjects: what replicas know of each other. Their specifications are sets and maxima.
 
+use crdt::causal::{CausalContext, Dot, VersionVector};
+use crdt::lattice::Difference;
 use crdt::laws::{Choice, History, Subject};
-use crdt::{CausalContext, Closed, Difference, Dot, OwnerView, Promise, Promises};
-use crdt::{ReplicaId, Timestamp, VersionVector};
+use crdt::store::{Closed, OwnerView, Promise, Promises};
+use crdt::{ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::hash::Hash;

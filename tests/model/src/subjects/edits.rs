@@ -1,11 +1,11 @@
 //! Subjects: sets and counters under the keys of a map, changed by [`MapReplica::edit`]. A key is deleted by
 //! emptying its cell.
 
+use crdt::AddWinsSet;
+use crdt::causal::{CausalContext, Cell, Dot};
+use crdt::counter::{ResettableCounter, RunningTotalCounter};
 use crdt::laws::{Choice, Event, History};
-use crdt::{
-    AddWinsSet, CausalContext, Cell, Dot, Listing, MapReplica, ResettableCounter,
-    RunningTotalCounter,
-};
+use crdt::store::{Listing, MapReplica};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 

@@ -1,10 +1,10 @@
 //! Subjects: the replicated map, and what replicas show of themselves: digests and reports.
 
+use crdt::causal::{Cell, Digest, Stability};
+use crdt::lattice::Difference;
 use crdt::laws::{Choice, Event, History, Subject};
-use crdt::{
-    AddWinsSet, CausalMap, CausalReplica, Cell, Difference, Digest, Lattice as _, Listing,
-    MapReplica, MvCell, ObjectId, ReplicaId, Stability,
-};
+use crdt::store::{CausalMap, Listing, MapReplica};
+use crdt::{AddWinsSet, CausalReplica, Lattice as _, MvCell, ObjectId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::hash::Hash;

@@ -1,10 +1,13 @@
 //! Subjects: bare events, flags, sets and counters made of marks that later operations replace, and
 //! siblings that clients put with a context of their own.
 
+use crdt::causal::{DotSet, ReadContext};
+use crdt::counter::{ResettableCounter, RunningTotalCounter};
 use crdt::laws::{Choice, Event, History, Subject};
+use crdt::register::Siblings;
 use crdt::{
-    Causal, CausalReplica, DisableWinsFlag, DotSet, Edit, EnableWinsFlag, ObjectId, OrMap,
-    ReadContext, RemoveWinsSet, ReplicaId, ResettableCounter, RunningTotalCounter, Siblings,
+    Causal, CausalReplica, DisableWinsFlag, Edit, EnableWinsFlag, ObjectId, OrMap, RemoveWinsSet,
+    ReplicaId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

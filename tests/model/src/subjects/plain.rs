@@ -1,11 +1,14 @@
 //! Subjects: the plain lattices, counters, and the types that order writes by a time or a clock of
 //! their own. Their specifications are sums, sets and maxima.
 
+use crdt::causal::Dot;
+use crdt::counter::GCounter;
+use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crdt::laws::{Choice, Event, History};
-use crdt::{
-    Dot, GCounter, Lattice as _, LexicographicPair, LwwMap, LwwRegister, LwwSet, MapOf, Max, Min,
-    MvRegister, Pair, PnCounter, ReplicaId, SetUnion, Timestamp, TwoPhaseSet,
-};
+use crdt::map::LwwMap;
+use crdt::register::{LwwRegister, MvRegister};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::{Lattice as _, PnCounter, ReplicaId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

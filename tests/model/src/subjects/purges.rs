@@ -1,8 +1,12 @@
 //! Subjects: maps and sets by time whose tombstones are purged, at any time, as no honest owner would purge.
 //! Their specification adds up what each change said, in the plainest way.
 
+use crdt::causal::CausalContext;
+use crdt::lattice::Difference;
 use crdt::laws::{Choice, History, Subject};
-use crdt::{CausalContext, Difference, Horizon, LwwMap, LwwSet, OwnerView, Promises};
+use crdt::map::LwwMap;
+use crdt::set::LwwSet;
+use crdt::store::{Horizon, OwnerView, Promises};
 use crdt::{ReplicaId, Timestamp};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

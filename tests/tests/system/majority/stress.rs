@@ -2,10 +2,10 @@
 //! take their time.
 
 use bytes::Bytes;
+use replica::protocol::State;
 use replica::sim::{Action, History, Operation};
 use replica::{
     Cluster, ClusterBuilder, Command, Level, NodeHandle, NodeId, Outcome, Request, RequestError,
-    State,
 };
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;

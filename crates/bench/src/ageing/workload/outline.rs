@@ -3,7 +3,8 @@
 //! yrs has no tree. It stores the parent of each node in a map, so it neither orders siblings nor
 //! prevents cycles.
 
-use crdt::{Dot, Edit, Register, Tree};
+use crdt::causal::Dot;
+use crdt::{Edit, Register, Tree};
 use loro::{LoroDoc, TreeID};
 use yrs::{Map as _, MapPrelim, MapRef, TransactionMut};
 

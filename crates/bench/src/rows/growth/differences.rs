@@ -1,6 +1,9 @@
 //! How the cost of what a peer lacks grows with the number of elements, and that of maps by time.
 
-use crdt::{Causal, Difference as _, DotStore, Edit, Lattice as _, LwwMap, Timestamp};
+use crdt::causal::DotStore;
+use crdt::lattice::Difference as _;
+use crdt::map::LwwMap;
+use crdt::{Causal, Edit, Lattice as _, Timestamp};
 use std::hint::black_box;
 
 use super::super::OURS;
@@ -70,7 +73,7 @@ fn changes<S: DotStore>(
 }
 
 /// The state is built anew for each repetition, since clones share their chunks.
-fn news<L: crdt::Difference>(
+fn news<L: crdt::lattice::Difference>(
     report: &mut Report,
     what: &str,
     n: usize,

@@ -1,11 +1,12 @@
 //! Drivers of the two state machines, without I/O and in virtual time.
 
+use crdt::causal::{Digest, Dot};
 use crdt::document::Format;
 use crdt::document::cluster::internal::{
     Action, Announcement, Bytes, CONNECTION, Cache, Decoder, Device, Handle, Member, Output, Reply,
     Syncable, Synced, ToDevice, ToNode, encode, object_id,
 };
-use crdt::{Digest, Document, Dot, ReplicaId};
+use crdt::{Document, ReplicaId};
 use crdt_client::{DocumentType, SyncError};
 use serde::Serialize;
 use std::cell::RefCell;

@@ -1,9 +1,11 @@
 //! Servers, proxies and raw sockets on loopback. They run until the test's runtime ends.
 
+use crdt::Causal;
+use crdt::causal::Digest;
 use crdt::document::cluster::internal::{
     Bytes, CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, ToDevice, ToNode,
 };
-use crdt::{Causal, Digest, Shape as _};
+use crdt::encoding::Shape as _;
 use crdt_client::SyncError;
 use futures_util::{SinkExt as _, StreamExt as _};
 use replica_runtime::sync::{Server, axum};

@@ -22,7 +22,8 @@ use alloc::vec::Vec;
 /// type's serialised form changes.
 ///
 /// ```
-/// use crdt::{EnvelopeError, GSet, Shape, decode, encode, shape_of};
+/// use crdt::encoding::{EnvelopeError, Shape, decode, encode, shape_of};
+/// use crdt::GSet;
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -34,7 +34,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 ///
 /// ```
 /// use crdt::lattice::persistent::{PersistentMap, PersistentSet};
-/// use crdt::{Difference, Lattice};
+/// use crdt::lattice::Difference;
+/// use crdt::Lattice;
 ///
 /// let mut tags = PersistentMap::<&str, PersistentSet<&str>>::default();
 /// let _ = tags.update("beach", |tags| tags.insert("sun"));

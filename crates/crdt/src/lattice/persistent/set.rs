@@ -24,7 +24,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 ///
 /// ```
 /// use crdt::lattice::persistent::PersistentSet;
-/// use crdt::{Difference, Lattice};
+/// use crdt::lattice::Difference;
+/// use crdt::Lattice;
 ///
 /// let mut left: PersistentSet<u32> = (0..1_000).collect();
 /// let mut right = left.clone();

@@ -88,7 +88,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
     /// such a value instead.
     ///
     /// ```compile_fail
-    /// use crdt::{CausalReplica, LwwCell, ObjectId, OrMap, ReplicaId};
+    /// use crdt::store::LwwCell;
+    /// use crdt::{CausalReplica, ObjectId, OrMap, ReplicaId};
     ///
     /// let mut map = CausalReplica::<OrMap<u8, LwwCell<u8>>>::new(ObjectId(1), ReplicaId(1));
     /// let delta = map.change(|map| map.remove(&7));

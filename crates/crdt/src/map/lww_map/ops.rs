@@ -61,7 +61,8 @@ where
     /// search for each local value at or below that timestamp.
     ///
     /// ```
-    /// use crdt::{LwwMap, Timestamp};
+    /// use crdt::map::LwwMap;
+    /// use crdt::Timestamp;
     ///
     /// let (mut left, mut right) = (LwwMap::default(), LwwMap::default());
     /// let _red = left.insert("colour", "red", Timestamp(1));
@@ -157,7 +158,10 @@ where
     /// map. The map does not count its writes, so the caller must track a dot for each write:
     ///
     /// ```
-    /// use crdt::{CausalContext, Dot, Lattice, LwwMap, OwnerView, Promise, Promises, ReplicaId, Timestamp};
+    /// use crdt::causal::{CausalContext, Dot};
+    /// use crdt::map::LwwMap;
+    /// use crdt::store::{OwnerView, Promise, Promises};
+    /// use crdt::{Lattice, ReplicaId, Timestamp};
     ///
     /// let (here, there) = (ReplicaId(1), ReplicaId(2));
     /// let mut owners = OwnerView::default();

@@ -2,11 +2,13 @@
 //! Allocated bytes reveal a pass over all marks, and a rebuilt or copied index.
 
 use allocation_counter::measure;
+use crdt::causal::{Dot, DotSet, DotStore as _};
+use crdt::encoding::Shape;
 use crdt::laws::{Choices, check_growth};
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{Doc, Document, Dot, DotSet, DotStore as _, Edit, ObjectId};
-use crdt::{RemoveWinsSet, RichText, Shape, Text, Tree};
+use crdt::{Doc, Document, Edit, ObjectId};
+use crdt::{RemoveWinsSet, RichText, Text, Tree};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

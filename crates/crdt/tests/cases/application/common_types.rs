@@ -3,8 +3,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use crdt::causal::Dot;
+use crdt::encoding::Shape;
 use crdt::sequence::{Bias, Cursor};
-use crdt::{Document, Dot, ObjectId, Register, ReplicaId, Shape, Text, laws};
+use crdt::{Document, ObjectId, Register, ReplicaId, Text, laws};
 use uuid::Uuid;
 
 type Values = ((Uuid, SystemTime), (Duration, Cursor), (Dot, ObjectId));

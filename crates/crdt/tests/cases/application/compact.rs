@@ -1,8 +1,9 @@
 //! The compact format of documents, and the errors that both formats share.
 
 use crdt::document::{DocumentError, Format};
+use crdt::encoding::{EnvelopeError, Shape};
 use crdt::json::JsonError;
-use crdt::{Crdt, Document, EnvelopeError, Json, ObjectId, Register, Shape, Text};
+use crdt::{Crdt, Document, Json, ObjectId, Register, Text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -73,7 +74,10 @@ fn compact_file_has_frozen_bytes_that_the_envelope_decoder_refuses() -> Outcome 
         787471040800208987af0f000431081430040103110801030312c3a9686c6f92a178f1370f198dfba8ba";
     assert_eq!(hex, frozen);
     let unknown = EnvelopeError::UnknownVersion { version: 4 };
-    assert_eq!(crdt::decode::<Text>(&file, file.len()), Err(unknown));
+    assert_eq!(
+        crdt::encoding::decode::<Text>(&file, file.len()),
+        Err(unknown)
+    );
     Ok(())
 }
 
@@ -390,5 +394,5 @@ fn document_refuses_a_skipped_field_that_a_plain_envelope_accepts() {
     };
     let mut a = document::<Register<Awkward>>(1, Format::Compatible);
     a.change(|register| register.set(value));
-    assert!(a.save().is_err() && crdt::encode(&*a).is_ok());
+    assert!(a.save().is_err() && crdt::encoding::encode(&*a).is_ok());
 }

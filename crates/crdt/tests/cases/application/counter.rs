@@ -1,8 +1,9 @@
 //! `Counter`.
 
 use crate::application::register::formats::assert_round_trips;
+use crdt::causal::DotStore;
 use crdt::laws::{Choice, Event, Generated, History, Script, Subject, check_script};
-use crdt::{Causal, CausalReplica, Counter, DotStore, ObjectId, OrMap, ReplicaId};
+use crdt::{Causal, CausalReplica, Counter, ObjectId, OrMap, ReplicaId};
 use proptest::prelude::*;
 
 type Votes = OrMap<u8, Counter>;
@@ -101,7 +102,7 @@ fn two_counters_incremented_in_turns_by_two_writers_stay_small() {
     }
     assert_eq!(a.state(), b.state());
     assert_eq!(a.values().map(Counter::value).sum::<i128>(), 5_000 * 5_001);
-    let size = crdt::encode(a.state()).unwrap().len();
+    let size = crdt::encoding::encode(a.state()).unwrap().len();
     assert!(size < 80, "{size} bytes");
 }
 

@@ -5,9 +5,9 @@ mod evolution;
 mod lattices;
 mod semantics;
 
+use crdt::causal::DotStore;
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Counter, Crdt, DotStore, Edit, ObjectId, OrMap, Register,
-    ReplicaId,
+    AddWinsSet, Causal, CausalReplica, Counter, Crdt, Edit, ObjectId, OrMap, Register, ReplicaId,
 };
 
 #[derive(Crdt)]

@@ -1,10 +1,11 @@
 //! `Json`.
 
 use crate::application::register::formats::assert_round_trips;
+use crdt::causal::DotStore;
 use crdt::document::Paths;
 use crdt::json::{JsonError, MAX_JSON_DEPTH, Step};
 use crdt::laws::{Choices, Generate, Generated, Script, check_script};
-use crdt::{Causal, CausalReplica, Crdt, DotStore, Edit, Json, ObjectId, ReplicaId};
+use crdt::{Causal, CausalReplica, Crdt, Edit, Json, ObjectId, ReplicaId};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -289,8 +290,11 @@ fn deepest_document_fits_every_format_and_an_envelope() {
             doc.set_text(&token.repeat(MAX_JSON_DEPTH), "x")
         });
         assert_round_trips(a.state());
-        let bytes = crdt::encode(a.state()).unwrap();
-        assert_eq!(crdt::decode(&bytes, bytes.len()).as_ref(), Ok(a.state()));
+        let bytes = crdt::encoding::encode(a.state()).unwrap();
+        assert_eq!(
+            crdt::encoding::decode(&bytes, bytes.len()).as_ref(),
+            Ok(a.state())
+        );
     }
 }
 

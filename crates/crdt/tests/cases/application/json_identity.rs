@@ -1,8 +1,9 @@
 //! Which array items keep their identity when JSON is written back.
 
+use crdt::causal::DotStore;
 use crdt::json::{JsonError, MAX_JSON_DEPTH};
 use crdt::laws::Choices;
-use crdt::{Causal, CausalReplica, DotStore, Edit, Json, ObjectId, ReplicaId};
+use crdt::{Causal, CausalReplica, Edit, Json, ObjectId, ReplicaId};
 use serde_json::{Value, json};
 
 type Replica = CausalReplica<Json>;

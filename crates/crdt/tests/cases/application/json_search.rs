@@ -1,9 +1,11 @@
 //! Finding events in wide and in deep JSON documents.
 
+use crdt::causal::{CausalContext, DotStore as _};
 use crdt::document::{DocumentError, Format};
+use crdt::lattice::Difference as _;
 use crdt::laws::Choices;
-use crdt::{CausalContext, CausalReplica, Document, DotStore as _, Json, Lattice as _};
-use crdt::{Difference as _, ObjectId, ReplicaId};
+use crdt::{CausalReplica, Document, Json, Lattice as _};
+use crdt::{ObjectId, ReplicaId};
 use serde_json::{Value, json};
 
 fn wide(value: &Value) -> Value {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crdt::causal::DotStore as _;
 use crdt::document::Paths;
 use crdt::laws::{Choices, Generate};
 use crdt::sequence::PositionError;
-use crdt::{Causal, CausalReplica, Crdt as _, DotStore as _, Edit, List, OrMap, Text};
+use crdt::{Causal, CausalReplica, Crdt as _, Edit, List, OrMap, Text};
 
 use crate::application::text::bytes::{mutations, round_trip};
 use crate::application::text::{check_laws, exchange, rebuilt, replica};

@@ -6,11 +6,14 @@ mod actors;
 mod laws;
 mod undo;
 
+use crdt::causal::DotStore as _;
+use crdt::counter::GCounter;
 use crdt::document::Format;
+use crdt::encoding::EnvelopeError;
 use crdt::laws::Sample;
 use crdt::sequence::Unit;
 use crdt::view::{Observer, View as _};
-use crdt::{Causal, Crdt, Document, DotStore as _, Edit, EnvelopeError, GCounter, List};
+use crdt::{Causal, Crdt, Document, Edit, List};
 use crdt::{Merge, Merged, ObjectId, OneOf, OrMap, RecordList, Text, Tree};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -72,7 +75,7 @@ type Doc = Document<Party>;
 
 fn copies<T, const N: usize>() -> [Document<T>; N]
 where
-    T: Crdt + crdt::Shape + Serialize + DeserializeOwned,
+    T: Crdt + crdt::encoding::Shape + Serialize + DeserializeOwned,
 {
     let document = || Document::<T>::with_id(ObjectId(7)).unwrap();
     [(); N].map(|()| document().with_format(Format::Compact))
@@ -239,8 +242,8 @@ fn edit_of_an_older_program_keeps_a_field_that_it_does_not_know() {
 #[test]
 fn file_with_a_value_of_another_type_is_refused_with_the_name_of_the_type() {
     let mut replica = crdt::CausalReplica::<Merged<Guests>>::new(ObjectId(1), crdt::ReplicaId(1));
-    let bytes = crdt::encode(&replica.change(|it| invite(it, 1))).unwrap();
-    let error = crdt::decode::<Causal<Merged<GCounter>>>(&bytes, 1_000).unwrap_err();
+    let bytes = crdt::encoding::encode(&replica.change(|it| invite(it, 1))).unwrap();
+    let error = crdt::encoding::decode::<Causal<Merged<GCounter>>>(&bytes, 1_000).unwrap_err();
     assert!(error.to_string().contains("GCounter"), "{error}");
 }
 

@@ -1,9 +1,11 @@
 //! `PersistentSet` and `PersistentMap`, compared with `SetUnion` and `MapOf`.
 
 use crate::application::register::formats::assert_round_trips;
+use crdt::encoding::{decode, encode};
 use crdt::lattice::persistent::{OrdMap, PersistentMap, PersistentSet};
+use crdt::lattice::{Difference, MapOf, Max, SetUnion};
 use crdt::laws::{Choice, History, Script, Subject, check_script};
-use crdt::{Difference, Lattice, MapOf, Max, ReplicaId, SetUnion, decode, encode};
+use crdt::{Lattice, ReplicaId};
 use proptest::prelude::*;
 use std::cell::Cell;
 use std::cmp::Ordering;

@@ -145,8 +145,8 @@ fn register_with_large_numbers_round_trips() {
     a.join(&b.change(|register| register.set(f64::NAN)))
         .unwrap();
     assert_round_trips(a.state());
-    let bytes = crdt::encode(a.state()).unwrap();
-    assert_eq!(crdt::decode(&bytes, 100).as_ref(), Ok(a.state()));
+    let bytes = crdt::encoding::encode(a.state()).unwrap();
+    assert_eq!(crdt::encoding::decode(&bytes, 100).as_ref(), Ok(a.state()));
 }
 
 #[test]

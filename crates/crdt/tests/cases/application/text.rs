@@ -4,12 +4,11 @@ pub(crate) mod bytes;
 mod fugue;
 mod large;
 
+use crdt::causal::{CausalContext, DotStore};
 use crdt::laws::{Choices, Generate, Generated, Script, SmallScope};
 use crdt::laws::{check_script, check_small_scope};
 use crdt::sequence::{Bias, PositionError, Unit};
-use crdt::{
-    Causal, CausalContext, CausalReplica, DotStore, Edit, ObjectId, OrMap, ReplicaId, Text,
-};
+use crdt::{Causal, CausalReplica, Edit, ObjectId, OrMap, ReplicaId, Text};
 use proptest::test_runner::{Config, TestRunner};
 
 pub(crate) fn replica<S: DotStore>(id: u64) -> CausalReplica<S> {
@@ -245,8 +244,8 @@ fn typing_and_deleting_in_a_row_are_stored_as_runs() {
     for i in 0..deltas.len() {
         shuffled.join(&deltas[i * 37 % deltas.len()]).unwrap();
     }
-    let encoded = crdt::encode(text.state()).unwrap();
-    assert_eq!(crdt::encode(shuffled.state()).unwrap(), encoded);
+    let encoded = crdt::encoding::encode(text.state()).unwrap();
+    assert_eq!(crdt::encoding::encode(shuffled.state()).unwrap(), encoded);
     assert!(encoded.len() < 40 + 50, "{} bytes", encoded.len());
 }
 

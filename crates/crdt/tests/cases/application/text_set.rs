@@ -1,8 +1,9 @@
 //! Setting a `Text` to a string, and reading a part of it.
 
+use crdt::causal::DotStore;
 use crdt::laws::{Choices, Generate};
 use crdt::sequence::{Bias, PositionError, Unit};
-use crdt::{CausalReplica, DotStore, ObjectId, ReplicaId, Text};
+use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
 
 fn replica(id: u64, text: &str) -> CausalReplica<Text> {
     let mut replica = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(id));

@@ -7,9 +7,10 @@ mod scenarios;
 mod undo;
 mod views;
 
+use crdt::causal::Dot;
 use crdt::document::Format;
 use crdt::view::View as _;
-use crdt::{CausalReplica, Document, Dot, Edit, ObjectId, ReplicaId, Text, Tree};
+use crdt::{CausalReplica, Document, Edit, ObjectId, ReplicaId, Text, Tree};
 
 type Names = Tree<Text>;
 type Doc = Document<Names>;

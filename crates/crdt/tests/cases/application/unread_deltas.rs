@@ -1,10 +1,11 @@
 //! A document that builds no deltas behaves like one that does.
 
+use crdt::causal::{Dot, DotSet, DotStore as _};
 use crdt::document::{Format, SavePoint};
 use crdt::laws::{Choices, Generate as _};
 use crdt::sequence::Unit;
 use crdt::view::Observer;
-use crdt::{Document, Dot, DotSet, DotStore as _, Edit, Json, ObjectId, OrMap, ReplicaId};
+use crdt::{Document, Edit, Json, ObjectId, OrMap, ReplicaId};
 use serde_json::json;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

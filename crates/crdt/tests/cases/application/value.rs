@@ -6,9 +6,10 @@ use std::fmt::Debug;
 use std::net::IpAddr;
 
 use crdt::document::Format;
-use crdt::encoding::Cbor;
-use crdt::{AddWinsSet, Crdt, Document, EnvelopeError, Float, GSet, Max, MvCell, Register};
-use crdt::{RemoveWinsSet, Shape, Value, decode, encode, laws};
+use crdt::encoding::{Cbor, EnvelopeError, Shape, decode, encode};
+use crdt::lattice::Max;
+use crdt::{AddWinsSet, Crdt, Document, Float, GSet, MvCell, Register};
+use crdt::{RemoveWinsSet, Value, laws};
 use serde::de::DeserializeOwned;
 use serde::de::value::{self, EnumAccessDeserializer, SeqDeserializer, StrDeserializer};
 use serde::{Deserialize, Serialize};
@@ -111,8 +112,8 @@ fn document_with_a_tagged_enum_reopens_and_obeys_the_laws() {
 fn stored_form_is_frozen() {
     let bytes = postcard::to_stdvec(&Event::Done).unwrap();
     assert_eq!(bytes, b"\x0e\xd9\xd9\xf7\xa1\x64type\x64done");
-    assert_eq!(Status::SHAPE, crdt::shape_of("value Status", &[]));
-    assert_eq!(Cbor::<()>::SHAPE, crdt::shape_of("cbor", &[]));
+    assert_eq!(Status::SHAPE, crdt::encoding::shape_of("value Status", &[]));
+    assert_eq!(Cbor::<()>::SHAPE, crdt::encoding::shape_of("cbor", &[]));
 }
 
 #[test]

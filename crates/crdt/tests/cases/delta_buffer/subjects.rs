@@ -1,12 +1,19 @@
 //! The types that go through the network, and how a byte changes each.
 
+use crdt::causal::{
+    CausalContext, Digest, Dot, DotFun, DotSet, DotStore, Stability, VersionVector,
+};
+use crdt::counter::{GCounter, ResettableCounter};
+use crdt::lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair};
+use crdt::map::LwwMap;
+use crdt::register::{LwwRegister, MvRegister, Siblings};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{
+    CausalMap, Closed, Knowledge, LwwCell, MapReplica, OwnerView, Promise, Promises,
+};
 use crdt::{
-    AddWinsSet, Causal, CausalContext, CausalMap, CausalReplica, Closed, Difference, Digest,
-    DisableWinsFlag, Dot, DotFun, DotSet, DotStore, Edit, EnableWinsFlag, GCounter, GSet,
-    Knowledge, Lattice as _, LexicographicPair, LwwCell, LwwMap, LwwRegister, LwwSet, MapOf,
-    MapReplica, Max, Min, MvCell, MvRegister, ObjectId, OrMap, OwnerView, Pair, PnCounter, Promise,
-    Promises, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings, Stability, Timestamp,
-    TwoPhaseSet, VersionVector,
+    AddWinsSet, Causal, CausalReplica, DisableWinsFlag, Edit, EnableWinsFlag, GSet, Lattice as _,
+    MvCell, ObjectId, OrMap, PnCounter, RemoveWinsSet, ReplicaId, Timestamp,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,10 +1,11 @@
 //! The memory of a document on a node.
 
 use allocation_counter::measure;
+use crdt::Edit;
+use crdt::causal::Digest;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Cache, Decoder, Incoming, Open, Syncable as _, ToNode};
 use crdt::document::cluster::internal::{default_memory_limit, encode};
-use crdt::{Digest, Edit};
 use std::convert::Infallible;
 
 use super::{Book, BookEdit as _, NAME, Node, book, delta, embed_objects, empty};

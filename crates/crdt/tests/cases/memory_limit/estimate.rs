@@ -1,9 +1,10 @@
 //! Compares the estimate with the real heap. `--nocapture` prints the figures.
 
 use allocation_counter::measure;
+use crdt::causal::Digest;
 use crdt::document::cluster::internal::{Syncable as _, default_memory_limit};
 use crdt::document::{DocumentError, Format};
-use crdt::{Digest, Document, Edit, ReplicaId};
+use crdt::{Document, Edit, ReplicaId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Counters.
 
 use super::*;
-use crdt::{GCounter, PnCounter};
+use crdt::PnCounter;
+use crdt::counter::GCounter;
 
 proptest! {
     #[test]

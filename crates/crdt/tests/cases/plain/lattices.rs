@@ -1,7 +1,7 @@
 //! The plain lattices.
 
 use super::*;
-use crdt::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
+use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use std::collections::BTreeMap;
 
 /// A map whose values nest all the other lattices.

@@ -1,7 +1,9 @@
 //! Registers.
 
 use super::*;
-use crdt::{LwwRegister, MvRegister, Timestamp, VersionVector};
+use crdt::Timestamp;
+use crdt::causal::VersionVector;
+use crdt::register::{LwwRegister, MvRegister};
 
 fn last_write(
     register: &mut LwwRegister<u8>,
@@ -49,7 +51,7 @@ proptest! {
         let run = run::<MvRegister<u8>>(&s, sibling)?;
         let mut all: Vec<_> = run.deltas.iter().flat_map(MvRegister::versions).collect();
         all.dedup();
-        let replaced = |v: &crdt::Version<u8>| all.iter().any(|w| v.clock() < w.clock());
+        let replaced = |v: &crdt::register::Version<u8>| all.iter().any(|w| v.clock() < w.clock());
         let mut maximal: Vec<_> = all.iter().filter(|v| !replaced(v)).collect();
         maximal.sort_by_key(|v| (v.clock().iter().collect::<Vec<_>>(), *v.value()));
         maximal.dedup();

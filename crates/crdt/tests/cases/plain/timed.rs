@@ -1,7 +1,11 @@
 //! Maps and sets whose last write wins, purges included.
 
 use super::*;
-use crdt::{Behind, CausalContext, Horizon, LwwMap, LwwSet, OwnerView, Promises, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
+use crdt::map::{Behind, LwwMap};
+use crdt::set::LwwSet;
+use crdt::store::{Horizon, OwnerView, Promises};
 use std::collections::BTreeMap;
 
 type Map = LwwMap<u8, u8>;

@@ -1,7 +1,7 @@
 //! Sets whose elements are removed for good.
 
 use super::*;
-use crdt::TwoPhaseSet;
+use crdt::set::TwoPhaseSet;
 use std::collections::BTreeSet;
 
 fn toggle(set: &mut TwoPhaseSet<u8>, _: ReplicaId, element: u8, action: u8) -> TwoPhaseSet<u8> {

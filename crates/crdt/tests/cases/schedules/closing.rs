@@ -1,9 +1,11 @@
 //! Writers that are closed: what they have written and others have replaced stays replaced.
 
-use crdt::{
-    Budget, CausalContext, Claim, Closed, Cut, Dot, IdentityReused, KeyListing, Knowledge, Listing,
-    LwwCell, MapReplica, MvCell, OwnerView, Promise, Promises, ReplicaId, Timestamp, Truncated,
+use crdt::causal::{CausalContext, Dot, IdentityReused};
+use crdt::store::{
+    Budget, Claim, Closed, Cut, KeyListing, Knowledge, Listing, LwwCell, MapReplica, OwnerView,
+    Promise, Promises, Truncated,
 };
+use crdt::{MvCell, ReplicaId, Timestamp};
 
 use super::{
     A, ALL, B, C, Lww, Mv, add, answer, clear, lww, mv, pull, pull_chunk, put, value, values,

@@ -116,8 +116,8 @@ fn merge_that_changes_the_other_state_is_reported_as_such() {
 
 #[derive(Debug, Clone, Default, PartialEq)]
 struct TwoPhase {
-    added: BTreeSet<(crdt::Dot, u8)>,
-    removed: BTreeSet<(crdt::Dot, u8)>,
+    added: BTreeSet<(crdt::causal::Dot, u8)>,
+    removed: BTreeSet<(crdt::causal::Dot, u8)>,
 }
 
 #[derive(Debug, Sample)]

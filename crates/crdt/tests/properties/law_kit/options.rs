@@ -1,7 +1,8 @@
 //! Bugs that only an option of the harness finds, each beside its correction.
 
+use crdt::ReplicaId;
+use crdt::causal::Dot;
 use crdt::laws::{Action, Delivery, Event, Harness, LawViolation, Sample, Script};
-use crdt::{Dot, ReplicaId};
 use proptest::prelude::any;
 use proptest::test_runner::{Config, TestRunner};
 use serde::de::DeserializeOwned;

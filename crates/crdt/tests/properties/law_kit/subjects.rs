@@ -1,10 +1,11 @@
 //! Which subjects the kit accepts and rejects, and how it reports them.
 
+use crdt::lattice::Max;
 use crdt::laws::{
     Choice, History, Script, SmallScope, Step, Subject, check_and_shrink, check_script,
     check_small_scope,
 };
-use crdt::{AddWinsSet, Causal, CausalReplica, Lattice as _, Max, ObjectId, ReplicaId};
+use crdt::{AddWinsSet, Causal, CausalReplica, Lattice as _, ObjectId, ReplicaId};
 use proptest::prelude::{Strategy as _, any};
 use proptest::test_runner::{Config, RngSeed, TestError, TestRunner};
 use quickcheck::{Arbitrary as _, Gen, QuickCheck};

@@ -261,7 +261,8 @@ fn survive<S: Subject>(a: &S::State, b: &S::State) -> Result<(), LawViolation>
 where
     S::State: Serialize + DeserializeOwned,
 {
-    use crdt::{Difference as _, Lattice as _};
+    use crdt::Lattice as _;
+    use crdt::lattice::Difference as _;
     check_canonical(a, b, postcard, |bytes| postcard::from_bytes(bytes).ok())?;
     check_canonical(a, b, json, |bytes| serde_json::from_slice(bytes).ok())?;
     // A hostile state may show anything; it must not take the reader down.

@@ -1,6 +1,7 @@
 //! The commits of a run that are buffered or being written, and whether any has failed.
 
-use replica::{PartitionId, StorageError, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{StorageError, WriteBatch};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 

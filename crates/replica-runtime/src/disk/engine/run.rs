@@ -1,6 +1,7 @@
 //! The start and the end of a run, the start of its log, and compaction between runs.
 
-use replica::{PartitionId, StorageError, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{StorageError, WriteBatch};
 use std::sync::Arc;
 
 use super::{Engine, Front};

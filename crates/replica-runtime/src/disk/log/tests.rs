@@ -1,6 +1,8 @@
 //! Tests of the log's growth. In unit tests, the smallest log grows too.
 
-use replica::{NodeId, PartitionId, Storage as _, Table, WriteBatch};
+use replica::NodeId;
+use replica::api::PartitionId;
+use replica::storage::{Storage as _, Table, WriteBatch};
 
 use super::*;
 use crate::cluster::ClusterId;

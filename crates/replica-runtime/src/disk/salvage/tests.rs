@@ -5,7 +5,8 @@ mod unreadable;
 
 use redb::backends::InMemoryBackend;
 use redb::{Database, TableDefinition};
-use replica::{NodeId, Storage as _, StorageError, WriteBatch};
+use replica::NodeId;
+use replica::storage::{Storage as _, StorageError, WriteBatch};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-use replica::{
-    Command, Config, Level, Lww, MessageOf, Node, NodeMessage, NodeOutput, Outcome, Request, Start,
-};
+use replica::protocol::{MessageOf, Node, NodeMessage, NodeOutput, Start};
+use replica::{Command, Config, Level, Lww, Outcome, Request};
 use std::sync::{Mutex, OnceLock};
 use std::task::{Context, Waker};
 use tokio::sync::oneshot;

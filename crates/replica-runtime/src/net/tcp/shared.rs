@@ -1,6 +1,7 @@
 //! The state that the tasks of a transport share.
 
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Index;

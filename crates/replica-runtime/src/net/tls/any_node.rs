@@ -1,6 +1,7 @@
 //! Verifies a member whose node ID the dialling node does not know.
 
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

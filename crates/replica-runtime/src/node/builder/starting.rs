@@ -1,9 +1,9 @@
 //! Starts a node from its settings.
 
-use crdt::HybridClock;
-use crdt::clock::SharedHybridClock;
-use replica::liveness::{PhiAccrual, PhiConfig};
-use replica::{ClockKind, Config, Gossip, MAX_NODES, NodeId, Policy};
+use crdt::clock::{HybridClock, SharedHybridClock};
+use replica::api::{Gossip, MAX_NODES};
+use replica::driver::liveness::{PhiAccrual, PhiConfig};
+use replica::{ClockKind, Config, NodeId, Policy};
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

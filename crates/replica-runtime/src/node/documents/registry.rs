@@ -1,6 +1,6 @@
 //! The documents that are open on one node, and the types that its sync servers serve.
 
-use crdt::Dot;
+use crdt::causal::Dot;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::{Announcement, Cache};
 use replica::policies::chunks::Chunks;

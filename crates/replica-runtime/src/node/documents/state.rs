@@ -1,6 +1,6 @@
 //! The [`Cache`] of one open document, and its members.
 
-use crdt::Dot;
+use crdt::causal::Dot;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Cache, Member, OpenRequest, Reply, ToDevice};
 use replica::RequestError;

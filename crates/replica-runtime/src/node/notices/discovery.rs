@@ -1,6 +1,7 @@
 //! Lets a gossip node learn peers from its peers, so that it outlasts those that it lists.
 
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

@@ -3,8 +3,9 @@
 //! Each request names a cursor in the member's log, and only the reply to the current cursor counts.
 //! Lost, repeated and reordered frames therefore lose no key.
 
+use replica::NodeId;
+use replica::driver::SubscriptionError;
 use replica::layout::Layout;
-use replica::{NodeId, SubscriptionError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::Instant;

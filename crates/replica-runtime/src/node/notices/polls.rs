@@ -1,6 +1,7 @@
 //! Replies to the nodes that ask for this node's changes.
 
-use replica::{NodeId, Placement};
+use replica::NodeId;
+use replica::api::Placement;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 //! Compare-and-set.
 
 use bytes::Bytes;
+use replica::api::Floor;
 use replica::policies::register::{Condition, Expiry, Register, Step};
-use replica::{Command, Floor, Level, Outcome, Request, RequestError};
+use replica::{Command, Level, Outcome, Request, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;

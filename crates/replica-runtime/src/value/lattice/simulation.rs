@@ -1,7 +1,8 @@
 //! Runs lattice updates and deletes in the simulator, and checks the invariant on replica IDs.
 
 use bytes::Bytes;
-use crdt::{GCounter, ReplicaId};
+use crdt::ReplicaId;
+use crdt::counter::GCounter;
 use rand::RngExt as _;
 use replica::sim::{SimConfig, Simulation};
 use replica::{Command, Config, Level, NodeId, Outcome, Request};

@@ -19,8 +19,10 @@
 //! - A delete that has seen a change under an ID has also seen that ID's writer, and removes it.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, DotFun, DotStore as _, Edit, Lattice, MvCell, ReplicaId};
-use replica::{CausalWrite, Command, Floor, MultiValue, Policy as _, RequestError};
+use crdt::causal::{CausalContext, Cell as _, DotFun, DotStore as _};
+use crdt::{Edit, Lattice, MvCell, ReplicaId};
+use replica::api::Floor;
+use replica::{CausalWrite, Command, MultiValue, Policy as _, RequestError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -228,7 +230,7 @@ fn plan(key: Bytes, write: LatticeWrite, context: CausalContext) -> Plan {
 mod tests {
     use super::*;
     use crate::value::encode;
-    use crdt::Dot;
+    use crdt::causal::Dot;
     use std::collections::BTreeMap;
 
     #[test]

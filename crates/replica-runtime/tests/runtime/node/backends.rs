@@ -1,6 +1,6 @@
 //! Custom transports and storage, and TLS.
 
-use replica::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
+use replica::storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
 use replica_runtime::net::tcp::{TcpTransport, TransportOptions};
 use replica_runtime::net::{Frame, Handler, Transport};
 use replica_runtime::testing::Cluster;

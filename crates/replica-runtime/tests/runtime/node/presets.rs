@@ -1,6 +1,7 @@
 //! The value types of the five stores, with their default settings.
 
-use crdt::{HybridClock, Timestamp};
+use crdt::Timestamp;
+use crdt::clock::HybridClock;
 use replica_runtime::stores::{Causal, Gossip, Majority, Sibling, Timestamped};
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Error, Level, Node, RequestError};

@@ -128,7 +128,7 @@ async fn copied_directory_costs_one_incarnation_and_a_restart_costs_none() -> Te
         put.session(&mut session).await?;
         let written = session.floor_of_reads(b"k").context;
         let writer = written.ranges().map(|range| range.replica).max();
-        assert_eq!(writer.map(replica::incarnation_number), Some(expected));
+        assert_eq!(writer.map(replica::api::incarnation_number), Some(expected));
     }
     cluster.shutdown().await;
     Ok(())

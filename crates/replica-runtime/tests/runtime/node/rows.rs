@@ -1,6 +1,6 @@
 //! The number of rows that a node stores.
 
-use replica::{Storage, Table};
+use replica::storage::{Storage, Table};
 use replica_runtime::Edits;
 use replica_runtime::testing::Cluster;
 

@@ -1,6 +1,7 @@
 //! Damaged stores are put aside, and what is sound in them goes on.
 
-use replica::{PartitionId, Storage as _, Table, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Storage as _, Table, WriteBatch};
 use replica_runtime::disk::{
     DAMAGED_STORES, PutAside, Space, Standing, Store, StoreError, StoreFile, SyncPolicy,
 };

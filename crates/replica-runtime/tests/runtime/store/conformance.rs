@@ -1,7 +1,8 @@
 //! The rules of storage, under each sync policy.
 
+use replica::api::PartitionId;
 use replica::storage::conformance::{self, Rule};
-use replica::{PartitionId, Storage, StorageError, Table, Visitor, WriteBatch};
+use replica::storage::{Storage, StorageError, Table, Visitor, WriteBatch};
 use replica_runtime::disk::{PartitionStore, Space, Store, SyncPolicy};
 use std::cell::{Cell, RefCell};
 

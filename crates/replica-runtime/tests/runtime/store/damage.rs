@@ -1,6 +1,7 @@
 //! Stores whose bytes are not those that were written.
 
-use replica::{PartitionId, Storage as _, Table, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Storage as _, Table, WriteBatch};
 use replica_runtime::disk::{Space, Standing, Store, StoreError, StoreOptions, SyncPolicy};
 use std::path::Path;
 

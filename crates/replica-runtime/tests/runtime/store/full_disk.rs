@@ -1,6 +1,7 @@
 //! A disk without room.
 
-use replica::{PartitionId, Table, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{Room, Space, Store, StoreOptions, SyncPolicy};
 use std::path::Path;
 

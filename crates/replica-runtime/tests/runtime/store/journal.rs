@@ -1,7 +1,7 @@
 //! The journal, which version 0.1.0 and a store without a log write.
 
 use redb::{ReadableDatabase as _, TableDefinition};
-use replica::{Table, WriteBatch};
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{Standing, StoreError, SyncPolicy};
 use twox_hash::XxHash3_64;
 

@@ -2,7 +2,7 @@
 
 use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha8Rng};
 use redb::{ReadableDatabase as _, StorageBackend as _};
-use replica::{StorageError, Table, WriteBatch};
+use replica::storage::{StorageError, Table, WriteBatch};
 use replica_runtime::disk::{Standing, Store, StoreError, StoreOptions, SyncPolicy};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};

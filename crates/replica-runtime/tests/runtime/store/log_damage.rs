@@ -1,7 +1,7 @@
 //! Logs whose bytes are not those that were written.
 
 use redb::StorageBackend as _;
-use replica::{Table, WriteBatch};
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{HeadStart, Standing, Store, StoreError, StoreFile, SyncPolicy};
 use std::fs;
 

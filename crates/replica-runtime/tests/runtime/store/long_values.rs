@@ -1,7 +1,7 @@
 //! Values that lie in two pieces.
 
 use redb::{Database, ReadableDatabase as _, ReadableTableMetadata as _, TableDefinition};
-use replica::{Table, WriteBatch};
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{NodeDir, Store, SyncPolicy, restore_snapshot};
 use std::path::Path;
 

@@ -1,6 +1,7 @@
 //! Checks of a store read the disk, even if the page cache holds the whole file.
 
-use replica::{PartitionId, Table, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{Space, Store, SyncPolicy};
 
 use super::options;

@@ -1,7 +1,8 @@
 //! What each sync policy keeps, and what the store says of itself afterwards.
 
 use replica::NodeId;
-use replica::{PartitionId, Table, WriteBatch};
+use replica::api::PartitionId;
+use replica::storage::{Table, WriteBatch};
 use replica_runtime::disk::{
     HeadStart, Space, Standing, Store, StoreError, StoreOwner, SyncPolicy,
 };

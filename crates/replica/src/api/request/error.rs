@@ -1,6 +1,7 @@
 //! The errors with which a request can fail.
 
-use crdt::{CausalContext, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
 use serde::{Deserialize, Serialize};
 
 use super::Level;

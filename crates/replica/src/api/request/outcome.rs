@@ -1,7 +1,8 @@
 //! The results of successful requests.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{CausalContext, Dot};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;

@@ -4,7 +4,8 @@
 //! carry such an entry along, and ignore it. An entry only states a fact about its dots, so no
 //! later request invalidates it. Without the entry, the dots count for the whole partition.
 
-use crdt::{CausalContext, Cell, Lattice as _};
+use crdt::Lattice as _;
+use crdt::causal::{CausalContext, Cell};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::RangeInclusive;
 use twox_hash::XxHash3_64;

@@ -1,6 +1,7 @@
 use super::super::Version;
 use super::*;
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 

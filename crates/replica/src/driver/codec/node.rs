@@ -18,8 +18,10 @@ use crate::storage::WriteBatch;
 /// cluster must use the same codec.
 ///
 /// ```
-/// use replica::codec::{CodedNode, CodedOutput, Json};
-/// use replica::{Command, Config, Level, Lww, Node, NodeId, Now, Request, RequestId};
+/// use replica::driver::codec::{CodedNode, CodedOutput, Json};
+/// use replica::api::RequestId;
+/// use replica::protocol::{Node, Now};
+/// use replica::{Command, Config, Level, Lww, NodeId, Request};
 ///
 /// let now = Now::default();
 /// let start = |i| Node::<Lww>::bootstrap(Config::new(NodeId(i), 3), u64::from(i), now);

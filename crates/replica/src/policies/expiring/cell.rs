@@ -1,10 +1,11 @@
 //! A causal store with a deadline.
 
-use crdt::causal::{Clear, remove_observed};
-use crdt::{
-    CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Lattice as _, Stable,
-    Timestamp, live_digest,
+use crdt::causal::{
+    CausalContext, Cell, Clear, Dot, DotRange, DotStore, Knows, Stable, live_digest,
+    remove_observed,
 };
+use crdt::encoding::InvalidBytes;
+use crdt::{Edit, Lattice as _, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 

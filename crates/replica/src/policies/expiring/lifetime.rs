@@ -1,6 +1,7 @@
 //! The events that decide when a value expires, and which writes outlive it.
 
-use crdt::{CausalContext, Dot, DotFun, DotRange, DotStore as _, Edit};
+use crdt::Edit;
+use crdt::causal::{CausalContext, Dot, DotFun, DotRange, DotStore as _};
 use serde::{Deserialize, Serialize};
 
 /// The part of an [`Expiring`](super::Expiring) cell that holds the deadline.

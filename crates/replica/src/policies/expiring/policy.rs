@@ -1,8 +1,9 @@
 //! The policy for an application's causal value with a deadline.
 
 use bytes::Bytes;
-use crdt::causal::Clear;
-use crdt::{Dot, Edit, HybridClock, Timestamp};
+use crdt::causal::{Clear, Dot};
+use crdt::clock::HybridClock;
+use crdt::{Edit, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 

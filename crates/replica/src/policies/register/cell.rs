@@ -1,10 +1,10 @@
 //! The state of a register, its order and its encoding.
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, LwwCell, LwwEntry, ReplicaId,
-    Timestamp,
-};
+use crdt::causal::{CausalContext, Cell, Dot, DotStore, Knows};
+use crdt::encoding::InvalidBytes;
+use crdt::store::{LwwCell, LwwEntry};
+use crdt::{Edit, ReplicaId, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Reverse;
 use std::fmt;

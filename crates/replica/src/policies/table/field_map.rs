@@ -1,8 +1,9 @@
 //! An ordered map from byte strings to byte strings.
 
 use bytes::Bytes;
-use crdt::causal::{Clear, forward_store};
-use crdt::{Cell, Dot, DotFun, DotMap, DotStore, Edit, Timestamp};
+use crdt::causal::{Cell, Clear, Dot, DotFun, DotStore, forward_store};
+use crdt::map::DotMap;
+use crdt::{Edit, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -217,7 +218,7 @@ fn add_to_own_total(entry: &mut Edit<'_, DotFun<Event>>, amount: i64) {
     let (store, delta, events) = entry.parts();
     let writer = events.next_dot().replica;
     let mut total = 0;
-    let mut replaced = crdt::CausalContext::default();
+    let mut replaced = crdt::causal::CausalContext::default();
     for (dot, event) in store.iter().filter(|(dot, _)| dot.replica == writer) {
         if let Event::Total(own) = event {
             total = *own;

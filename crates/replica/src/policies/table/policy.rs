@@ -1,7 +1,9 @@
 //! The policy for two-part keys.
 
 use bytes::Bytes;
-use crdt::{Dot, Edit, HybridClock, Timestamp};
+use crdt::causal::Dot;
+use crdt::clock::HybridClock;
+use crdt::{Edit, Timestamp};
 
 use super::{FieldMap, Operation, Reply, Step, StepError};
 use crate::api::{Execution, Policy, Verdict};

@@ -3,7 +3,8 @@
 //! A batch means the same as its messages, delivered one after the other. Only the header differs:
 //! it has the clock of the last message.
 
-use crdt::{Claim, Dot, Listing};
+use crdt::causal::Dot;
+use crdt::store::{Claim, Listing};
 use std::sync::Arc;
 
 use super::{Envelope, Message, StoreListing};

@@ -1,7 +1,7 @@
 //! The messages of sloppy quorums.
 
 use bytes::Bytes;
-use crdt::{Cell, Dot};
+use crdt::causal::{Cell, Dot};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -4,7 +4,8 @@
 //! of such deltas has one tag, followed by only their keys and cells.
 
 use bytes::Bytes;
-use crdt::{Cell, Claim, KeyListing, Listing};
+use crdt::causal::Cell;
+use crdt::store::{Claim, KeyListing, Listing};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -74,7 +75,9 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crdt::{Dot, Interval, LwwCell, MvCell, ReplicaId, Timestamp};
+    use crdt::causal::Dot;
+    use crdt::store::{Interval, LwwCell};
+    use crdt::{MvCell, ReplicaId, Timestamp};
     use std::sync::Arc;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -95,7 +98,7 @@ mod tests {
     #[test]
     fn listings_of_all_forms_come_back_in_order() {
         let known = Arc::new((1..=9).map(dot).collect());
-        let everything = crdt::IntervalListing::new(Interval::all(), Vec::new(), known);
+        let everything = crdt::store::IntervalListing::new(Interval::all(), Vec::new(), known);
         let answer = Answer(vec![
             listing(1, &[1]),
             listing(2, &[2]),

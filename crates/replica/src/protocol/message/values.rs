@@ -5,7 +5,8 @@
 //! [`map_values`]. Both functions visit the values in the order of their encoding.
 
 use bytes::Bytes;
-use crdt::{IntervalListing, InvalidBytes, KeyListing, Listing};
+use crdt::encoding::InvalidBytes;
+use crdt::store::{IntervalListing, KeyListing, Listing};
 use std::sync::Arc;
 
 use super::StoreListing;
@@ -123,7 +124,9 @@ fn mapped<P: Policy>(
 mod tests {
     use super::*;
     use crate::{Envelope, Level, Lww, LwwWrite, Message, MultiValue, PartitionId, Request};
-    use crdt::{Claim, Dot, Interval, LwwCell, MvCell, ReplicaId, Timestamp};
+    use crdt::causal::Dot;
+    use crdt::store::{Claim, Interval, LwwCell};
+    use crdt::{MvCell, ReplicaId, Timestamp};
 
     fn bytes(text: &'static str) -> Bytes {
         Bytes::from_static(text.as_bytes())
@@ -167,7 +170,7 @@ mod tests {
                 Listing::Interval(rest.expect("valid")),
             ];
             let envelope = of_partition(Message::TransferAnswer {
-                from: crdt::Cut::BelowAll,
+                from: crdt::store::Cut::BelowAll,
                 listings,
                 next: None,
                 closed: Arc::default(),

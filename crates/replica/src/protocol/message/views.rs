@@ -3,7 +3,8 @@
 //! Every message carries a view, and views rarely change. Equal views therefore share one
 //! allocation, so that a partition can compare them by address.
 
-use crdt::{OwnerView, ReplicaId};
+use crdt::ReplicaId;
+use crdt::store::OwnerView;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use smallvec::SmallVec;
 use std::cell::RefCell;

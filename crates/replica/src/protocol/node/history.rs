@@ -9,7 +9,8 @@ mod contexts;
 mod forwarded;
 mod replication;
 
-use crdt::{CausalContext, Cell, Closed, OwnerView};
+use crdt::causal::{CausalContext, Cell};
+use crdt::store::{Closed, OwnerView};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The messages between two nodes.
 
-use crdt::Cell;
+use crdt::causal::Cell;
 use serde::{Deserialize, Serialize};
 
 #[cfg(doc)]

@@ -12,7 +12,9 @@
 mod audit;
 
 use bytes::Bytes;
-use crdt::{Budget, CausalContext, Cut, Knowledge, Lattice as _, Listing, ReplicaId};
+use crdt::causal::CausalContext;
+use crdt::store::{Budget, Cut, Knowledge, Listing};
+use crdt::{Lattice as _, ReplicaId};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -223,7 +225,7 @@ pub(super) fn missing_entries<P: Policy>(
                 (listings, Extent::Part)
             }
         }
-        Err(crdt::Truncated) => {
+        Err(crdt::store::Truncated) => {
             cx.counters.truncated_answers += 1;
             (Vec::new(), Extent::Truncated)
         }

@@ -6,7 +6,8 @@
 //! also knows which ballots it cannot account for.
 
 use bytes::Bytes;
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
 //! The state that the parts of a partition share, and the outputs that they produce.
 
-use crdt::{CausalContext, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
 use std::sync::Arc;
 
 use super::fences::Fences;

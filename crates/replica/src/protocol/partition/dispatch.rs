@@ -3,7 +3,8 @@
 mod sync;
 mod upgraded;
 
-use crdt::{Dot, DotStore as _, Listing};
+use crdt::causal::{Dot, DotStore as _};
+use crdt::store::Listing;
 
 use super::anti_entropy::{self, Corrupt};
 use super::coordinator::{self, Query};

@@ -1,6 +1,8 @@
 //! Diagnostic reports on one key and on its tombstone.
 
-use crdt::{CausalContext, Dot, HeldBack, ReplicaId, Timestamp};
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::HeldBack;
+use crdt::{ReplicaId, Timestamp};
 use std::fmt;
 
 #[cfg(doc)]
@@ -163,7 +165,7 @@ mod tests {
     use crate::sim::{SimConfig, Simulation};
     use crate::{Command, Config, Level, NodeId, Request};
     use bytes::Bytes;
-    use crdt::HeldBack;
+    use crdt::store::HeldBack;
 
     #[test]
     fn report_names_the_node_that_holds_a_tombstone_back_until_the_purge() {

@@ -5,7 +5,8 @@
 //! depend on the timestamp to the [`Horizon`](crdt::Horizon). The explanation and the purge
 //! therefore cannot disagree.
 
-use crdt::{Lattice as _, OwnerView, Promise, Promises, Timestamp};
+use crdt::store::{OwnerView, Promise, Promises};
+use crdt::{Lattice as _, Timestamp};
 use std::collections::BTreeSet;
 
 use super::TombstoneReport;

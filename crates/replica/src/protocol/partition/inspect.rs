@@ -1,7 +1,9 @@
 //! Read-only access to a partition: local reads, status and diagnostics.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, Cut, Interval, MapReplica, OwnerView, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Cell as _};
+use crdt::store::{Cut, Interval, MapReplica, OwnerView};
 use std::sync::Arc;
 
 use super::coordinator::sessions;
@@ -214,7 +216,7 @@ impl<P: Policy> Partition<P> {
             state: self.state(),
             partition: self.cx.config.partition,
             is_visible: cell.is_visible(),
-            live: crdt::DotStore::dots(&cell).collect(),
+            live: crdt::causal::DotStore::dots(&cell).collect(),
             time: P::time_of(&cell),
             known: self.replica().events_of_key(key),
             beyond_base: known.beyond().cloned().unwrap_or_default(),

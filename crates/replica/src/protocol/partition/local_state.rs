@@ -8,10 +8,9 @@ mod packing;
 mod write;
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Change, Closed, Dot, DotRange, DotStore as _, Horizon, Interval, Knowledge,
-    Listing, MapReplica, ReplicaId, Timestamp,
-};
+use crdt::causal::{CausalContext, Dot, DotRange, DotStore as _};
+use crdt::store::{Change, Closed, Horizon, Interval, Knowledge, Listing, MapReplica};
+use crdt::{ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use twox_hash::XxHash3_128;
@@ -133,7 +132,7 @@ impl<P: Policy> LocalState<P> {
 
     /// Returns a digest of the live events of `key`, including tombstones. It is 0 for no entry.
     pub(super) fn live_digest(&self, key: &Bytes) -> u128 {
-        self.cell(key).map_or(0, crdt::live_digest)
+        self.cell(key).map_or(0, crdt::causal::live_digest)
     }
 
     /// Returns whether `remote` has an event with this node's replica ID that this node did not
@@ -412,7 +411,7 @@ fn notify(changed: &mut Option<BTreeSet<Bytes>>, key: &Bytes) {
 }
 
 /// Sets up the indexes of `replica` for byte-string keys that untrusted clients choose.
-fn with_byte_keys<C: crdt::Cell>(
+fn with_byte_keys<C: crdt::causal::Cell>(
     mut replica: MapReplica<Bytes, C>,
     hash_seed: u64,
 ) -> MapReplica<Bytes, C> {

@@ -4,8 +4,10 @@ mod peers;
 mod retirement;
 mod seating;
 
-use crdt::{CausalContext, Claim, Closed, Lattice as _, Listing};
-use crdt::{OwnerView, ReplicaId};
+use crdt::Lattice as _;
+use crdt::ReplicaId;
+use crdt::causal::CausalContext;
+use crdt::store::{Claim, Closed, Listing, OwnerView};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +108,10 @@ impl Membership {
     ///
     /// No other node writes. Another writer would never be closed, so it would stay in every causal
     /// context and in every session token.
-    pub(super) fn is_written_by_replicas<C: crdt::Cell>(&self, listing: &StoreListing<C>) -> bool {
+    pub(super) fn is_written_by_replicas<C: crdt::causal::Cell>(
+        &self,
+        listing: &StoreListing<C>,
+    ) -> bool {
         let may_write = |writer| self.may_have_written(position_of(writer));
         let all_may = |known: &CausalContext| known.ranges().all(|run| may_write(run.replica));
         match listing {

@@ -3,7 +3,9 @@
 mod deltas;
 
 use bytes::Bytes;
-use crdt::{Closed, Dot, Knowledge, MapReplica, OwnerView, Promises, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::store::{Closed, Knowledge, MapReplica, OwnerView, Promises};
+use crdt::{ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;

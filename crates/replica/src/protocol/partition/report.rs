@@ -201,10 +201,10 @@ pub struct Status {
     /// The replica ID under which the node issues writes, or `None` if it has not chosen one yet.
     pub incarnation: Option<ReplicaId>,
     /// The causal context that is common to all keys at this node.
-    pub context: crdt::CausalContext,
+    pub context: crdt::causal::CausalContext,
     /// The dots in `context` that every replica has received, excluding permanently lost writes.
     /// See [`Partition::stable`].
-    pub stable: crdt::CausalContext,
+    pub stable: crdt::causal::CausalContext,
     /// Number of key ranges for which the node has seen dots that are not yet in
     /// [`context`](Self::context), the causal context common to all keys.
     pub exceptions: usize,

@@ -3,7 +3,9 @@
 use super::anti_entropy::weight;
 use super::*;
 use crate::{Command, Config, Gossip, Level, PartitionId};
-use crdt::{CausalContext, Dot, HeldBack, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::HeldBack;
 use std::collections::BTreeMap;
 
 fn config(nodes: u32) -> Config {

@@ -1,7 +1,7 @@
 //! The oracle of registers with deadlines.
 
 use bytes::Bytes;
-use crdt::{Cell as _, Dot, DotStore as _, Knows as _};
+use crdt::causal::{Cell as _, Dot, DotStore as _, Knows as _};
 use std::collections::BTreeMap;
 
 use super::{Minted, Oracle, Simulated, is_doubtful};

@@ -1,7 +1,7 @@
 //! Disks that silently lose an entry. A checksum comparison must find the loss.
 
 use bytes::Bytes;
-use crdt::Cell as _;
+use crdt::causal::Cell as _;
 
 use super::Player;
 use crate::api::NodeId;

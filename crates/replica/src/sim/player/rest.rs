@@ -1,6 +1,6 @@
 //! Makes the cluster quiescent, for faults that it tolerates only without requests in flight.
 
-use crdt::{Dot, Knows as _};
+use crdt::causal::{Dot, Knows as _};
 
 use super::Player;
 use crate::api::NodeId;

@@ -1,6 +1,7 @@
 //! Rolls disks back, and checks that the nodes notice.
 
-use crdt::{CausalContext, Dot, Knows as _, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot, Knows as _};
 
 use super::Player;
 use crate::api::identity::position_of;

@@ -1,7 +1,9 @@
 //! What is looked at from outside: whether the cluster has settled, and whether the invariants hold.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Closed, Knowledge, Lattice as _, Listing};
+use crdt::Lattice as _;
+use crdt::causal::CausalContext;
+use crdt::store::{Closed, Knowledge, Listing};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Round, Simulation, held_by};

@@ -1,7 +1,8 @@
 //! How far reads at level `One` are behind what clients were told.
 
 use bytes::Bytes;
-use crdt::{Dot, Knows as _, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{Dot, Knows as _};
 use std::collections::BTreeMap;
 
 use crate::api::{Level, NodeId, Outcome, Request};

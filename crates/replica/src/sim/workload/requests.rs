@@ -5,7 +5,8 @@
 //! execute once, and every reply must have that dot. A write may execute again only if so many
 //! other names have arrived that the replicas may have forgotten its name.
 
-use crdt::{Dot, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::Dot;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, Kind, Open, Task};

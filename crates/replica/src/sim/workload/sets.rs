@@ -1,8 +1,9 @@
 //! Sets and counters: large ones that replicate as deltas, and ones that expire.
 
 use bytes::Bytes;
+use crdt::causal::{CausalContext, DotFun, DotStore as _};
 use crdt::counter::Count;
-use crdt::{AddWinsSet, CausalContext, DotFun, DotStore as _, Edit};
+use crdt::{AddWinsSet, Edit};
 use rand::RngExt as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
 //! The clients of the sibling store.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, Knows as _, MvCell};
+use crdt::MvCell;
+use crdt::causal::{CausalContext, Dot, Knows as _};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use std::collections::BTreeMap;

@@ -1,7 +1,9 @@
 //! The clients of the timestamped store.
 
 use bytes::Bytes;
-use crdt::{Dot, LwwCell, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::Dot;
+use crdt::store::LwwCell;
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 
@@ -35,7 +37,7 @@ type Floors = BTreeMap<Bytes, Written>;
 
 /// Whether the first of two writes wins or is the same.
 fn is_no_older(one: &Written, other: &Written) -> bool {
-    let entry = |(timestamp, value): &Written| crdt::LwwEntry {
+    let entry = |(timestamp, value): &Written| crdt::store::LwwEntry {
         dot: Dot::new(crdt::ReplicaId(1), 1),
         timestamp: *timestamp,
         value: value.clone(),

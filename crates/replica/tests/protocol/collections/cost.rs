@@ -3,10 +3,10 @@
 //! The tests count work: each use of an element, of a map's value and of a causal context.
 
 use bytes::Bytes;
-use crdt::causal::Clear;
+use crdt::causal::{CausalContext, Cell, Clear, Dot, DotSet, DotStore, Knows, live_digest};
+use crdt::encoding::InvalidBytes;
 use crdt::{
-    AddWinsSet, CausalContext, CausalReplica, Cell, Counter, Dot, DotSet, DotStore, Edit,
-    InvalidBytes, Knows, Lattice as _, ObjectId, OrMap, ReplicaId, Timestamp, live_digest,
+    AddWinsSet, CausalReplica, Counter, Edit, Lattice as _, ObjectId, OrMap, ReplicaId, Timestamp,
 };
 use replica::policies::expiring::{Condition, Expiring};
 use replica::policies::table::FieldMap;

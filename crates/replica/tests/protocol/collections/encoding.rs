@@ -1,10 +1,11 @@
 //! Cells, operations and replies as bytes, including damaged and forged ones.
 
 use bytes::Bytes;
-use crdt::{Cell as _, DotFun, DotStore as _};
+use crdt::causal::{Cell as _, DotFun, DotStore as _};
+use replica::Policy;
+use replica::api::Execution;
 use replica::policies::expiring::{self, Condition, Expiry, KeyStep, Lifetime};
 use replica::policies::table::{self, KeyRange, Scan, Table};
-use replica::{Execution, Policy};
 
 use crate::collections::RecordWrite::{Add, Increment};
 use crate::collections::table::put;
@@ -44,11 +45,13 @@ fn check_damaged<P: Policy>(write: &P::Write, expire: &P::Write) {
         P::query(&forged, write, 200);
         assert!(P::weight(&P::as_of(&forged, 200)) < 10_000);
         let known = std::sync::Arc::new(forged.dots().collect());
-        let Ok(listing) = crdt::KeyListing::new(0, forged, crdt::Claim::Context(known), []) else {
+        let Ok(listing) =
+            crdt::store::KeyListing::new(0, forged, crdt::store::Claim::Context(known), [])
+        else {
             continue;
         };
-        let mut site = Site::<P>(crdt::MapReplica::new(crdt::ReplicaId(77)));
-        let _joined = site.0.join(&crdt::Listing::Key(listing));
+        let mut site = Site::<P>(crdt::store::MapReplica::new(crdt::ReplicaId(77)));
+        let _joined = site.0.join(&crdt::store::Listing::Key(listing));
         site.execute(write, 60);
         site.expire(200);
     }

@@ -1,11 +1,12 @@
 //! The rules of `Expiring`, through its policy.
 
+use crdt::causal::{Cell as _, DotStore as _, live_digest};
 use crdt::counter::Count;
-use crdt::{Cell as _, DotStore as _, live_digest};
 use proptest::prelude::*;
+use replica::api::Mode;
 use replica::policies::expiring::{Condition, Expiring, Expiry, KeyStep, Operation};
 use replica::policies::expiring::{Reply, Step, Ttl};
-use replica::{CausalWrite as _, Mode, Policy};
+use replica::{CausalWrite as _, Policy};
 use std::collections::BTreeSet;
 
 use crate::collections::RecordWrite::{self, Add, Increment, Remove};

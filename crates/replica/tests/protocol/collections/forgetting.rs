@@ -4,12 +4,9 @@
 //! A history has no separate steps for messages. Each operation instead chooses the earlier
 //! operations that it has seen, which covers every schedule with causal delivery.
 
-use crdt::causal::{Clear as _, remove_observed};
+use crdt::causal::{CausalContext, Clear as _, DotFun, DotStore as _, remove_observed};
 use crdt::counter::Count;
-use crdt::{
-    Causal, CausalContext, CausalReplica, DotFun, DotStore as _, Edit, Lattice as _, ObjectId,
-    ReplicaId,
-};
+use crdt::{Causal, CausalReplica, Edit, Lattice as _, ObjectId, ReplicaId};
 
 type Counter = DotFun<Count>;
 type Add = fn(&mut Edit<'_, Counter>, i64);

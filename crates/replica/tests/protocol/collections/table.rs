@@ -4,11 +4,12 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use replica::Policy as _;
+use replica::api::Mode;
 use replica::policies::expiring::{Condition, Expiry, KeyStep, Ttl};
 use replica::policies::table::{
     IncrementError, KeyRange, Operation, Page, Reply, Scan, Step, StepError, Table,
 };
-use replica::{Mode, Policy as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds as _};
 
@@ -116,7 +117,7 @@ fn increment_of_a_non_integer_or_beyond_64_bits_fails_and_changes_nothing() {
 
 #[test]
 fn entry_keeps_one_total_for_each_writer_and_nothing_after_its_removal() {
-    use crdt::DotStore as _;
+    use crdt::causal::DotStore as _;
     let mut sites = Site::<Table>::three();
     for round in 0..60 {
         sites[round % 3].run([increment(1), increment(1)], 1);

@@ -1,8 +1,10 @@
 //! Nodes on a perfect network that counts the bytes of their messages.
 
+use replica::Request;
+use replica::api::RequestId;
 use replica::layout::Change;
-use replica::{ClockKind, Config, MessageOf, Node, NodeId, NodeOutput, Now, Outcome, Policy};
-use replica::{Request, RequestId, Start, State};
+use replica::protocol::{MessageOf, Node, NodeOutput, Now, Start, State};
+use replica::{ClockKind, Config, NodeId, Outcome, Policy};
 use std::collections::BTreeMap;
 
 /// A node that is never in the layout, and so forwards every request.

@@ -1,8 +1,10 @@
 //! Whole changes: growing and shrinking under load, restarts, the copy rate and the upgrade.
 
+use replica::api::{PartitionId, RequestId};
 use replica::layout::{ApplyError, Change, Stage};
 use replica::policies::register::RegisterWrite;
-use replica::{Command, Config, Level, NodeId, PartitionId, Request, RequestId, Start};
+use replica::protocol::Start;
+use replica::{Command, Config, Level, NodeId, Request};
 
 use crate::layouts::world::{
     ALL, DATA, EVERYONE, NEWS, REPORTS, REQUESTS, World, id, put, to_abd, value_of,
@@ -122,7 +124,7 @@ fn pipelined_writes_keep_their_order_while_their_coordinator_leaves() {
     assert!(
         world
             .in_flight()
-            .all(|m| !matches!(m, replica::NodeMessage::Forward { .. }))
+            .all(|m| !matches!(m, replica::protocol::NodeMessage::Forward { .. }))
     );
     world.heal(&[first, later[0], later[1]]);
     world.assert_holds(Some("third"));

@@ -3,11 +3,10 @@
 //! Each comment names the shortcut that the schedule refutes. See
 //! `docs/internals/design/layouts.md`.
 
+use replica::api::RequestId;
 use replica::policies::register::{Expiry, Register, RegisterWrite};
-use replica::{
-    ClockKind, Command, Config, Level, Message, MessageOf, Node, NodeId, Request, RequestError,
-    RequestId,
-};
+use replica::protocol::{Message, MessageOf, Node};
+use replica::{ClockKind, Command, Config, Level, NodeId, Request, RequestError};
 
 use crate::layouts::world::{EVERYONE, KEY, REQUESTS, SYNC, World, to_abd, to_ade, value_of};
 

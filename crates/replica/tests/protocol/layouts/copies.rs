@@ -1,6 +1,7 @@
 //! A node starts from a copy of its storage.
 
-use replica::{Level, Request, Start};
+use replica::protocol::Start;
+use replica::{Level, Request};
 
 use crate::layouts::world::{ALL, DATA, World, put};
 

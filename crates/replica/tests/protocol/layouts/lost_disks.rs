@@ -73,7 +73,7 @@ fn change_from_one_replica_that_has_lost_its_disk_keeps_the_copies_once_loss_is_
     world.sync("ABC");
     assert!(!"ABC".chars().any(|name| world.serves(name)));
     for name in "BCA".chars() {
-        world.input(name, replica::Node::handle_accept_loss);
+        world.input(name, replica::protocol::Node::handle_accept_loss);
         world.sync("ABC");
     }
     world.heal(&[]);

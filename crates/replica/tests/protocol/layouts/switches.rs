@@ -3,8 +3,9 @@
 //! Each comment names the shortcut that the schedule refutes. See
 //! `docs/internals/design/layouts.md`.
 
+use replica::api::OperationId;
 use replica::layout::{ApplyError, Change, Stage};
-use replica::{Level, OperationId, Outcome, Request, RequestError};
+use replica::{Level, Outcome, Request, RequestError};
 
 use crate::layouts::world::{
     AGREEMENT, ALL, Answer, DATA, EVERYONE, NEWS, REQUESTS, SYNC, World, id, put, to_abd, to_ade,
@@ -15,7 +16,7 @@ fn five_to_abc() -> Change {
     Change::new().remove(4).remove(5).replication_factor(3)
 }
 
-fn event_of(answer: Option<&Answer>) -> Option<crdt::Dot> {
+fn event_of(answer: Option<&Answer>) -> Option<crdt::causal::Dot> {
     match answer {
         Some(Ok(Outcome::Written { event, .. })) => *event,
         other => panic!("not the result of a write: {other:?}"),

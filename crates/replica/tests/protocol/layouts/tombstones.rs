@@ -54,7 +54,7 @@ fn node_that_was_declared_dead_cannot_bring_back_a_deleted_value() {
     world.prepare("ABD", &Change::new().dead(3));
     world.finish("ABD");
     world.run_until(&[("ABD", "ABD", ALL)], |w| w.tombstones('A') == 0);
-    world.start('C', replica::Start::Restore);
+    world.start('C', replica::protocol::Start::Restore);
     world.pass(2_000, EVERYONE, SYNC);
     world.assert_holds(None);
     world.heal(&[]);

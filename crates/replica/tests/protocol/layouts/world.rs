@@ -1,12 +1,11 @@
 //! Nodes A to F, their storage, and a network that delivers only what a schedule allows.
 
+use replica::api::{PartitionId, RequestId};
 use replica::layout::{ApplyError, Change, Layout, Stage};
 use replica::policies::register::{Register, RegisterCell, RegisterWrite};
-use replica::{
-    Bytes, Command, Config, Level, MemoryStorage, Message, MessageOf, Node, NodeId, NodeMessage,
-    NodeOutput, Now, Outcome, PartitionId, Request, RequestError, RequestId, Start, State, Storage,
-    Table,
-};
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now, Start, State};
+use replica::storage::{MemoryStorage, Storage, Table};
+use replica::{Bytes, Command, Config, Level, NodeId, Outcome, Request, RequestError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -343,7 +342,7 @@ impl World {
     /// Asserts that every running owner holds `expected`.
     pub(crate) fn assert_holds(&self, expected: Option<&str>) {
         let partitions = self.nodes.values().filter_map(|node| node.partition(DATA));
-        let held = |p: &replica::Partition<Register>| {
+        let held = |p: &replica::protocol::Partition<Register>| {
             let cell = p.cell_local(KEY.as_bytes()).expect("the owner serves");
             cell.and_then(|cell| cell.value().cloned())
         };

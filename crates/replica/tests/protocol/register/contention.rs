@@ -1,9 +1,10 @@
 //! Many clients on one key of a healthy cluster, in virtual time.
 
 use bytes::Bytes;
+use replica::api::Floor;
 use replica::policies::register::{Register, RegisterWrite, Step};
 use replica::sim::{SimConfig, Simulation};
-use replica::{ClockKind, Config, Floor, Level, NodeId, Request};
+use replica::{ClockKind, Config, Level, NodeId, Request};
 
 const KEY: Bytes = Bytes::from_static(b"k");
 const CLOCKS: [ClockKind; 2] = [

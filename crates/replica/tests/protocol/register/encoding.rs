@@ -1,14 +1,17 @@
 //! Compatibility with `Lww`, and the decoding of bad input.
 
 use bytes::Bytes;
-use crdt::{Cell, Dot, DotStore, LwwCell, MapReplica, ReplicaId, Timestamp};
+use crdt::causal::{Cell, Dot, DotStore};
+use crdt::store::{LwwCell, MapReplica};
+use crdt::{ReplicaId, Timestamp};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
+use replica::api::LwwWrite;
 use replica::policies::register::{
     Condition, Expiry, Register, RegisterCell, RegisterWrite, Step, StepResult,
 };
-use replica::{Lww, LwwWrite, Policy};
+use replica::{Lww, Policy};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,10 +1,12 @@
 //! Concurrent writes, amendments and expiry on several replicas.
 
-use crdt::{Cell, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::Cell;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use replica::Policy;
+use replica::api::Verdict;
 use replica::policies::register::{Expiry, Register, RegisterCell, RegisterWrite, Step};
-use replica::{Policy, Verdict};
 
 use crate::register::{Event, Site, steps};
 

@@ -1,13 +1,15 @@
 //! Steps on one replica, compared with a model.
 
 use bytes::Bytes;
-use crdt::{DotStore, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::DotStore;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use replica::api::{Execution, Mode};
 use replica::policies::register::{
     Condition, DeadlineCondition, Expiry, Register, RegisterWrite, Step, StepError, StepResult,
 };
-use replica::{Command, Execution, Mode, Policy};
+use replica::{Command, Policy};
 
 use crate::register::{Site, steps};
 

@@ -1,7 +1,8 @@
 //! Atomic operations: ballots, fences and contention.
 
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{ClockKind, Level, Message, RequestError};
+use replica::protocol::Message;
+use replica::{ClockKind, Level, RequestError};
 
 use crate::schedules::{A, B, C};
 use crate::support::{Bench, Flight, Mode};

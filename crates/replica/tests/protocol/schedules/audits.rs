@@ -1,6 +1,9 @@
 //! Audits: an owner whose disk has changed an entry under its event is found out, and nobody else is.
 
-use replica::{NodeId, PartitionId, State, Storage as _, Table, WriteBatch};
+use replica::NodeId;
+use replica::api::PartitionId;
+use replica::protocol::State;
+use replica::storage::{Storage as _, Table, WriteBatch};
 
 use crate::schedules::{A, B, C, D, E};
 use crate::support::Bench;

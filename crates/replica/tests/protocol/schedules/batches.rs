@@ -1,11 +1,10 @@
 //! Writes and acknowledgements that travel in batches.
 
 use bytes::Bytes;
-use crdt::Dot;
-use replica::{
-    Command, Config, Level, Lww, Message, MessageOf, Node, NodeId, NodeMessage, NodeOutput, Now,
-    Outcome, Request, RequestId,
-};
+use crdt::causal::Dot;
+use replica::api::RequestId;
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now};
+use replica::{Command, Config, Level, Lww, NodeId, Outcome, Request};
 
 /// Three batching nodes that take their outputs only when they are told to.
 struct Nodes {

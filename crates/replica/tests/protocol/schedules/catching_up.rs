@@ -3,10 +3,11 @@
 mod repeated_transfers;
 
 use bytes::Bytes;
-use crdt::{Knowledge, Timestamp};
-use replica::{
-    Command, Envelope, Extent, Level, Message, MultiValue, Partition, Policy, Request, SiblingWrite,
-};
+use crdt::Timestamp;
+use crdt::store::Knowledge;
+use replica::api::SiblingWrite;
+use replica::protocol::{Envelope, Extent, Message, Partition};
+use replica::{Command, Level, MultiValue, Policy, Request};
 use std::sync::Arc;
 
 use crate::schedules::{A, B, C, D, E};

@@ -1,6 +1,7 @@
 //! Clocks that are wrong by more than the drift bound.
 
-use replica::{ClockKind, Command, Level, MultiValue, Request, RequestError, SiblingWrite};
+use replica::api::SiblingWrite;
+use replica::{ClockKind, Command, Level, MultiValue, Request, RequestError};
 
 use crate::schedules::{A, B, C, D, E};
 use crate::support::Bench;

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crdt::{Budget, CausalContext, Closed, Cut, Dot, ReplicaId};
-use replica::{
-    Command, Extent, Floor, Level, Message, MultiValue, NodeId, Policy, Request, RequestError,
-    SiblingWrite, incarnation,
-};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::{Budget, Closed, Cut};
+use replica::api::{Floor, SiblingWrite, incarnation};
+use replica::protocol::{Extent, Message};
+use replica::{Command, Level, MultiValue, NodeId, Policy, Request, RequestError};
 
 use crate::schedules::{A, B, C, D, E};
 use crate::support::{Bench, put};
@@ -53,7 +54,7 @@ fn a_session_that_has_seen_a_lost_event_is_told_so() {
         assert_eq!(
             bench.failure(read),
             &RequestError::SessionLost {
-                partition: replica::PartitionId(0),
+                partition: replica::api::PartitionId(0),
                 lost: Box::new([event].into_iter().collect()),
             },
             "at once, at {node}"

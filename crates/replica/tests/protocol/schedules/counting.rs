@@ -1,7 +1,8 @@
 //! What counts towards an answer, how often, and what the answer says of it.
 
 use bytes::Bytes;
-use replica::{CausalValue, Command, Level, OperationId, Outcome, Request, RequestError};
+use replica::api::OperationId;
+use replica::{CausalValue, Command, Level, Outcome, Request, RequestError};
 
 use crate::schedules::deltas::Change;
 use crate::schedules::{A, B, C, D, E};

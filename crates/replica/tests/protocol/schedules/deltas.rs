@@ -1,9 +1,8 @@
 //! Large values: deltas between replicas and on disk, and the fallback to the whole value.
 
 use crdt::{AddWinsSet, Edit};
-use replica::{
-    CausalValue, CausalWrite, Command, Level, Policy, Request, RequestError, Storage as _, Table,
-};
+use replica::storage::{Storage as _, Table};
+use replica::{CausalValue, CausalWrite, Command, Level, Policy, Request, RequestError};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -249,7 +248,10 @@ fn value_above_half_of_the_limit_is_rarely_weighed() {
 
 #[test]
 fn events_of_several_keys_in_one_batch_are_restored_with_their_keys() {
-    use replica::{Command, Config, MemoryStorage, Now, Partition, Request, RequestId};
+    use replica::api::RequestId;
+    use replica::protocol::{Now, Partition};
+    use replica::storage::MemoryStorage;
+    use replica::{Command, Config, Request};
     let config = Config {
         durable: true,
         ..Config::new(replica::NodeId(A), 3)

@@ -3,7 +3,7 @@
 //! No driver does that. A crash between the send and the commit leaves the disk as it was before the
 //! write, and these schedules show what each kind of restart then costs.
 
-use replica::MemoryStorage;
+use replica::storage::MemoryStorage;
 
 use super::{A, B, Bench, C};
 

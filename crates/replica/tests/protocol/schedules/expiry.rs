@@ -1,8 +1,9 @@
 //! Expiry: deadline changes that race with writes, and replicas that have missed one.
 
+use replica::api::Mode;
 use replica::policies::expiring::{self, KeyStep, Operation};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{ClockKind, Command, Level, Mode, Request, RequestError};
+use replica::{ClockKind, Command, Level, Request, RequestError};
 
 use crate::collections::{RecordWrite, Records};
 use crate::schedules::{A, B, C};

@@ -1,6 +1,8 @@
 //! Nodes that gossip, message by message: whom they tell, and what an answer costs.
 
-use replica::{Envelope, Gossip, Message, NodeId, incarnation};
+use replica::NodeId;
+use replica::api::{Gossip, incarnation};
+use replica::protocol::{Envelope, Message};
 
 use crate::schedules::{A, B};
 use crate::support::{Bench, Flight};

@@ -1,11 +1,12 @@
 //! Who a node is and what it takes note of: identities, views, hints of damage, and what it persists.
 
 use bytes::Bytes;
-use crdt::{Claim, KeyListing, Listing, OwnerView, Timestamp};
-use replica::{
-    Config, Envelope, Level, MemoryStorage, Message, NodeId, Now, Partition, Request, RequestError,
-    Storage as _, StorageError, StoreListing, Table, incarnation, incarnation_number,
-};
+use crdt::Timestamp;
+use crdt::store::{Claim, KeyListing, Listing, OwnerView};
+use replica::api::{incarnation, incarnation_number};
+use replica::protocol::{Envelope, Message, Now, Partition, StoreListing};
+use replica::storage::{MemoryStorage, Storage as _, StorageError, Table};
+use replica::{Config, Level, NodeId, Request, RequestError};
 use std::sync::Arc;
 
 use crate::schedules::{A, B, C, D, E};
@@ -162,7 +163,7 @@ fn what_a_node_has_lost_is_noticed_in_whatever_it_is_sent() {
             _ => {
                 let chunk = Envelope {
                     message: Message::TransferRequest {
-                        from: crdt::Cut::BelowAll,
+                        from: crdt::store::Cut::BelowAll,
                     },
                     ..nothing(before, bench.node(C).view().clone())
                 };
@@ -188,7 +189,7 @@ fn who_knows_less_of_a_node_than_itself_does_not_make_it_give_up_its_identity() 
     let before = bench.node(C).incarnation().expect("it has one");
     let chunk = Envelope {
         message: Message::TransferRequest {
-            from: crdt::Cut::BelowAll,
+            from: crdt::store::Cut::BelowAll,
         },
         ..nothing(before, bench.node(C).view().clone())
     };
@@ -372,7 +373,7 @@ fn a_store_of_another_place_is_refused_by_name() {
     let fewer_owners = |config: &mut Config| *config = config.clone().with_owners(2);
     let other_partition = |config: &mut Config| {
         config.partitions = 2;
-        config.partition = replica::PartitionId(1);
+        config.partition = replica::api::PartitionId(1);
     };
     let other_clock = |config: &mut Config| config.clock = replica::ClockKind::Caller;
     for as_new in [false, true] {

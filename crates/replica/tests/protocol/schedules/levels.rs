@@ -1,11 +1,10 @@
 //! The schedules of an enemy against levels, sessions, the caller's timestamps and small quorums.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, MvCell, Timestamp};
-use replica::{
-    ClockKind, Command, Config, Floor, Level, MultiValue, Outcome, Request, RequestError,
-    SiblingWrite,
-};
+use crdt::causal::{CausalContext, Dot};
+use crdt::{MvCell, Timestamp};
+use replica::api::{Floor, SiblingWrite};
+use replica::{ClockKind, Command, Config, Level, MultiValue, Outcome, Request, RequestError};
 use std::collections::BTreeSet;
 
 use crate::schedules::{A, B, C, D, E, a_forgotten_delete};

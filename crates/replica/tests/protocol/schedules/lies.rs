@@ -2,12 +2,12 @@
 //! takes them out for good.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Claim, Closed, Dot, Interval, IntervalListing, KeyListing, Listing};
-use crdt::{OwnerView, ReplicaId, Timestamp};
-use replica::{
-    ClockKind, Envelope, Extent, Message, NodeId, State, StoredCell, SyncAnswer, incarnation,
-    incarnation_number,
-};
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::{Claim, Closed, Interval, IntervalListing, KeyListing, Listing, OwnerView};
+use crdt::{ReplicaId, Timestamp};
+use replica::api::{StoredCell, incarnation, incarnation_number};
+use replica::protocol::{Envelope, Extent, Message, State, SyncAnswer};
+use replica::{ClockKind, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

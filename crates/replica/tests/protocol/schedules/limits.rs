@@ -1,11 +1,11 @@
 //! Requests at their limits: what just fits is carried out, and what does not is refused by name.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Timestamp};
-use replica::{
-    ClockKind, Command, Config, Envelope, Floor, Gossip, Level, LwwWrite, Message, MultiValue,
-    NodeId, Request, RequestError, SiblingWrite,
-};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
+use replica::api::{Floor, Gossip, LwwWrite, SiblingWrite};
+use replica::protocol::{Envelope, Message};
+use replica::{ClockKind, Command, Config, Level, MultiValue, NodeId, Request, RequestError};
 
 use crate::schedules::{A, B};
 use crate::support::{Bench, put};

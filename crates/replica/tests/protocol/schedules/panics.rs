@@ -1,8 +1,11 @@
 //! A policy that panics.
 
 use bytes::Bytes;
-use crdt::{Dot, Edit, LwwCell, Timestamp};
-use replica::{Command, Level, Lww, Mode, Policy, Request, RequestError, Verdict};
+use crdt::causal::Dot;
+use crdt::store::LwwCell;
+use crdt::{Edit, Timestamp};
+use replica::api::{Mode, Verdict};
+use replica::{Command, Level, Lww, Policy, Request, RequestError};
 
 use crate::schedules::{A, B, C};
 use crate::support::Bench;

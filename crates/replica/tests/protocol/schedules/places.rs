@@ -3,7 +3,8 @@
 
 mod campaign;
 
-use replica::{Level, OperationId, Request};
+use replica::api::OperationId;
+use replica::{Level, Request};
 
 use crate::schedules::{A, B, C, D, E};
 use crate::support::{Bench, Flight, put};

@@ -4,10 +4,14 @@
 mod campaign;
 
 use bytes::Bytes;
-use crdt::{Dot, Edit, ResettableCounter, Timestamp};
+use crdt::causal::Dot;
+use crdt::counter::ResettableCounter;
+use crdt::{Edit, Timestamp};
+use replica::api::OperationId;
+use replica::protocol::{Extent, Message, SyncAnswer};
 use replica::{
-    CausalValue, CausalWrite, ClockKind, Command, Config, Extent, Level, Message, OperationId,
-    Outcome, Policy, Request, RequestError, SyncAnswer,
+    CausalValue, CausalWrite, ClockKind, Command, Config, Level, Outcome, Policy, Request,
+    RequestError,
 };
 use serde::{Deserialize, Serialize};
 

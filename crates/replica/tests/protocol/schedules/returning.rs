@@ -2,7 +2,9 @@
 //! and no answer leads to one twice.
 
 use crdt::Timestamp;
-use replica::{Envelope, Extent, Level, Message, NodeId, RequestError, incarnation};
+use replica::api::incarnation;
+use replica::protocol::{Envelope, Extent, Message};
+use replica::{Level, NodeId, RequestError};
 use std::sync::Arc;
 
 use crate::schedules::{A, B, C};

@@ -3,7 +3,9 @@
 mod old_disks;
 
 use bytes::Bytes;
-use replica::{Config, MemoryStorage, RequestError, State};
+use replica::protocol::State;
+use replica::storage::MemoryStorage;
+use replica::{Config, RequestError};
 
 use crate::schedules::{A, B, C};
 use crate::support::Bench;

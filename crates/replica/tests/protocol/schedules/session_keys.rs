@@ -1,8 +1,10 @@
 //! A session that knows which key each of its writes has changed.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Timestamp};
-use replica::{Command, Guarantees, Level, PartitionId, Placement, RequestError, Session, Token};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
+use replica::api::{PartitionId, Placement};
+use replica::{Command, Guarantees, Level, RequestError, Session, Token};
 use std::collections::BTreeMap;
 
 use crate::schedules::{A, B, C};

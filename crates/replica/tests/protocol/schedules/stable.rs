@@ -1,8 +1,9 @@
 //! What a session's token leaves out: only what each owner that serves knows, then and later.
 
 use bytes::Bytes;
-use crdt::CausalContext;
-use replica::{Command, Guarantees, Level, PartitionId, Placement, Request, RequestError, Session};
+use crdt::causal::CausalContext;
+use replica::api::{PartitionId, Placement};
+use replica::{Command, Guarantees, Level, Request, RequestError, Session};
 
 use crate::schedules::{A, B, C, D, E};
 use crate::support::{Bench, put};

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::{
-    Command, Floor, Level, Message, NodeId, Output, Request, RequestError, RequestId, State,
-    StorageError,
-};
+use replica::api::{Floor, RequestId};
+use replica::protocol::{Message, Output, State};
+use replica::storage::StorageError;
+use replica::{Command, Level, NodeId, Request, RequestError};
 use std::collections::BTreeMap;
 
 use crate::schedules::{A, B, C, D, E};

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
-use replica::{ClockKind, Command, Level, NodeId, Request, State, TombstoneReport};
+use replica::protocol::{State, TombstoneReport};
+use replica::{ClockKind, Command, Level, NodeId, Request};
 use std::collections::BTreeSet;
 
 use crate::support::Bench;

@@ -1,12 +1,12 @@
 //! Nodes on storage that breaks, and a bag of messages in flight.
 
 use bytes::Bytes;
+use replica::protocol::{Now, Partition, State};
 use replica::sim::{Action, History, Operation};
-use replica::storage::{CommitFault, CrashFault, FaultyStorage};
-use replica::{
-    Command, Config, Level, Lww, MemoryStorage, NodeId, Now, Outcome, Partition, Request, State,
-    Storage, StorageError, Table, WriteBatch,
+use replica::storage::{
+    CommitFault, CrashFault, FaultyStorage, MemoryStorage, Storage, StorageError, Table, WriteBatch,
 };
+use replica::{Command, Config, Level, Lww, NodeId, Outcome, Request};
 use std::collections::BTreeMap;
 
 use crate::bench::{Bench, Mode};

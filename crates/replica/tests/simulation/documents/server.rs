@@ -1,9 +1,10 @@
 //! A cache whose requests a test starts and finishes one by one.
 
+use crdt::causal::Dot;
 use crdt::document::SavePoint;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{Cache, Member, Operation, Output, Request, ToDevice};
-use crdt::{Document, Dot, Edit, Text};
+use crdt::{Document, Edit, Text};
 use rand::RngExt as _;
 use replica::NodeId;
 use replica::policies::chunks::Chunks;

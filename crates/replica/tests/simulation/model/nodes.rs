@@ -6,10 +6,10 @@
 //! counters left out. Each step of a node is computed once, however many states of the world it is part of.
 
 use bytes::Bytes;
-use replica::{
-    Command, Config, Envelope, Floor, Level, MemoryStorage, Message, NodeId, Now, Outcome, Output,
-    Partition, Ready, Request, RequestId, State, Storage as _,
-};
+use replica::api::{Floor, RequestId};
+use replica::protocol::{Envelope, Message, Now, Output, Partition, Ready, State};
+use replica::storage::{MemoryStorage, Storage as _};
+use replica::{Command, Config, Level, NodeId, Outcome, Request};
 use std::collections::BTreeMap;
 use twox_hash::XxHash3_128;
 

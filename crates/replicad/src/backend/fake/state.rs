@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
+use replica::api::Floor;
 use replica::layout::Layout;
-use replica::{Floor, Level, NodeId, Policy as _, RequestError};
+use replica::{Level, NodeId, Policy as _, RequestError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 

@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
+use replica::api::{Execution, Mode};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{Command, Execution, Level, Mode, Policy, RequestError};
+use replica::{Command, Level, Policy, RequestError};
 use std::sync::Arc;
 
 use super::{ClusterMode, State, Typed};

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{Bytes, BytesMut};
-use replica::Floor;
+use replica::api::Floor;
 use serde::Serialize;
 use std::fmt;
 use std::io::{self, Write};

@@ -1,8 +1,9 @@
 //! The options of `replicad layout plan` that describe a change.
 
 use clap::Args;
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use replica::layout::Change;
-use replica::{MAX_NODES, NodeId};
 
 use crate::cli::CliError;
 use crate::config::is_address;

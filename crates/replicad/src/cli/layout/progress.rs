@@ -2,8 +2,9 @@
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
+use replica::NodeId;
+use replica::api::PartitionId;
 use replica::layout::{Layout, LayoutStatus, WaitReason};
-use replica::{NodeId, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};

@@ -5,7 +5,8 @@
 //! that start at the same time cannot choose the same ID. A process that has lost its disk finds its
 //! previous ID again, and recovers as that node.
 
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
+use replica::api::MAX_NODES;
 use replica_runtime::cluster::JoinError;
 use replica_runtime::disk::NodeDir;
 use std::time::Duration;

@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::Level;
+use replica::api::Floor;
 use replica::policies::register::Step;
-use replica::{Floor, Level};
 
 use super::Asker;
 use super::notice::Wait;

@@ -6,7 +6,7 @@
 //! hint, so its failures are ignored, and older nodes need not know it.
 
 use bytes::Bytes;
-use replica::Floor;
+use replica::api::Floor;
 use replica::policies::register::{DeadlineCondition, Expiry};
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Finds out which counter, set or hash a key holds, for commands that are meant for any type.
 
 use bytes::Bytes;
-use replica::Floor;
+use replica::api::Floor;
 use replica::policies::register::Step;
 
 use super::steps::{Executed, Pending};

@@ -1,8 +1,9 @@
 //! Submits lists of steps on behalf of a connection.
 
 use bytes::Bytes;
+use replica::Level;
+use replica::api::Floor;
 use replica::policies::register::{Step, StepResult};
-use replica::{Floor, Level};
 use std::future::ready;
 
 use super::{Asker, lock, session_full};

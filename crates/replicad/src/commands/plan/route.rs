@@ -327,7 +327,7 @@ impl Round {
 
     /// Returns whether a record may replace the key's string.
     pub(super) fn replaces_string(&self) -> bool {
-        let is_write = |step: &RecordStep| step.mode() != replica::Mode::Read;
+        let is_write = |step: &RecordStep| step.mode() != replica::api::Mode::Read;
         self.starts_as_string && self.records.iter().any(is_write)
     }
 

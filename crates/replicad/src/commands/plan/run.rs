@@ -1,8 +1,9 @@
 //! Executes the operations on one key.
 
 use bytes::Bytes;
+use replica::Level;
+use replica::api::Floor;
 use replica::policies::register::{Condition, DeadlineCondition, Expiry, Step, StepResult};
-use replica::{Floor, Level};
 
 use super::route::{Round, Router, Rules, of_string};
 use super::{Op, OpResult, Outcome, plain};

@@ -4,7 +4,7 @@ use super::script::on_both_kinds_of_node;
 use super::*;
 use crate::model::store::Kinds;
 use crate::model::store::{ConflictPolicy, Steps};
-use replica::Mode;
+use replica::api::Mode;
 use replica::policies::register::RegisterWrite;
 
 #[test]

@@ -2,8 +2,10 @@
 
 use super::*;
 use crate::model::store::ConflictPolicy;
-use crdt::{Dot, ReplicaId, Timestamp};
-use replica::{Floor, Level};
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
+use replica::Level;
+use replica::api::Floor;
 
 fn store(conflict: ConflictPolicy) -> Connection {
     let c = Connection::new();

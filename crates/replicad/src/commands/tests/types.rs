@@ -3,8 +3,9 @@
 use super::*;
 use crate::backend::fake::Typed;
 use crate::model::store::ConflictPolicy;
-use crdt::{Dot, ReplicaId, Timestamp};
-use replica::Floor;
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
+use replica::api::Floor;
 
 const WRONG: &str = "WRONGTYPE Operation against a key holding the wrong kind of value: it is ";
 

@@ -1,6 +1,7 @@
 //! The counter of a key: a [`crdt::RunningTotalCounter`] as a bare dot store, with a 64-bit value.
 
-use crdt::{DotFun, Edit};
+use crdt::Edit;
+use crdt::causal::DotFun;
 
 pub use crdt::counter::Count;
 

@@ -1,8 +1,9 @@
 //! The members of a set, which a node shares with its answers.
 
 use bytes::Bytes;
-use crdt::causal::Clear;
-use crdt::{AddWinsSet, CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crdt::causal::{CausalContext, Cell, Clear, Dot, DotStore, Knows};
+use crdt::encoding::InvalidBytes;
+use crdt::{AddWinsSet, Edit, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::{Bound, Deref};

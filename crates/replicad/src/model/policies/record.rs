@@ -10,9 +10,11 @@ mod tests;
 mod write;
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, Edit, Timestamp};
+use crdt::causal::{CausalContext, Dot};
+use crdt::{Edit, Timestamp};
+use replica::Policy;
+use replica::api::{Execution, Floor, Verdict};
 use replica::policies::expiring::Expiring;
-use replica::{Execution, Floor, Policy, Verdict};
 use std::sync::Arc;
 
 use super::{StorePolicy, types};

@@ -1,9 +1,12 @@
 //! Strings: the last writer wins, or all concurrent ones are kept.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, LwwCell, MvCell};
+use crdt::MvCell;
+use crdt::causal::{CausalContext, Cell as _};
+use crdt::store::LwwCell;
+use replica::api::{Floor, LwwWrite, SiblingWrite};
 use replica::policies::register::{Register, RegisterCell, RegisterWrite, Step};
-use replica::{Command, Floor, Lww, LwwWrite, MultiValue, SiblingWrite};
+use replica::{Command, Lww, MultiValue};
 use std::sync::Arc;
 
 use super::{StorePolicy, StringPolicy, string_contents};

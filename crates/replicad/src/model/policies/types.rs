@@ -3,9 +3,10 @@
 #![expect(deprecated, reason = "this module defines the deprecated policy")]
 
 use bytes::Bytes;
-use crdt::causal::Clear as _;
-use crdt::{CausalContext, DotStore as _, Edit};
-use replica::{CausalValue, CausalWrite, Floor};
+use crdt::Edit;
+use crdt::causal::{CausalContext, Clear as _, DotStore as _};
+use replica::api::Floor;
+use replica::{CausalValue, CausalWrite};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};

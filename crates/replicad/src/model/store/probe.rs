@@ -1,7 +1,7 @@
 //! Learns from a request for a string that the key has no record either.
 
-use crdt::CausalContext;
-use replica::Floor;
+use crdt::causal::CausalContext;
+use replica::api::Floor;
 use std::sync::{Arc, OnceLock};
 
 use crate::backpressure::Aside;

@@ -1,6 +1,7 @@
 //! The parts and the errors of a scan of the whole cluster.
 
-use replica::{NodeId, PartitionId, RequestError};
+use replica::api::PartitionId;
+use replica::{NodeId, RequestError};
 use serde::{Deserialize, Serialize};
 
 use super::KeyPage;

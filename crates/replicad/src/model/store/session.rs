@@ -2,8 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use crdt::CausalContext;
-use replica::{Floor, Guarantees, InvalidToken, Placement, Session, Token, TokenTooLarge};
+use crdt::causal::CausalContext;
+use replica::api::{Floor, InvalidToken, Placement, TokenTooLarge};
+use replica::{Guarantees, Session, Token};
 
 use super::{Operation, Space, StoreAnswer, StoreRequest};
 
@@ -169,7 +170,8 @@ impl StoreSession {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use crdt::{Dot, ReplicaId, Timestamp};
+    use crdt::causal::Dot;
+    use crdt::{ReplicaId, Timestamp};
     use std::sync::Arc;
 
     use crate::backpressure::share::Share;

@@ -1,9 +1,10 @@
 //! Requests that execute a list of steps on one key, and their replies.
 
 use bytes::Bytes;
-use crdt::CausalContext;
+use crdt::causal::CausalContext;
+use replica::api::{Floor, Mode};
 use replica::policies::register;
-use replica::{Floor, Level, Mode, Outcome, RequestError};
+use replica::{Level, Outcome, RequestError};
 use std::sync::Arc;
 
 use super::{Allowance, ConflictPolicy, RecordProbe, Refusal, SHORT_BYTES, Share, Space};

@@ -1,6 +1,6 @@
 //! The names and descriptions of the protocol's counters.
 
-use replica::Counters;
+use replica::protocol::Counters;
 
 type ProtocolCounter = (&'static str, &'static str, fn(&Counters) -> u64);
 

@@ -3,8 +3,10 @@
 #![expect(deprecated, reason = "uses the message types of version 0.1.0")]
 
 use bytes::Bytes;
+use replica::api::Floor;
 use replica::policies::register::{DeadlineCondition, Expiry, Register, Step};
-use replica::{ClockKind, Config, Floor, Level, Lww, Start};
+use replica::protocol::Start;
+use replica::{ClockKind, Config, Level, Lww};
 
 use super::*;
 use crate::backpressure::share::{Allowance, Unread};

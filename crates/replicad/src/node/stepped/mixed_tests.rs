@@ -1,8 +1,10 @@
 //! The mixed workload through the server's commands, plans and keyspaces.
 
 use bytes::Bytes;
+use replica::api::RequestId;
 use replica::policies::register::Register;
-use replica::{ClockKind, Config, Node, NodeId, Now, RequestId, Start};
+use replica::protocol::{Node, Now, Start};
+use replica::{ClockKind, Config, NodeId};
 use replica_runtime::host::{Admission, Keyspace, Machine as _, Signal};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};

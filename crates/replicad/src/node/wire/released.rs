@@ -5,7 +5,7 @@
 #![expect(deprecated, reason = "this module defines the deprecated messages")]
 
 use bytes::Bytes;
-use replica::{MessageOf, map_values, visit_values};
+use replica::protocol::{MessageOf, map_values, visit_values};
 use replica_runtime::cluster::ClusterStanding;
 use replica_runtime::host::wire::{self, WireFormat, weight};
 use replica_runtime::net::Frame;

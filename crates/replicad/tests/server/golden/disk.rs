@@ -5,8 +5,11 @@
 use redb::{
     Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
 };
-use replica::{Command, Level, PartitionId, Table, WriteBatch};
-use replica::{Config, Lww, MultiValue, Node, NodeId, Now, OperationId, Request, RequestId};
+use replica::api::{OperationId, PartitionId, RequestId};
+use replica::protocol::{Node, Now};
+use replica::storage::{Table, WriteBatch};
+use replica::{Command, Level};
+use replica::{Config, Lww, MultiValue, NodeId, Request};
 use replicad::node::Offer;
 use replicad::policies::Types;
 use replicad::storage::{

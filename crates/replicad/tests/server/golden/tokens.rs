@@ -1,7 +1,9 @@
 //! What clients keep and bring back: the token of a session.
 
-use crdt::{Dot, Timestamp};
-use replica::{Floor, Level, Placement};
+use crdt::Timestamp;
+use crdt::causal::Dot;
+use replica::Level;
+use replica::api::{Floor, Placement};
 use replicad::store::{Operation, StoreAnswer, StoreRequest, StoreSession};
 use std::sync::Arc;
 

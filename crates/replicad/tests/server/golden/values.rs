@@ -3,11 +3,11 @@
 #![expect(deprecated, reason = "uses the policy of version 0.1.0")]
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Closed, Dot, Edit, Listing, MapReplica, OwnerView, Promise, Promises, ReplicaId,
-    Timestamp,
-};
-use replica::{Floor, Lww, LwwWrite, MultiValue, Policy, SiblingWrite};
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::{Closed, Listing, MapReplica, OwnerView, Promise, Promises};
+use crdt::{Edit, ReplicaId, Timestamp};
+use replica::api::{Floor, LwwWrite, SiblingWrite};
+use replica::{Lww, MultiValue, Policy};
 use replicad::policies::{MadeWrite, TypedWrite, Types};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

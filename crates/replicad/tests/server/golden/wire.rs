@@ -2,12 +2,14 @@
 
 #![expect(deprecated, reason = "uses the message types of version 0.1.0")]
 
-use crdt::{Budget, Cut, Dot, Timestamp};
-use replica::{
-    Command, Envelope, Extent, Floor, Level, Lww, Message, MessageOf, Met, MultiValue, NodeId,
-    NodeMessage, Operation, OperationAnswer, OperationId, Outcome, PartitionId, Policy, Request,
-    RequestError, StoreListing, SyncAnswer,
+use crdt::Timestamp;
+use crdt::causal::Dot;
+use crdt::store::{Budget, Cut};
+use replica::api::{Floor, Met, Operation, OperationAnswer, OperationId, PartitionId};
+use replica::protocol::{
+    Envelope, Extent, Message, MessageOf, NodeMessage, StoreListing, SyncAnswer,
 };
+use replica::{Command, Level, Lww, MultiValue, NodeId, Outcome, Policy, Request, RequestError};
 use replicad::backend::{Lack, NodeState, NodeStatus};
 use replicad::node::wire::{RequestName, SpaceMessage, WireMessage};
 use replicad::node::{ClusterStanding, Offer, StatusMessage};

@@ -2,8 +2,11 @@
 
 use bytes::Bytes;
 use crdt::ReplicaId;
+use replica::api::PartitionId;
 use replica::policies::register::Register;
-use replica::{Config, Level, Node, NodeId, Now, PartitionId, Storage, StorageError};
+use replica::protocol::{Node, Now};
+use replica::storage::{Storage, StorageError};
+use replica::{Config, Level, NodeId};
 use replicad::node::NetworkOptions;
 use replicad::policies::Records;
 use replicad::storage::{NodeDir, Space, Standing, Store};

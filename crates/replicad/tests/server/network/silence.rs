@@ -1,8 +1,9 @@
 //! A peer that stops answering without closing its connections.
 
 use bytes::Bytes;
-use replica::liveness::{PhiAccrual, PhiConfig};
-use replica::{Level, NodeId, Placement};
+use replica::api::Placement;
+use replica::driver::liveness::{PhiAccrual, PhiConfig};
+use replica::{Level, NodeId};
 use replicad::store::{Operation, Space, StoreAnswer, StoreRequest};
 use std::time::{Duration, Instant};
 

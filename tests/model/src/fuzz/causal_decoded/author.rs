@@ -1,9 +1,7 @@
 //! Authors who change decoded states, report and purge.
 
-use crdt::{
-    Causal, CausalReplica, Digest, Lattice as _, NotStable, ObjectId, ReadContext,
-    ReadContextError, ReplicaId, Stability,
-};
+use crdt::causal::{Digest, NotStable, ReadContext, ReadContextError, Stability};
+use crdt::{Causal, CausalReplica, Lattice as _, ObjectId, ReplicaId};
 
 use super::edited::{Edited, sound};
 

@@ -1,8 +1,11 @@
 //! How authors change the stores, and what readers see of them.
 
+use crdt::causal::{CausalContext, Cell, Dot, DotFun, DotSet, DotStore as _};
+use crdt::counter::ResettableCounter;
+use crdt::register::Siblings;
+use crdt::store::LwwCell;
 use crdt::{
-    AddWinsSet, CausalContext, Cell, DisableWinsFlag, Dot, DotFun, DotSet, DotStore as _, Edit,
-    EnableWinsFlag, LwwCell, MvCell, OrMap, RemoveWinsSet, ResettableCounter, Siblings, Timestamp,
+    AddWinsSet, DisableWinsFlag, Edit, EnableWinsFlag, MvCell, OrMap, RemoveWinsSet, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -1,6 +1,8 @@
 //! The objects, and what each operation means for the model of them.
 
-use crdt::{AddWinsSet, DotStore, Edit, OrMap, RemoveWinsSet, ResettableCounter};
+use crdt::causal::DotStore;
+use crdt::counter::ResettableCounter;
+use crdt::{AddWinsSet, Edit, OrMap, RemoveWinsSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,11 +2,14 @@
 
 mod seen;
 
-use crdt::{
-    CausalContext, Difference, Dot, GCounter, GSet, Horizon, Lattice as _, LexicographicPair,
-    LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvRegister, OwnerView, Pair, PnCounter, Promises,
-    ReplicaId, Timestamp, TwoPhaseSet, VersionVector,
-};
+use crdt::causal::{CausalContext, Dot, VersionVector};
+use crdt::counter::GCounter;
+use crdt::lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair};
+use crdt::map::LwwMap;
+use crdt::register::{LwwRegister, MvRegister};
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{Horizon, OwnerView, Promises};
+use crdt::{GSet, Lattice as _, PnCounter, ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 
 /// Keys of a change of many: more than a chunk of a map holds.

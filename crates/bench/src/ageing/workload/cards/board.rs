@@ -1,6 +1,7 @@
 //! A board: a tree whose top-level nodes are the columns.
 
-use crdt::{Dot, Edit, Tree, view::View as _};
+use crdt::causal::Dot;
+use crdt::{Edit, Tree, view::View as _};
 use loro::{LoroDoc, LoroTree, ToJson as _, TreeID};
 use serde_json::{Value, json};
 use yrs::{ArrayRef, Transaction, TransactionMut, types::ToJson as _};

@@ -2,11 +2,10 @@
 
 use std::fmt::{self, Display};
 
+use crdt::causal::{DotSet, DotStore as _};
+use crdt::encoding::{Enveloped, Shape};
 use crdt::laws::Generate;
-use crdt::{
-    AddWinsSet, Crdt, Document, DotSet, DotStore as _, Enveloped, List, MvCell, ObjectId, OrMap,
-    Shape,
-};
+use crdt::{AddWinsSet, Crdt, Document, List, MvCell, ObjectId, OrMap};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -2,10 +2,8 @@
 
 use std::fmt::Debug;
 
-use crdt::{
-    AddWinsSet, Causal, Counter, Crdt, Edit, EnvelopeError, MAX_ENVELOPE_DEPTH, MvCell, OrMap,
-    Shape, decode, encode,
-};
+use crdt::encoding::{EnvelopeError, MAX_ENVELOPE_DEPTH, Shape, decode, encode};
+use crdt::{AddWinsSet, Causal, Counter, Crdt, Edit, MvCell, OrMap};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
 //! `#[derive(Lattice)]`.
 
-use crdt::{Difference, GSet, Lattice, MapOf, Max, Min, Pair, laws};
+use crdt::lattice::{Difference, MapOf, Max, Min, Pair};
+use crdt::{GSet, Lattice, laws};
 use proptest::prelude::*;
 
 use super::implements;

@@ -2,12 +2,11 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+use crdt::causal::{CausalContext, Cell, Dot, DotSet, DotStore, Knows, Stability};
 use crdt::document::Paths;
+use crdt::encoding::InvalidBytes;
 use crdt::laws::{self, Choices, Generate, Generated, Script, check_script};
-use crdt::{
-    AddWinsSet, CausalContext, Cell, Crdt, Dot, DotSet, DotStore, Edit, InvalidBytes, Knows,
-    MvCell, RemoveWinsSet, ReplicaId, Stability, Timestamp,
-};
+use crdt::{AddWinsSet, Crdt, Edit, MvCell, RemoveWinsSet, ReplicaId, Timestamp};
 use proptest::prelude::*;
 
 use super::{Board, BoardEdit as _, Card, CardEdit as _, Tree, changed, replica};

@@ -1,7 +1,9 @@
 //! Restart and routing mistakes that lose data with the low-level API.
 
+use crdt::causal::JoinError;
+use crdt::delta::DeltaBuffer;
 use crdt::document::DocumentError;
-use crdt::{AddWinsSet, CausalReplica, DeltaBuffer, JoinError, ReplicaId};
+use crdt::{AddWinsSet, CausalReplica, ReplicaId};
 
 use super::*;
 
@@ -65,7 +67,10 @@ fn l4_comparing_low_level_replicas_reveals_a_reused_id() {
     let _delta = a.change(|set| set.add("new".into()));
     assert_ne!(a.state(), b.state());
     assert_eq!(a.state().partial_cmp(b.state()), None);
-    assert_ne!(crdt::encode(a.state()), crdt::encode(b.state()));
+    assert_ne!(
+        crdt::encoding::encode(a.state()),
+        crdt::encoding::encode(b.state())
+    );
     let checked = b.join_checked(a.state());
     assert!(matches!(checked, Err(JoinError::DotConflict(_))));
 }

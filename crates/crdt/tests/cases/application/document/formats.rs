@@ -1,7 +1,8 @@
 //! The bytes of files and messages, and the input that is refused.
 
+use crdt::MvCell;
 use crdt::document::{DocumentError, MAX_DOCUMENT_BYTES};
-use crdt::{EnvelopeError, MvCell};
+use crdt::encoding::EnvelopeError;
 
 use super::*;
 

@@ -3,7 +3,8 @@
 mod refusals;
 
 use crdt::document::{DocumentError, Format, Segment};
-use crdt::{Counter, Crdt, Document, List, Register, Shape, Text};
+use crdt::encoding::Shape;
+use crdt::{Counter, Crdt, Document, List, Register, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,8 +1,10 @@
 //! A remote edit costs no more in a long list than in a short one.
 
+use crdt::Timestamp;
+use crdt::causal::{Cell, Dot, DotSet, DotStore, Knows};
+use crdt::encoding::{InvalidBytes, Shape};
 use crdt::sequence::Unit;
 use crdt::view::{Observer, View, ViewError};
-use crdt::{Cell, Dot, DotSet, DotStore, InvalidBytes, Knows, Shape, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Crdt, Document, Edit, Format, List, OrMap, Text, Value};

@@ -36,7 +36,7 @@ fn value_that_loses_data_in_a_file_is_found_in_one_step() {
         #[serde(skip)]
         count: u8,
     }
-    impl crdt::Shape for Forgetful {
+    impl crdt::encoding::Shape for Forgetful {
         const SHAPE: u32 = 1;
     }
     let violation = check_document::<Register<Forgetful>>().unwrap_err();

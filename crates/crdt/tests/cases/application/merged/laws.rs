@@ -1,9 +1,12 @@
 //! The law kit on documents with such fields.
 
+use crdt::causal::VersionVector;
 use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair};
 use crdt::laws::{Choices, SampleEdit, Script, check, check_document, check_document_script};
-use crdt::{GSet, Lattice, LwwMap, LwwRegister, LwwSet, PnCounter, ReplicaId};
-use crdt::{TwoPhaseSet, VersionVector};
+use crdt::map::LwwMap;
+use crdt::register::LwwRegister;
+use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::{GSet, Lattice, PnCounter, ReplicaId};
 use proptest::test_runner::{Config, TestRunner};
 use std::collections::BTreeMap;
 

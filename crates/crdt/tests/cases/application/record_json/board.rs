@@ -2,10 +2,12 @@
 //!
 //! `MODEL_SEEDS=0..10000` runs a campaign.
 
+use crdt::causal::Dot;
+use crdt::encoding::Shape;
 use crdt::json::text;
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{Doc, Document, Dot, Edit, ObjectId, OneOf, OrMap, RecordJson, Shape, Tree};
+use crdt::{Doc, Document, Edit, ObjectId, OneOf, OrMap, RecordJson, Tree};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -13,9 +13,9 @@ fn encoding_is_pinned() {
         AgABAQEBAQYBAQEHAQEEYm9sZATZ2ff1AAABAQEBAQQBAQEEAAEGaGVhZGVyBNnZ9wECAAEBAQEBBQEB\
         AQUAAQRsaW5rBdnZ92FiAQEBAQAKwNFYCQ==";
     let state = replica(1).change(|it| RichText::fill(it, &quill::article()));
-    let bytes = crdt::encode(&state).unwrap();
+    let bytes = crdt::encoding::encode(&state).unwrap();
     assert_eq!(BASE64_STANDARD.encode(&bytes), BYTES);
-    assert_eq!(crdt::decode(&bytes, bytes.len()), Ok(state));
+    assert_eq!(crdt::encoding::decode(&bytes, bytes.len()), Ok(state));
 }
 
 /// Decodes `a<link:bc>d` after `change` has altered the dot and the mark of the link.
@@ -57,7 +57,7 @@ fn malformed_marks_are_refused() {
 
 #[test]
 fn text_with_a_senseless_mark_can_be_read_and_formatted() {
-    let dot = |replica, counter| json!(crdt::Dot::new(ReplicaId(replica), counter));
+    let dot = |replica, counter| json!(crdt::causal::Dot::new(ReplicaId(replica), counter));
     for (state, expected) in [
         (forged(|_, it| it["time"] = json!(u64::MAX)), "a<link:bc>d"),
         (forged(|_, it| it["end"]["character"] = Value::Null), "abcd"),
@@ -78,7 +78,10 @@ fn text_with_a_senseless_mark_can_be_read_and_formatted() {
         let _ = a.change(|it| it.insert(2, "x"));
         let _ = a.change(|it| it.format(.., "link", 2));
         assert_eq!(show(&a), "<link:abxcd>");
-        let bytes = crdt::encode(a.state()).unwrap();
-        assert_eq!(crdt::decode(&bytes, bytes.len()).as_ref(), Ok(a.state()));
+        let bytes = crdt::encoding::encode(a.state()).unwrap();
+        assert_eq!(
+            crdt::encoding::decode(&bytes, bytes.len()).as_ref(),
+            Ok(a.state())
+        );
     }
 }

@@ -252,12 +252,16 @@ fn mark_whose_text_has_not_arrived_is_not_freed() {
 /// Version 0.1.2 deleted only the characters.
 #[test]
 fn next_edit_frees_the_dead_marks_of_an_old_document() {
-    let mut old = CausalReplica::<(crdt::Text, crdt::DotSet)>::new(ObjectId(1), ReplicaId(2));
+    let mut old =
+        CausalReplica::<(crdt::Text, crdt::causal::DotSet)>::new(ObjectId(1), ReplicaId(2));
     let mut writer = replica(1);
     let word = json!({"insert": "tea", "attributes": {"link": ADDRESS}});
     let page = Value::from_iter((0..2_000).flat_map(|_| [word.clone(), json!({"insert": " "})]));
     let mut state = json!(writer.change(|text| text.apply_delta(&page)));
-    let links = std::mem::replace(&mut state["store"][1], json!(crdt::DotSet::default()));
+    let links = std::mem::replace(
+        &mut state["store"][1],
+        json!(crdt::causal::DotSet::default()),
+    );
     old.join(&serde_json::from_value(state).unwrap()).unwrap();
     let _ = old.change(|it| it.first().set(""));
     let mut state = json!(old.state());

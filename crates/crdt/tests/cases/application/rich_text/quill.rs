@@ -84,7 +84,7 @@ fn patch_for_a_missing_range_leaves_the_view_unchanged() {
 
 #[test]
 fn patches_follow_an_embed_that_loses_its_mark_and_keeps_its_character() {
-    use crdt::DotStore as _;
+    use crdt::causal::DotStore as _;
     let [mut a, mut b] = copies(article());
     let characters = crdt::Text::dot_ranges(&a).collect();
     a.change(|it| crdt::causal::Clear::clear_except(it, &characters));

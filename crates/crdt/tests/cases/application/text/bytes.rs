@@ -2,8 +2,9 @@
 
 use std::fmt::Debug;
 
+use crdt::causal::{CausalContext, Dot, DotStore as _};
 use crdt::laws::Choices;
-use crdt::{Causal, CausalContext, Dot, DotStore as _, ReplicaId, Text};
+use crdt::{Causal, ReplicaId, Text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

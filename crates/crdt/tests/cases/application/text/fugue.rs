@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crdt::causal::Dot;
 use crdt::laws::Choices;
-use crdt::{Causal, Dot, ReplicaId, Text};
+use crdt::{Causal, ReplicaId, Text};
 
 use super::{read, rebuilt, replica, splice};
 

@@ -4,13 +4,15 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+use crdt::causal::{CausalContext, Dot, DotStore as _};
 use crdt::document::Format;
+use crdt::encoding::Shape as _;
 use crdt::laws::Choices;
 use crdt::sequence::{Bias, Unit};
 use crdt::undo::History;
 use crdt::view::{Observer, View as _};
-use crdt::{Causal, CausalContext, CausalReplica, Document, Dot, DotStore as _, Edit};
-use crdt::{Lattice as _, ObjectId, ReplicaId, Shape as _, Text};
+use crdt::{Causal, CausalReplica, Document, Edit};
+use crdt::{Lattice as _, ObjectId, ReplicaId, Text};
 use serde_json::json;
 
 use super::bytes::{forged, mutations};

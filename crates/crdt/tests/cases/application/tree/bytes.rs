@@ -3,8 +3,9 @@
 #![expect(clippy::disallowed_macros, reason = "a failure shows its seed")]
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use crdt::Causal;
+use crdt::encoding::InvalidBytes;
 use crdt::laws::Choices;
-use crdt::{Causal, InvalidBytes};
 use serde_json::{Value, json};
 
 use super::model::checked_edit;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crdt::causal::Clear;
+use crdt::Causal;
+use crdt::causal::{CausalContext, Clear};
 use crdt::laws::Choices;
-use crdt::{Causal, CausalContext};
 
 use super::*;
 

@@ -112,7 +112,12 @@ fn redo_of_removing_a_whole_tree_gives_its_survivors_their_order_again() {
 /// Two users edit, undo and merge. Between merges, each retraces its latest steps.
 fn retrace<T>(seed: u64)
 where
-    T: Generate + Undo + View + crdt::Shape + serde::Serialize + serde::de::DeserializeOwned,
+    T: Generate
+        + Undo
+        + View
+        + crdt::encoding::Shape
+        + serde::Serialize
+        + serde::de::DeserializeOwned,
 {
     let mut choices = Choices::new(seed);
     let open = |id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact);
@@ -180,7 +185,7 @@ fn undo_writes_nothing_after_the_whole_tree_was_removed() {
     let mut history = History::new(&doc).unwrap();
     doc.change(|t| t.push(None, |_| ())).unwrap();
     history.change(&mut doc, |t| t.push(None, |_| ())).unwrap();
-    doc.change(|t| crdt::causal::remove_observed(t, &crdt::CausalContext::default()));
+    doc.change(|t| crdt::causal::remove_observed(t, &crdt::causal::CausalContext::default()));
     let before = doc.save();
     assert!(history.undo(&mut doc));
     assert_eq!(doc.save(), before);

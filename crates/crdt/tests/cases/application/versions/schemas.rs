@@ -1,9 +1,9 @@
 //! Safe and unsafe changes of a schema.
 
 use arbitrary::{Arbitrary as _, Unstructured};
-use crdt::encoding::Cbor;
+use crdt::encoding::{Cbor, decode, encode};
 use crdt::laws::{Script, check_upgrade, check_upgrade_script};
-use crdt::{Causal, CausalReplica, Edit, ObjectId, ReplicaId, decode, encode};
+use crdt::{Causal, CausalReplica, Edit, ObjectId, ReplicaId};
 use quickcheck::QuickCheck;
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +67,7 @@ fn cbor_value_keeps_a_variant_that_it_reads_as_other() -> TestResult {
 }
 
 #[derive(Crdt)]
-struct Folder<T: crdt::Shape> {
+struct Folder<T: crdt::encoding::Shape> {
     value: T,
     #[crdt(added)]
     folders: OrMap<bool, Folder<T>>,

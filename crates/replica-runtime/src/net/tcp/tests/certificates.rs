@@ -351,7 +351,7 @@ fn shared_certificate_identifies_every_node_of_its_cluster_only() {
     shared.expect("a certificate");
     crate::net::certificates::make_revocation_list(files.path()).expect("a list");
     let tls = files.load("node");
-    for node in [1, 104, replica::MAX_NODES] {
+    for node in [1, 104, replica::api::MAX_NODES] {
         tls.check(NodeId(node), "demo").expect("it is valid");
     }
     assert!(tls.check(NodeId(1), "other").is_err());

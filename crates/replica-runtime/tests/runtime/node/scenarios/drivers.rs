@@ -1,6 +1,7 @@
 //! The scenario drivers for nodes of the runtime.
 
-use replica::{Command, Counters, Lww, Outcome};
+use replica::protocol::Counters;
+use replica::{Command, Lww, Outcome};
 use replica_runtime::stores::Sibling;
 use replica_runtime::{Bytes, Error, Level, NodeId, NodeState, RequestError, Session, Value};
 use std::collections::BTreeMap;
@@ -182,7 +183,7 @@ impl<V: Value<Policy = Lww>> scenario::Driver for Registers<V> {
 
     fn checksum(&mut self, node: NodeId) -> Option<u128> {
         self.nodes
-            .inspect(node, |it| replica::checksum(it.replica().map()))
+            .inspect(node, |it| replica::protocol::checksum(it.replica().map()))
     }
 
     fn incarnation(&mut self, node: NodeId) -> Option<u64> {

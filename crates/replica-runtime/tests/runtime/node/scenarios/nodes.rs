@@ -1,6 +1,6 @@
 //! Durable nodes whose TCP links a test can cut.
 
-use replica::Partition;
+use replica::protocol::Partition;
 use replica_runtime::net::tcp::{TcpTransport, TransportOptions};
 use replica_runtime::net::{BoxFuture, Frame, Handler, Transport};
 use replica_runtime::testing::Cluster;

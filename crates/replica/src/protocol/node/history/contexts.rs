@@ -4,8 +4,10 @@
 //! writer that no node can be, so an abbreviated delta is still valid and has the usual encoding.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell, Claim, Difference as _, Dot, IntervalListing, KeyListing};
-use crdt::{Knowledge, Lattice as _, Listing, ReplicaId};
+use crdt::causal::{CausalContext, Cell, Dot};
+use crdt::lattice::Difference as _;
+use crdt::store::{Claim, IntervalListing, KeyListing, Knowledge, Listing};
+use crdt::{Lattice as _, ReplicaId};
 use std::sync::Arc;
 
 use crate::protocol::message::{Message, StoreListing};

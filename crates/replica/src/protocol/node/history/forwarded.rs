@@ -4,7 +4,8 @@
 //! these events to the forwarding node once, and both then replace them with a mark. The two
 //! messages have no header, so a request carries its [`Reference`] as events in its floor.
 
-use crdt::{CausalContext, Dot, DotRange, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot, DotRange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 //! Abbreviating the messages between the replicas of one partition.
 
-use crdt::{CausalContext, Cell, Closed, DotRange, OwnerView, Promises, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Cell, DotRange};
+use crdt::store::{Closed, OwnerView, Promises};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,6 +1,10 @@
 use bytes::Bytes;
-use crdt::{Claim, Cut, Dot, DotRange, DotStore as _, Interval, IntervalListing, KeyListing};
-use crdt::{Knowledge, Listing, MapReplica, MvCell, Promise, Promises, ReplicaId, Timestamp};
+use crdt::causal::{Dot, DotRange, DotStore as _};
+use crdt::store::{
+    Claim, Cut, Interval, IntervalListing, KeyListing, Knowledge, Listing, MapReplica, Promise,
+    Promises,
+};
+use crdt::{MvCell, ReplicaId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -1,6 +1,7 @@
 //! One event of a pending write, and the replies to it.
 
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 

@@ -10,9 +10,9 @@
 //! Refusing is always safe.
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Cell, Claim, Dot, DotStore, Edit, KeyListing, Listing, ReplicaId, Timestamp,
-};
+use crdt::causal::{CausalContext, Cell, Dot, DotStore};
+use crdt::store::{Claim, KeyListing, Listing};
+use crdt::{Edit, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::jobs::{Executed, Job, Jobs};

@@ -4,7 +4,7 @@
 //! replicas that remove the same value do no harm.
 
 use bytes::Bytes;
-use crdt::DotStore as _;
+use crdt::causal::DotStore as _;
 
 use super::Context;
 use super::sending::broadcast;

@@ -1,6 +1,6 @@
 //! The table of the idempotency keys (operation IDs) that a replica remembers.
 
-use crdt::Dot;
+use crdt::causal::Dot;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,8 @@
 //! The reads in flight at a coordinator: their purposes and the replies so far.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::CausalContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! The writes in flight at a coordinator, and the replicas that hold their events.
 
 use bytes::Bytes;
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;

@@ -4,7 +4,8 @@
 //! first phase of a linearizable read, a write or a retry: see [`Purpose`].
 
 use bytes::Bytes;
-use crdt::{Cell, Dot, Listing};
+use crdt::causal::{Cell, Dot};
+use crdt::store::Listing;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -104,7 +105,7 @@ impl<P: Policy> PendingReads<P> {
             return false;
         };
         let digest = match listing {
-            Some(Listing::Key(l)) if *l.key() == pending.key => crdt::live_digest(l.cell()),
+            Some(Listing::Key(l)) if *l.key() == pending.key => crdt::causal::live_digest(l.cell()),
             Some(_) => return false,
             // The replica was queried before the read needed its full state.
             None if pending.with_knowledge && pending.purpose.is_some() => {

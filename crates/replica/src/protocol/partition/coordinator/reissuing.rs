@@ -5,7 +5,8 @@
 //! one of them.
 
 use bytes::Bytes;
-use crdt::{Dot, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::Dot;
 
 use super::Context;
 use super::attempt::{Attempt, Objection};

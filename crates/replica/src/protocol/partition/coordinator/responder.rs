@@ -1,7 +1,9 @@
 //! A serving replica's replies to the reads and writes of other coordinators.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, DotStore as _, KeyListing, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{CausalContext, Dot, DotStore as _};
+use crdt::store::KeyListing;
 use std::sync::Arc;
 
 use super::Context;

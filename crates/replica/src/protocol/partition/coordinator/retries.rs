@@ -8,7 +8,7 @@
 //! event is enough to complete the retry.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, Knows as _};
+use crdt::causal::{CausalContext, Dot, Knows as _};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
@@ -157,7 +157,8 @@ mod tests {
     use super::super::timer::Timer;
     use super::*;
     use crate::{Config, Lww, LwwWrite, Now, Operation};
-    use crdt::{Closed, ReplicaId};
+    use crdt::ReplicaId;
+    use crdt::store::Closed;
 
     const ID: OperationId = OperationId::new(1);
 

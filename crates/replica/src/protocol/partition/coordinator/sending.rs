@@ -1,7 +1,7 @@
 //! Sending writes to the other replicas: as a whole value, or as a delta if the value is large.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot};
+use crdt::causal::{CausalContext, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

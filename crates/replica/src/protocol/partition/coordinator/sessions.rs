@@ -1,7 +1,8 @@
 //! Session guarantees: checking a session's causal dependencies (its *floor*) against local state.
 
 use bytes::Bytes;
-use crdt::{CausalContext, DotRange, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{CausalContext, DotRange};
 use std::sync::Arc;
 
 use super::Context;

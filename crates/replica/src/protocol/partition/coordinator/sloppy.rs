@@ -5,7 +5,8 @@
 //! late hint cannot bring back a deleted value, and a hint outlives its coordinator's incarnation.
 
 use bytes::Bytes;
-use crdt::{Dot, Listing};
+use crdt::causal::Dot;
+use crdt::store::Listing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

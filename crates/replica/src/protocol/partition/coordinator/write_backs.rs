@@ -3,7 +3,9 @@
 //! The result is that of a linearizable read, or the event of a round of atomic operations.
 
 use bytes::Bytes;
-use crdt::{DotStore as _, Listing, ReplicaId, Timestamp};
+use crdt::causal::DotStore as _;
+use crdt::store::Listing;
+use crdt::{ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -149,7 +151,7 @@ pub(super) fn confirms_cell<P: Policy>(cx: &Context<P>, key: &Bytes, cell: &P::C
         return true;
     }
     let writer = cell.dots().next().map(|dot| dot.replica);
-    let is_live = cx.local.live_digest(key) == crdt::live_digest(cell);
+    let is_live = cx.local.live_digest(key) == crdt::causal::live_digest(cell);
     let time = P::time_of(cell).unwrap_or_default();
     cx.fences.confirms(key, (time, writer), is_live)
 }

@@ -1,7 +1,8 @@
 //! Coordinating writes: issuing their events, and replying to their clients.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, DotStore, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::{CausalContext, Dot, DotStore};
 use std::sync::Arc;
 
 use super::attempt::{Attempt, EventStatus};

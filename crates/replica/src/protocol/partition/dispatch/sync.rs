@@ -1,7 +1,8 @@
 //! Handling the requests and replies of anti-entropy and of full state transfers.
 
 use bytes::Bytes;
-use crdt::{Closed, Cut, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
+use crdt::store::{Closed, Cut, Knowledge, Listing, OwnerView};
+use crdt::{ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

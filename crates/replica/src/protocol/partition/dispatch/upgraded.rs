@@ -1,6 +1,8 @@
 //! Routing the messages that version 0.1.0 lacks.
 
-use crdt::{CausalContext, Dot, Listing, OwnerView, ReplicaId, Timestamp};
+use crdt::causal::{CausalContext, Dot};
+use crdt::store::{Listing, OwnerView};
+use crdt::{ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};

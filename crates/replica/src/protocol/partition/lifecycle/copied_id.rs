@@ -5,7 +5,8 @@
 //! of that ID reveal a rollback. It takes a new ID just before it serves.
 
 use bytes::Bytes;
-use crdt::{Dot, Knowledge};
+use crdt::causal::Dot;
+use crdt::store::Knowledge;
 use serde::{Deserialize, Serialize};
 
 use super::{Context, Lifecycle, identity};

@@ -4,7 +4,7 @@
 //! is requested, because one rate limit covers all its partitions.
 
 use bytes::Bytes;
-use crdt::Cut;
+use crdt::store::Cut;
 
 use crate::api::{NodeId, Policy};
 use crate::protocol::message::Message;

@@ -8,7 +8,8 @@
 //! `K - W + 1` whole replicas have every write. Any further seals only keep the previous epoch from
 //! serving again, so a replica that has lost its data can provide one. See [`whole_seals`].
 
-use crdt::{CausalContext, Lattice as _, Timestamp};
+use crdt::causal::CausalContext;
+use crdt::{Lattice as _, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::old_disks;

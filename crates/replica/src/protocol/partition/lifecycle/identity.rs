@@ -57,7 +57,7 @@ fn unused<P: Policy>(cx: &mut Context<P>, number: u16) -> ReplicaId {
 mod tests {
     use super::*;
     use crate::{Config, Lww, NodeId, Now};
-    use crdt::{CausalContext, Dot};
+    use crdt::causal::{CausalContext, Dot};
 
     /// A faulty peer claims that all IDs with the next number have used up their counters.
     #[test]
@@ -65,8 +65,12 @@ mod tests {
         let mut cx = Context::<Lww>::new(Config::new(NodeId(1), 3), 7, Now::default());
         let ids = (0..=u16::MAX).map(|random| crate::incarnation(NodeId(1), 1, random));
         let spent: CausalContext = ids.map(|id| Dot::new(id, u64::MAX)).collect();
-        let listing = crdt::IntervalListing::new(crdt::Interval::all(), Vec::new(), spent.into());
-        let listing = crdt::Listing::Interval(listing.expect("it is valid"));
+        let listing = crdt::store::IntervalListing::new(
+            crdt::store::Interval::all(),
+            Vec::new(),
+            spent.into(),
+        );
+        let listing = crdt::store::Listing::Interval(listing.expect("it is valid"));
         assert!(cx.local.join(&listing, cx.now, &mut cx.counters, |_| ()));
         assert_eq!(incarnation_number(unused(&mut cx, 1)), 2);
     }

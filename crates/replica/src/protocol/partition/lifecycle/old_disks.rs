@@ -5,7 +5,9 @@
 //! ID sends no entries until its sources have reported which incarnations they have retired. A node
 //! that holds a lost write discards all its data.
 
-use crdt::{CausalContext, Closed, Dot, DotStore as _, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::{CausalContext, Dot, DotStore as _};
+use crdt::store::Closed;
 use std::collections::BTreeSet;
 
 use crate::api::Policy;

@@ -4,7 +4,8 @@
 //! kept its data, and this file has those for a node that has lost it.
 
 use bytes::Bytes;
-use crdt::{Knowledge, ReplicaId, Timestamp};
+use crdt::store::Knowledge;
+use crdt::{ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

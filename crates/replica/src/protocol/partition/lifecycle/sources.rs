@@ -1,7 +1,8 @@
 //! The replicas that a node catches up with, and the requests for their data.
 
 use bytes::Bytes;
-use crdt::{Cut, Knowledge, ReplicaId};
+use crdt::ReplicaId;
+use crdt::store::{Cut, Knowledge};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

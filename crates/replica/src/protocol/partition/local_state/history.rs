@@ -5,7 +5,9 @@
 //! preserves it because its receiver first checks the events that the delta requires.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell, Claim, Dot, KeyListing, Known, Lattice as _, Listing};
+use crdt::Lattice as _;
+use crdt::causal::{CausalContext, Cell, Dot};
+use crdt::store::{Claim, KeyListing, Known, Listing};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The record of the changes to the local state that are not durable yet.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, DotRange};
+use crdt::causal::{CausalContext, Dot, DotRange};
 use foldhash::fast::FixedState;
 use indexmap::IndexSet;
 use serde::Serialize;

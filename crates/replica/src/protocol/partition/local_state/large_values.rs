@@ -1,7 +1,8 @@
 //! Large values: keeping their histories, and building deltas from those.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, Claim, KeyListing, Knowledge, Listing};
+use crdt::causal::{CausalContext, Cell as _};
+use crdt::store::{Claim, KeyListing, Knowledge, Listing};
 use std::sync::Arc;
 
 use super::LocalState;

@@ -89,7 +89,8 @@ fn concatenate(key: &[u8], value: &[u8]) -> Option<Bytes> {
 mod tests {
     use super::*;
     use crate::{Lww, StoredCell};
-    use crdt::{Dot, ReplicaId, Timestamp};
+    use crdt::causal::Dot;
+    use crdt::{ReplicaId, Timestamp};
 
     fn cell(value: Option<Vec<u8>>) -> StoredCell {
         let dot = Dot::new(ReplicaId(1), 1);

@@ -1,7 +1,9 @@
 //! Applying a client's write to the local map.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, Dot, DotStore as _, Edit, Listing, Timestamp};
+use crdt::causal::{CausalContext, Cell as _, Dot, DotStore as _};
+use crdt::store::Listing;
+use crdt::{Edit, Timestamp};
 use std::sync::Arc;
 
 use super::history::Step;
@@ -314,10 +316,10 @@ fn execute<P: Policy>(
 }
 
 /// Converts a clock error into the error that the client sees.
-fn clock_error(error: crdt::ClockError) -> RequestError {
+fn clock_error(error: crdt::clock::ClockError) -> RequestError {
     let may_take_effect = false;
     match error {
-        crdt::ClockError::Ahead { ahead_ms, bound_ms } => RequestError::TimestampAhead {
+        crdt::clock::ClockError::Ahead { ahead_ms, bound_ms } => RequestError::TimestampAhead {
             ahead_ms,
             bound_ms,
             may_take_effect,

@@ -1,6 +1,8 @@
 //! Per-peer state: hints for routing requests, and each peer's latest reports.
 
-use crdt::{CausalContext, OwnerView, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::CausalContext;
+use crdt::store::OwnerView;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;

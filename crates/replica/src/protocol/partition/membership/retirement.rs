@@ -5,7 +5,9 @@
 //! a closed incarnation that no replica has is permanently lost.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell, Knowledge, Lattice as _, MapReplica, ReplicaId};
+use crdt::causal::{CausalContext, Cell};
+use crdt::store::{Knowledge, MapReplica};
+use crdt::{Lattice as _, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Membership;

@@ -4,7 +4,8 @@
 //! that never writes. It fences all others at the seat, so they are retired and closed as after a
 //! loss of data.
 
-use crdt::{CausalContext, ReplicaId};
+use crdt::ReplicaId;
+use crdt::causal::CausalContext;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! The stored deltas of large values, and their merge into the stored cells.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell, Lattice as _};
+use crdt::Lattice as _;
+use crdt::causal::{CausalContext, Cell};
 use std::collections::BTreeMap;
 
 use crate::storage::StorageError;

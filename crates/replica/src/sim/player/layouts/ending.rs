@@ -1,7 +1,7 @@
 //! The end of a run with layout changes: the changes finish, and leave nothing behind.
 
 use bytes::Bytes;
-use crdt::{Cell as _, Knows as _};
+use crdt::causal::{Cell as _, Knows as _};
 use std::collections::BTreeSet;
 
 use super::Player;

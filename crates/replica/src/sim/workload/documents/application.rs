@@ -1,9 +1,10 @@
 //! The type of the simulated document: a plain text, or a user's type beside such a text.
 
+use crdt::causal::CausalContext;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::find_violation;
 use crdt::laws::{Choice, Sample};
-use crdt::{CausalContext, Edit, Lattice as _, Text, Timestamp};
+use crdt::{Edit, Lattice as _, Text, Timestamp};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use std::cell::RefCell;

@@ -1,12 +1,12 @@
 //! The cache and the connections of one process, driven as `replica-runtime` drives them.
 
 use bytes::Bytes;
+use crdt::causal::{Dot, DotStore as _};
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
     Announcement, CONNECTION, Cache, Decoder, MISSED_HEARTBEATS, Member, Operation, Output, Reply,
     Request, ToDevice, ToNode, max_message_bytes,
 };
-use crdt::{Dot, DotStore as _};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::mem;

@@ -4,7 +4,8 @@
 //! odd one, so a text shows the removal by having only the even one.
 
 use bytes::Bytes;
-use crdt::{Dot, Edit, Text};
+use crdt::causal::Dot;
+use crdt::{Edit, Text};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IteratorRandom as _;

@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::{Config as Cases, TestRunner};
-use replica::{Command, Level, OperationId, Outcome, Request};
+use replica::api::OperationId;
+use replica::{Command, Level, Outcome, Request};
 
 use super::{K, bench};
 use crate::support::Bench;

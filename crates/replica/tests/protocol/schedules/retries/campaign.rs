@@ -2,7 +2,8 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config as Cases, TestRunner};
-use replica::{OperationId, RequestError};
+use replica::RequestError;
+use replica::api::OperationId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! A write is at C alone when C is taken for lost, and replaced. Then it turns up again.
 
-use crdt::Cut;
-use replica::Message;
+use crdt::store::Cut;
+use replica::protocol::Message;
 
 use super::patient;
 use crate::schedules::{A, B, C, D, E};

@@ -1,6 +1,8 @@
 //! The stored state of a record, and its encoding.
 
-use crdt::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, ReplicaId, Timestamp};
+use crdt::causal::{CausalContext, Cell, Dot, DotStore, Knows};
+use crdt::encoding::InvalidBytes;
+use crdt::{Edit, ReplicaId, Timestamp};
 use replica::policies::expiring::{Expiring, Lifetime};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

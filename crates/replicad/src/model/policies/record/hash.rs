@@ -3,7 +3,9 @@
 //! A write wins over a concurrent increment, whereas the two add up in the library's `FieldMap`.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, DotFun, DotMap, DotStore as _, Edit};
+use crdt::Edit;
+use crdt::causal::{CausalContext, Dot, DotFun, DotStore as _};
+use crdt::map::DotMap;
 use serde::{Deserialize, Serialize};
 
 use super::RecordError;

@@ -1,7 +1,7 @@
 //! Executes the steps that may change a record.
 
-use crdt::causal::remove_observed;
-use crdt::{CausalContext, Edit};
+use crdt::Edit;
+use crdt::causal::{CausalContext, remove_observed};
 use replica::policies::expiring::{Condition, Expiring};
 use replica::policies::register::{DeadlineCondition, Expiry};
 

@@ -1,7 +1,7 @@
 //! The steps on a record, and their results.
 
 use bytes::Bytes;
-use replica::Mode;
+use replica::api::Mode;
 use replica::policies::register::{DeadlineCondition, Expiry};
 use serde::{Deserialize, Serialize};
 

@@ -2,9 +2,10 @@
 
 #![expect(deprecated, reason = "compares with the policy of version 0.1.0")]
 
-use crdt::{Causal, CausalReplica, DotStore as _, ObjectId, ReplicaId};
+use crdt::causal::DotStore as _;
+use crdt::{Causal, CausalReplica, ObjectId, ReplicaId};
 use proptest::prelude::*;
-use replica::Mode;
+use replica::api::Mode;
 use replica::policies::register::{DeadlineCondition, Expiry};
 use std::collections::BTreeSet;
 
@@ -427,9 +428,9 @@ proptest! {
             for (old, new) in old.iter().map(|it| it.state().store()).zip(&new) {
                 prop_assert_eq!(encode(old), encode(new.cell()));
                 prop_assert_eq!(Types::weight(old), Records::weight(new.cell()));
-                prop_assert_eq!(crdt::live_digest(old), crdt::live_digest(new.cell()));
+                prop_assert_eq!(crdt::causal::live_digest(old), crdt::causal::live_digest(new.cell()));
                 prop_assert!(old.dot_ranges().eq(new.cell().dot_ranges()));
-                prop_assert_eq!(crdt::Cell::is_visible(old), crdt::Cell::is_visible(new.cell()));
+                prop_assert_eq!(crdt::causal::Cell::is_visible(old), crdt::causal::Cell::is_visible(new.cell()));
             }
         }
     }

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use crdt::Edit;
+use replica::Command;
+use replica::api::{Execution, Mode};
 use replica::policies::expiring::Expiring;
-use replica::{Command, Execution, Mode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -1,10 +1,8 @@
 //! The lattices of what was seen and promised.
 
-use crdt::{
-    CausalContext, CausalReplica, Closed, Digest, Dot, DotRange, EnableWinsFlag, Interval,
-    Knowledge, Knows as _, Lattice as _, ObjectId, OwnerView, Promise, Promises, ReplicaId,
-    Stability, Timestamp, VersionVector,
-};
+use crdt::causal::{CausalContext, Digest, Dot, DotRange, Knows as _, Stability, VersionVector};
+use crdt::store::{Closed, Interval, Knowledge, OwnerView, Promise, Promises};
+use crdt::{CausalReplica, EnableWinsFlag, Lattice as _, ObjectId, ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 
 use super::{Changed, amount, replica};

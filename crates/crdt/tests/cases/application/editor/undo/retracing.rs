@@ -1,10 +1,13 @@
 //! Undo of JSON and of values in maps, and long random walks from states with conflicts.
 
+use crdt::causal::DotFun;
+use crdt::counter::ResettableCounter;
+use crdt::encoding::Shape;
 use crdt::laws::{Choices, Generate};
+use crdt::register::Siblings;
 use crdt::undo::Undo;
 use crdt::view::View;
-use crdt::{AddWinsSet, DisableWinsFlag, DotFun, EnableWinsFlag, Json, MvCell, RemoveWinsSet};
-use crdt::{ResettableCounter, Shape, Siblings};
+use crdt::{AddWinsSet, DisableWinsFlag, EnableWinsFlag, Json, MvCell, RemoveWinsSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

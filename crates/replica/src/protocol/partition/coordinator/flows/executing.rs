@@ -1,7 +1,9 @@
 //! Queued operations, from their key's queue to a read, a write or a round.
 
 use bytes::Bytes;
-use crdt::{Claim, DotStore as _, Listing, Timestamp};
+use crdt::Timestamp;
+use crdt::causal::DotStore as _;
+use crdt::store::{Claim, Listing};
 use std::sync::Arc;
 
 use super::super::ballots::answer_waiting;

@@ -5,7 +5,8 @@
 //! own state counts for nothing either, so the requests can only time out.
 
 use bytes::Bytes;
-use crdt::{Dot, Listing};
+use crdt::causal::Dot;
+use crdt::store::Listing;
 
 use super::super::pending_reads::{PendingRead, Purpose};
 use super::super::responder::judge_write;

@@ -1,7 +1,8 @@
 //! Writes and retries, from the request to the replicas' verdicts.
 
 use bytes::Bytes;
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::causal::Dot;
+use crdt::{ReplicaId, Timestamp};
 
 use super::super::attempt::{EventStatus, Objection};
 use super::super::expiry::removes_expired;
