@@ -92,21 +92,22 @@
 //! an upgrade.
 
 #[cfg(feature = "postcard")]
-mod chunks;
+pub(crate) mod chunks;
 #[cfg(feature = "cluster")]
+#[path = "device/exports.rs"]
 pub mod cluster;
 #[cfg(feature = "postcard")]
-mod error;
+pub(crate) mod error;
 #[cfg(feature = "json")]
 pub(crate) mod follower;
 #[cfg(feature = "postcard")]
-mod format;
+pub(crate) mod format;
 #[cfg(feature = "postcard")]
-mod fragments;
+pub(crate) mod fragments;
 #[cfg(feature = "postcard")]
-mod frame;
+pub(crate) mod frame;
 #[cfg(feature = "postcard")]
-mod handle;
+pub(crate) mod handle;
 #[cfg(feature = "postcard")]
 mod log;
 #[cfg(feature = "derive")]
@@ -114,7 +115,7 @@ pub(crate) mod one_of;
 #[cfg(feature = "postcard")]
 mod sizes;
 #[cfg(feature = "postcard")]
-mod sketch;
+pub(crate) mod sketch;
 #[cfg(feature = "postcard")]
 mod sync;
 #[cfg(feature = "json")]

@@ -53,11 +53,11 @@
 
 #[cfg(feature = "postcard")]
 mod kinds;
-#[cfg(feature = "serde")]
-pub mod legacy;
 
 pub use crate::codec::InvalidBytes;
 #[cfg(feature = "postcard")]
 pub use crate::codec::{
     Cbor, EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
 };
+#[cfg(feature = "serde")]
+pub use crate::compat::legacy;

@@ -15,7 +15,7 @@ fn modules_import_only_from_lower_modules() {
         &["map", "set", "sequence", "json"],
         // Tools for all data types.
         &[
-            "iter", "encoding", "document", "view", "undo", "doc", "laws",
+            "iter", "compat", "encoding", "document", "device", "view", "undo", "doc", "laws",
         ],
         &["merged", "derived"],
     ];

@@ -117,11 +117,14 @@ pub mod causal;
 pub mod clock;
 mod codec;
 mod collections;
+mod compat;
 pub mod counter;
 pub mod delta;
 #[cfg(feature = "derive")]
 #[doc(hidden)]
 pub mod derived;
+#[cfg(feature = "cluster")]
+mod device;
 #[cfg(feature = "json")]
 mod doc;
 pub mod document;
@@ -190,36 +193,5 @@ pub use self::{
 #[cfg(feature = "derive")]
 pub use crdt_derive::{Crdt, Lattice, Value};
 
-// The other names are documented only in their modules.
-#[cfg(target_has_atomic = "64")]
 #[doc(hidden)]
-pub use self::clock::SharedHybridClock;
-#[cfg(feature = "serde")]
-#[doc(hidden)]
-pub use self::encoding::legacy;
-#[cfg(feature = "postcard")]
-#[doc(hidden)]
-pub use self::encoding::{
-    EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
-};
-#[doc(hidden)]
-pub use self::{
-    causal::{
-        BehindFrontier, CausalContext, Cell, Digest, Dot, DotConflict, DotFun, DotRange, DotSet,
-        DotStore, Events, Frontier, IdentityReused, JoinError, Knows, MergeReport, NotStable,
-        ReadContext, ReadContextError, Report, Stability, Stable, VersionVector, live_digest,
-    },
-    clock::{ClockError, HYBRID_EPOCH_UNIX_MS, HybridClock, LamportClock, SlotTooLarge},
-    counter::{CounterOverflow, GCounter, ResettableCounter, RunningTotalCounter},
-    delta::{Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received},
-    encoding::InvalidBytes,
-    lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair, SetUnion},
-    map::{Behind, DotMap, LwwMap},
-    register::{LwwRegister, MvRegister, PutError, Siblings, TooManySiblings, Version},
-    set::{LwwSet, TwoPhaseSet},
-    store::{
-        Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
-        Interval, IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell,
-        LwwEntry, MapReplica, OwnerView, Promise, Promises, TransferChunk, Truncated, Written,
-    },
-};
+pub use self::compat::*;

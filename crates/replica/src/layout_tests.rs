@@ -7,6 +7,7 @@ mod layers;
 fn modules_import_only_from_lower_modules() {
     let order = [
         "api", "storage", "layout", "policies", "protocol", "driver", "stores", "check", "sim",
+        "compat",
     ];
     layers::assert_layers("", &order);
 }

@@ -94,6 +94,7 @@
 pub mod api;
 #[cfg(feature = "check")]
 pub mod check;
+mod compat;
 pub mod driver;
 pub mod layout;
 #[cfg(test)]
@@ -118,25 +119,5 @@ pub use self::{
     stores::{CausalStore, GossipStore, MajorityStore, ReadMode, TimestampedStore, siblings},
 };
 
-// These are documented in their modules, which keeps the front page short.
 #[doc(hidden)]
-pub use self::{
-    api::{
-        Execution, Floor, GivenUp, Gossip, InvalidToken, LwwWrite, MAX_NODES, MAX_OPERATION_MEMORY,
-        MAX_PARTITIONS, Met, Mode, Operation, OperationAnswer, OperationId, PartitionId, Placement,
-        RequestId, SiblingWrite, StoredCell, TokenTooLarge, Verdict, incarnation,
-        incarnation_number, node_of,
-    },
-    driver::{RecoverError, SubscriptionError, WaitTimeout, codec, liveness},
-    protocol::{
-        Counters, Envelope, Explanation, Extent, Header, HintMessage, HistoryMessage,
-        LayoutMessage, Message, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Now, Output,
-        Partition, Ready, Requester, StandIn, Start, State, Status, StoreListing, SyncAnswer,
-        TombstoneReport, checksum, checksum_of, map_values, visit_values,
-    },
-    storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch},
-    stores::{
-        CausalSession, GossipError, GossipNode, MajorityError, MajorityNode, SessionError,
-        TimestampedNode,
-    },
-};
+pub use self::compat::*;

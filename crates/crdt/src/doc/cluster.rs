@@ -4,9 +4,8 @@ use bytes::Bytes;
 
 use super::Doc;
 use crate::causal::{CausalContext, Digest, ObjectId};
-use crate::document::cluster::DocumentType;
-use crate::document::cluster::internal::Synced;
-use crate::document::cluster::syncable::{Delta, Syncable, Version};
+use crate::device::syncable::{Delta, DocumentType, Syncable, Version};
+use crate::device::synced::Synced;
 use crate::document::{Chunk, Document, DocumentError, SavePoint, Sizes};
 use crate::undo::History;
 

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::{Crdt, Document, DocumentError, Format};
 use crate::causal::{Causal, ReplicaId};
 use crate::codec::Shape;
-pub(super) use stored::{Ancestry, load};
+pub(crate) use stored::{Ancestry, load};
 use stored::{Contents, Header, Stored};
 
 /// Deltas may take this many bytes even if the whole state is smaller, because replacing a file

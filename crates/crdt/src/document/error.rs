@@ -132,7 +132,7 @@ pub enum DocumentError {
 }
 
 /// Explains why the payload of an intact file or message does not decode.
-pub(super) fn refused(fault: Fault) -> DocumentError {
+pub(crate) fn refused(fault: Fault) -> DocumentError {
     match (fault.to_envelope_error(), fault) {
         (EnvelopeError::Invalid { .. }, Fault::Custom(message)) => {
             let reason = printable(&message);
@@ -152,7 +152,7 @@ pub(super) fn refused_compatible(fault: Fault) -> DocumentError {
 }
 
 /// Explains why a value does not encode.
-pub(super) fn unwritable(fault: Fault) -> DocumentError {
+pub(crate) fn unwritable(fault: Fault) -> DocumentError {
     match fault {
         Fault::TooDeep { .. } => refused(fault),
         _ => unreadable(refused(fault)),
@@ -160,7 +160,7 @@ pub(super) fn unwritable(fault: Fault) -> DocumentError {
 }
 
 /// Explains the `error` of decoding bytes that this program has just encoded.
-pub(super) fn unreadable(error: DocumentError) -> DocumentError {
+pub(crate) fn unreadable(error: DocumentError) -> DocumentError {
     let reason = match error {
         DocumentError::Incompatible { reason } => reason,
         DocumentError::Envelope(EnvelopeError::InvalidValue { .. }) => return error,

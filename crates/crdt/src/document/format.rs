@@ -23,9 +23,9 @@ pub const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 
 /// A saved document. `S` is a [`Causal`] state or a reference to one.
 #[derive(Serialize, Deserialize)]
-pub(super) struct File<S> {
+pub(crate) struct File<S> {
     pub(super) document: ObjectId,
-    pub(super) state: S,
+    pub(crate) state: S,
 }
 
 /// A message of the compatible [sync protocol](super::sync).
@@ -42,7 +42,7 @@ pub(super) struct Message<T> {
     pub(super) acknowledged: Option<u64>,
     pub(super) wants_reply: bool,
     /// The digest of the sender's state, if the receiver asked for it.
-    pub(super) digest: Option<Digest>,
+    pub(crate) digest: Option<Digest>,
     /// Everything that `to` may lack of the sender's state. `None` asks for a digest.
     pub(super) delta: Option<Causal<T>>,
 }
@@ -76,7 +76,7 @@ impl Format {
     }
 
     /// Encodes `value`, unless [`decode`] would refuse to read the result as its owned form `V`.
-    pub(super) fn encode<V: Enveloped + DeserializeOwned>(
+    pub(crate) fn encode<V: Enveloped + DeserializeOwned>(
         self,
         value: &(impl Enveloped + Serialize),
     ) -> Result<Vec<u8>, DocumentError> {

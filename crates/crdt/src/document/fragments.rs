@@ -18,7 +18,7 @@ pub(super) fn replaceable<T: Crdt>(state: &T, other: &Causal<T>) -> CausalContex
 
 /// Returns the events of the fields that have one of `dots`, and that a node should send again.
 #[cfg(feature = "cluster")]
-pub(super) fn fragmented(state: &impl Crdt, dots: &CausalContext) -> CausalContext {
+pub(crate) fn fragmented(state: &impl Crdt, dots: &CausalContext) -> CausalContext {
     const SLACK_BYTES: usize = 1 << 10;
     let select = |field: &Field, _: &CausalContext| {
         let sizes = field.fragments.iter().map(|it| it.bytes.len());

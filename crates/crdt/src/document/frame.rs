@@ -25,9 +25,9 @@ const HEADER: usize = 14;
 
 /// An intact frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Frame<'a> {
+pub(crate) struct Frame<'a> {
     pub(super) kind: u8,
-    pub(super) shape: u32,
+    pub(crate) shape: u32,
     pub(super) payload: &'a [u8],
     /// The input after the frame.
     pub(super) rest: &'a [u8],
@@ -35,7 +35,7 @@ pub(super) struct Frame<'a> {
 
 /// The reason why the input does not start with an intact frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Damage {
+pub(crate) enum Damage {
     /// The input ends before the frame does.
     Torn,
     /// The input has the wrong start or a wrong checksum.
@@ -67,7 +67,7 @@ pub(super) fn size_of(mut bytes: &[u8]) -> Option<usize> {
 }
 
 /// Reads the frame at the start of the input.
-pub(super) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
+pub(crate) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
     if !rest.starts_with(START) && !START.starts_with(rest) {
         return Err(Damage::Corrupt);
     }

@@ -75,23 +75,23 @@ pub struct Document<T> {
     /// Counts the replacements of [fragments](super::fragments), which no delta shows.
     pub(super) replacements: u64,
     #[cfg(feature = "cluster")]
-    pub(super) templates: Templates,
+    pub(crate) templates: Templates,
 }
 
 /// The templates that were filled in through one handle.
 #[cfg(feature = "cluster")]
 #[derive(Debug, Default)]
-pub(super) struct Templates {
-    pub(super) digest: crate::causal::Digest,
-    pub(super) renamed: Vec<Renamed>,
+pub(crate) struct Templates {
+    pub(crate) digest: crate::causal::Digest,
+    pub(crate) renamed: Vec<Renamed>,
 }
 
 /// The ID of a template, and another ID that version 0.1.2 gave to it.
 #[cfg(feature = "cluster")]
 #[derive(Debug, PartialEq)]
-pub(super) struct Renamed {
-    pub(super) current: ReplicaId,
-    pub(super) earlier: ReplicaId,
+pub(crate) struct Renamed {
+    pub(crate) current: ReplicaId,
+    pub(crate) earlier: ReplicaId,
 }
 
 #[cfg(feature = "getrandom")]
@@ -391,7 +391,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
 
     /// Joins like [`join`](Self::join) the delta of a message, which usually needs no difference.
     /// [`Log::push`] takes the `estimate`.
-    pub(super) fn join_message(
+    pub(crate) fn join_message(
         &mut self,
         origin: ReplicaId,
         delta: Causal<T>,

@@ -23,7 +23,7 @@ pub struct Sizes {
 
 impl Sizes {
     /// Encodes a state in the compact format, and measures it.
-    pub(super) fn encode(state: &impl Serialize) -> Result<(Vec<u8>, Self), DocumentError> {
+    pub(crate) fn encode(state: &impl Serialize) -> Result<(Vec<u8>, Self), DocumentError> {
         let mut bytes = Vec::new();
         let encoded = compact::encode_counting(state, &mut Tables::new(0), &mut bytes);
         let history_bytes = encoded.map_err(unwritable)?;
@@ -35,7 +35,7 @@ impl Sizes {
     }
 
     #[cfg(feature = "cluster")]
-    pub(super) const fn total(self) -> usize {
+    pub(crate) const fn total(self) -> usize {
         self.content_bytes.saturating_add(self.history_bytes)
     }
 }

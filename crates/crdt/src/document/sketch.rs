@@ -69,7 +69,7 @@ impl Sketch {
     }
 
     /// Returns the sketch of `digest`, if it [pays](Self::pays).
-    pub(super) fn new(digest: &Digest, level: u32) -> Option<Self> {
+    pub(crate) fn new(digest: &Digest, level: u32) -> Option<Self> {
         if !Self::pays(level, digest.range_count()) {
             return None;
         }
@@ -87,7 +87,7 @@ impl Sketch {
 
     /// Returns the difference between the sketched digest and `own`, unless it is too large for the
     /// sketch.
-    pub(super) fn difference(&self, own: &Digest) -> Option<Difference> {
+    pub(crate) fn difference(&self, own: &Digest) -> Option<Difference> {
         if self.cells.len() < PARTS {
             return None;
         }
@@ -171,7 +171,7 @@ impl Edge {
 
 impl Difference {
     /// Returns the other digest, unless the difference cannot belong to `own`.
-    pub(super) fn apply(&self, own: &Digest) -> Option<Digest> {
+    pub(crate) fn apply(&self, own: &Digest) -> Option<Digest> {
         let toggled = |a: &CausalContext, b| a.difference(b).joined(&b.difference(a));
         let live = toggled(own.live(), &self.live);
         let context = toggled(own.context(), &self.context);

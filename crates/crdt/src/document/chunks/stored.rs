@@ -54,7 +54,7 @@ impl<S: Shape> Enveloped for Contents<S> {
 
 /// The chunks that a state includes.
 #[derive(Debug, Clone, Default)]
-pub(in crate::document) struct Ancestry {
+pub(crate) struct Ancestry {
     /// The latest included version of each handle.
     versions: BTreeMap<ReplicaId, u64>,
     /// The chunks that stand for all that the handle was opened from.
@@ -88,7 +88,7 @@ pub(super) struct Stored<'a>(Vec<(Header, &'a [u8])>);
 impl<'a> Stored<'a> {
     /// Splits `bytes` into chunks, and drops a torn last one. Returns `None` if the bytes do not
     /// start with an intact chunk.
-    pub(super) fn read(
+    pub(crate) fn read(
         mut bytes: &'a [u8],
         budget: &mut Budget,
     ) -> Result<Option<Self>, DocumentError> {
@@ -193,7 +193,7 @@ fn is_torn(tail: &[u8]) -> bool {
 
 /// Decodes a saved file or concatenated chunks, for a new handle or for merging into the handle
 /// with the document and the chunks `held`. Also returns the ancestry that the handle has then.
-pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
+pub(crate) fn load<T: Crdt + Shape + DeserializeOwned>(
     bytes: &[u8],
     held: Option<(ObjectId, Ancestry)>,
     budget: &mut Budget,

@@ -6,53 +6,31 @@
 //! so the simulator runs the same code. Those state machines are not public API.
 //! `docs/internals/design/documents.md` describes the protocol.
 
-mod cache;
-mod company;
-mod connection;
-mod contents;
-#[cfg(feature = "json")]
-mod copy;
-mod device;
-mod error;
-mod estimate;
-mod limits;
-mod link;
-mod outbox;
-mod presence;
-mod saving;
-mod shelf;
-mod status;
-mod storage;
-mod store;
-pub(crate) mod syncable;
-mod synced;
-mod wire;
-
-pub use error::SyncError;
-pub use status::Status;
-pub use syncable::DocumentType;
+pub use crate::device::error::SyncError;
+pub use crate::device::status::Status;
+pub use crate::device::syncable::DocumentType;
 
 /// Only for the other crates of this project. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::cache::{Cache, Member, Output};
-    pub use super::contents::is_same_type;
+    pub use crate::causal::inspect::find_violation;
+    pub use crate::device::cache::{Cache, Member, Output};
+    pub use crate::device::contents::is_same_type;
     #[cfg(feature = "json")]
-    pub use super::copy::{copy_file, open_state};
-    pub use super::device::{Action, Device};
-    pub use super::limits::default_memory_limit;
-    pub use super::presence::{Announcement, Entry};
-    pub use super::shelf::{Handle, Name};
-    pub use super::storage::{Job, Outcome};
-    pub use super::store::{Operation, Reply, Request};
-    pub use super::syncable::{SavedCopy, Syncable};
-    pub use super::synced::{Marks, Synced};
-    pub use super::wire::{
+    pub use crate::device::copy::{copy_file, open_state};
+    pub use crate::device::limits::default_memory_limit;
+    pub use crate::device::machine::{Action, Device};
+    pub use crate::device::presence::{Announcement, Entry};
+    pub use crate::device::shelf::{Handle, Name};
+    pub use crate::device::storage::{Job, Outcome};
+    pub use crate::device::store::{Operation, Reply, Request};
+    pub use crate::device::syncable::{SavedCopy, Syncable};
+    pub use crate::device::synced::{Marks, Synced};
+    pub use crate::device::wire::{
         CONNECTION, Decoder, Incoming, MAX_FRAME_BYTES, MISSED_HEARTBEATS, Open, OpenRequest,
         PROTOCOL, PROTOCOL_2, Summary, ToDevice, ToNode, check_name, encode, max_message_bytes,
         max_message_bytes_2, object_id,
     };
-    pub use crate::causal::inspect::find_violation;
     pub use crate::document::sketch::{Difference, Sketch};
     pub use bytes::Bytes;
 }
