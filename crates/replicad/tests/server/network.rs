@@ -171,7 +171,7 @@ async fn a_node_that_is_stopped_while_it_begins_leaves_its_store_as_good_as_it_w
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_runs_a_node_learns_that_it_has_ended() {
+async fn stopped_node_reports_its_end_and_is_unhealthy() {
     let cluster = Cluster::bootstrapped(|_| ()).await;
     let node = cluster.node(1);
     let mut ended = Box::pin(node.ended());

@@ -35,7 +35,7 @@ fn utf8(path: &Path) -> &str {
 }
 
 #[test]
-fn what_is_loaded_survives_a_failure_a_recovery_and_a_restart() {
+fn loaded_rows_survive_a_failure_a_recovery_and_a_restart() {
     let directory = temporary();
     let data = directory.path().join("data");
     let rows: String = (0..2_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();

@@ -178,7 +178,7 @@ fn a_snapshot_is_restored_onto_a_new_disk() {
 }
 
 #[test]
-fn what_an_interrupted_restore_has_left_starts_no_node_and_makes_room_for_the_next() {
+fn interrupted_restore_starts_no_node_and_can_be_repeated() {
     let place = Place::new();
     let (store, expected) = place.store(SyncPolicy::Always);
     let [snapshot, data] = ["snapshot", "data"].map(|name| place.path(name));
@@ -217,7 +217,7 @@ fn a_restore_that_fails_at_its_last_step_leaves_no_store_in_the_way_of_the_next(
 }
 
 #[test]
-fn what_an_interrupted_snapshot_has_left_is_no_snapshot_and_makes_room_for_the_next() {
+fn interrupted_snapshot_cannot_be_restored_and_is_replaced_by_the_next() {
     let place = Place::new();
     let (store, _) = place.store(SyncPolicy::Always);
     let partial = place.path("snapshot.partial");

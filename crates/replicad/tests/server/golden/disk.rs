@@ -202,7 +202,7 @@ fn the_small_files_of_a_data_directory_are_frozen() {
 }
 
 #[test]
-fn what_a_snapshot_says_of_itself_is_frozen() {
+fn snapshot_manifest_matches_its_golden_file() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let golden = super::files::path("snapshot.txt");
     let text = fs::read_to_string(golden).expect("the golden file is there");

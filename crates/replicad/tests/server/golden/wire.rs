@@ -535,7 +535,7 @@ fn rows<S: StringPolicy + PartialEq>(all: Named<S>) -> Vec<Row> {
 }
 
 #[test]
-fn what_nodes_say_to_each_other_is_frozen() {
+fn messages_between_nodes_match_their_golden_bytes() {
     assert_eq!(
         kinds::<SpaceMessage<Lww>>(),
         2,

@@ -100,7 +100,7 @@ fn value(name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_damaged_store_only_the_partition_that_is_damaged_is_fetched_anew() {
+async fn node_with_a_corrupt_store_fetches_only_the_corrupt_partition() {
     let mut cluster = Cluster::bootstrapped(configure).await;
     for n in 0..KEYS {
         let name = format!("k{n}");

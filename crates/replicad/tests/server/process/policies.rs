@@ -149,7 +149,7 @@ fn tombstones(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn what_callers_have_deleted_is_forgotten_behind_a_horizon_that_all_nodes_have() {
+fn tombstones_with_caller_timestamps_are_purged_once_all_nodes_have_the_horizon() {
     let mut cluster = begun("caller");
     assert_eq!(ask(&cluster, 0, "R.PUT k v TIMESTAMP 5"), Value::Integer(1));
     assert_eq!(ask(&cluster, 1, "R.DEL k TIMESTAMP 6"), Value::Integer(1));

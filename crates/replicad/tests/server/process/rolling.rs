@@ -268,7 +268,7 @@ fn a_rolling_restart_under_load_refuses_nothing_and_loses_nothing() {
 
 /// What a node does not own it forwards, also to one that is about to stop.
 #[test]
-fn nor_does_one_of_nodes_that_own_a_part_of_the_keys() {
+fn a_rolling_restart_of_nodes_that_forward_requests_refuses_nothing_and_loses_nothing() {
     let cluster = Cluster::of(4, "[store]\nreplication_factor = 3\n");
     restart_under_load(cluster.begin(), [1, 2, 3, 1]);
 }
