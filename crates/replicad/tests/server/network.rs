@@ -8,7 +8,7 @@ mod silence;
 mod upgrade;
 
 use bytes::Bytes;
-use cluster::{Cluster, PATIENCE, until};
+use cluster::{InProcessCluster, PATIENCE, until};
 use replica::{Level, NodeId, RequestError};
 use replicad::backend::{AdminError, NodeState};
 use replicad::storage::{Standing, SyncPolicy};
@@ -69,7 +69,7 @@ fn members(answer: StoreAnswer) -> Vec<Bytes> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_begins_on_a_word_and_serves_through_every_node() {
-    let mut cluster = Cluster::new(|_| ());
+    let mut cluster = InProcessCluster::new(|_| ());
     cluster.start(1).await;
     cluster.start(2).await;
     let refused = cluster.ask(1, "k", put("v")).await;
@@ -101,7 +101,7 @@ async fn a_cluster_begins_on_a_word_and_serves_through_every_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_come_back_with_their_data_and_without_it() {
-    let mut cluster = Cluster::bootstrapped(|_| ()).await;
+    let mut cluster = InProcessCluster::bootstrapped(|_| ()).await;
     for n in 0..50 {
         let name = format!("k{n}");
         let node = n % 3 + 1;
@@ -159,7 +159,8 @@ async fn nodes_come_back_with_their_data_and_without_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_stopped_while_it_begins_leaves_its_store_as_good_as_it_was() {
     let weak = SyncPolicy::Interval(PATIENCE);
-    let mut cluster = Cluster::bootstrapped(move |options| options.store.policy = weak).await;
+    let mut cluster =
+        InProcessCluster::bootstrapped(move |options| options.store.policy = weak).await;
     cluster.stop(1).await;
     for after in [0, 1, 2, 5, 10, 50] {
         let standing = cluster
@@ -172,7 +173,7 @@ async fn a_node_that_is_stopped_while_it_begins_leaves_its_store_as_good_as_it_w
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_node_reports_its_end_and_is_unhealthy() {
-    let cluster = Cluster::bootstrapped(|_| ()).await;
+    let cluster = InProcessCluster::bootstrapped(|_| ()).await;
     let node = cluster.node(1);
     let mut ended = Box::pin(node.ended());
     let early = tokio::time::timeout(Duration::from_millis(10), ended.as_mut()).await;
@@ -187,7 +188,7 @@ async fn stopped_node_reports_its_end_and_is_unhealthy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_increments_through_three_nodes_sum_up_exactly() {
-    let cluster = Cluster::bootstrapped(|_| ()).await;
+    let cluster = InProcessCluster::bootstrapped(|_| ()).await;
     let mut answers = Vec::new();
     for round in 1..=100_i64 {
         for node in 1..=3 {
@@ -212,7 +213,7 @@ async fn concurrent_increments_through_three_nodes_sum_up_exactly() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_add_wins_over_a_concurrent_removal_and_a_drop_takes_what_it_has_seen() {
-    let cluster = Cluster::bootstrapped(|_| ()).await;
+    let cluster = InProcessCluster::bootstrapped(|_| ()).await;
     let added = cluster
         .ask(1, "s", add(&["x", "y", "x"]))
         .await
@@ -264,7 +265,7 @@ async fn an_add_wins_over_a_concurrent_removal_and_a_drop_takes_what_it_has_seen
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_for_keys_of_others_are_forwarded_and_sessions_go_from_node_to_node() {
     // Each key on two of three nodes, in eight partitions.
-    let cluster = Cluster::bootstrapped(|options| {
+    let cluster = InProcessCluster::bootstrapped(|options| {
         for config in [&mut options.configs.strings, &mut options.configs.types] {
             *config = config.clone().with_owners(2);
             config.partitions = 8;
@@ -321,7 +322,7 @@ async fn requests_for_keys_of_others_are_forwarded_and_sessions_go_from_node_to_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn siblings_are_kept_and_replaced_by_whoever_has_seen_them() {
-    let cluster = Cluster::bootstrapped(|options| {
+    let cluster = InProcessCluster::bootstrapped(|options| {
         options.conflict = ConflictPolicy::Siblings;
         options.configs.strings.clock = replica::ClockKind::Lamport;
     })
@@ -355,7 +356,7 @@ async fn siblings_are_kept_and_replaced_by_whoever_has_seen_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_of_a_peer_is_counted_and_changes_nothing() {
-    let cluster = Cluster::bootstrapped(|_| ()).await;
+    let cluster = InProcessCluster::bootstrapped(|_| ()).await;
     cluster.ask(1, "k", put("v")).await.expect("a quorum");
     let before = cluster.node(1).invalid_messages();
     cluster.send_garbage_as(3, 1).await;

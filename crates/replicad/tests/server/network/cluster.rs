@@ -1,4 +1,4 @@
-//! A cluster of a test.
+//! A cluster whose nodes run inside the test process, so that a test can call their backends.
 
 use bytes::Bytes;
 use replica::{ClockKind, Config, Level, Lww, MultiValue, NodeId, RequestError};
@@ -110,7 +110,7 @@ impl Running {
 
 type Configure = Box<dyn Fn(&mut NetworkOptions) + Send + Sync>;
 
-pub(crate) struct Cluster {
+pub(crate) struct InProcessCluster {
     directory: tempfile::TempDir,
     /// The number of nodes in layout 0.
     pub(crate) founders: u32,
@@ -140,7 +140,7 @@ pub(crate) async fn until(deadline: Instant, mut holds: impl FnMut() -> bool) {
     }
 }
 
-impl Cluster {
+impl InProcessCluster {
     /// A cluster none of whose nodes runs.
     pub(crate) fn new(configure: impl Fn(&mut NetworkOptions) + Send + Sync + 'static) -> Self {
         Self::of(3, configure)

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use super::cluster::Cluster;
+use super::cluster::InProcessCluster;
 use super::{counter, put, values};
 
 const PARTITIONS: u32 = 4;
@@ -34,7 +34,7 @@ fn configure(options: &mut NetworkOptions) {
 }
 
 /// Under which incarnation each partition of a node that is stopped would go on.
-fn incarnations(cluster: &Cluster, node: u32) -> Incarnations {
+fn incarnations(cluster: &InProcessCluster, node: u32) -> Incarnations {
     let dir = NodeDir::open(&cluster.data_dir(node), NodeId(node)).expect("its own directory");
     let opened = dir.open_store(|options| options).expect("it opens");
     assert_eq!(
@@ -101,7 +101,7 @@ fn value(name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_a_corrupt_store_fetches_only_the_corrupt_partition() {
-    let mut cluster = Cluster::bootstrapped(configure).await;
+    let mut cluster = InProcessCluster::bootstrapped(configure).await;
     for n in 0..KEYS {
         let name = format!("k{n}");
         let written = cluster.ask(n % 3 + 1, &name, put(&value(&name))).await;

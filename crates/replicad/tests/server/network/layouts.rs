@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-use super::cluster::{Cluster, PATIENCE, until};
+use super::cluster::{InProcessCluster, PATIENCE, until};
 use super::upgrade::record;
 use super::{counter, key, put, values};
 
@@ -28,7 +28,7 @@ fn four_partitions(options: &mut NetworkOptions) {
 }
 
 /// Starts a new cluster that has strings, sets and deleted keys.
-async fn filled(mut cluster: Cluster) -> Cluster {
+async fn filled(mut cluster: InProcessCluster) -> InProcessCluster {
     for node in 1..=cluster.founders {
         cluster.start_with(node, true).await;
     }
@@ -49,7 +49,7 @@ async fn filled(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-async fn check_data(cluster: &Cluster, node: u32) {
+async fn check_data(cluster: &InProcessCluster, node: u32) {
     for n in 0..KEYS {
         let name = format!("k{n}");
         let gone = format!("gone{n}");
@@ -63,7 +63,7 @@ async fn check_data(cluster: &Cluster, node: u32) {
 }
 
 /// Applies a change through `node`, and waits until all running nodes know that it is complete.
-async fn change(cluster: &Cluster, node: u32, change: Change) {
+async fn change(cluster: &InProcessCluster, node: u32, change: Change) {
     let backend = cluster.node(node).backend();
     let deadline = Instant::now() + PATIENCE;
     until(deadline, || {
@@ -119,7 +119,7 @@ impl Load {
     }
 
     /// Stops the client, and checks through `node` that each of its increments counted once.
-    async fn finish(self, cluster: &Cluster, node: u32) {
+    async fn finish(self, cluster: &InProcessCluster, node: u32) {
         self.is_done.store(true, Relaxed);
         let rounds = self.task.await.expect("the client succeeds");
         let mut sum = 0;
@@ -132,14 +132,14 @@ impl Load {
     }
 }
 
-async fn membership(cluster: &Cluster, node: u32) -> Option<&'static str> {
+async fn membership(cluster: &InProcessCluster, node: u32) -> Option<&'static str> {
     let status = cluster.node(node).backend().status().await;
     let nodes = status.expect("a status").nodes;
     let own = nodes.iter().find(|status| status.node == NodeId(node));
     own.expect("its own row").membership()
 }
 
-async fn until_verified(cluster: &Cluster, node: u32) {
+async fn until_verified(cluster: &InProcessCluster, node: u32) {
     let backend = cluster.node(node).backend();
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -154,7 +154,7 @@ async fn until_verified(cluster: &Cluster, node: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_grows_to_three_under_load_and_a_wiped_member_rejoins() {
-    let mut cluster = filled(Cluster::of(1, four_partitions)).await;
+    let mut cluster = filled(InProcessCluster::of(1, four_partitions)).await;
     let load = Load::start(cluster.node(1).backend());
     for node in [2, 3] {
         cluster.join(node, 1).await.expect("an invitation");
@@ -196,7 +196,7 @@ async fn one_node_grows_to_three_under_load_and_a_wiped_member_rejoins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_grow_to_four_and_shrink_under_load() {
-    let mut cluster = filled(Cluster::of(3, four_partitions)).await;
+    let mut cluster = filled(InProcessCluster::of(3, four_partitions)).await;
     let first = cluster.node(1).backend();
     let unknown = first.plan_layout(Change::new().add(4));
     assert_eq!(unknown, Err(AdminError::NoAddress { node: NodeId(4) }));
@@ -246,7 +246,7 @@ async fn three_nodes_grow_to_four_and_shrink_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_node_with_its_own_valid_certificate_joins_under_tls() {
-    let mut cluster = Cluster::of(2, four_partitions);
+    let mut cluster = InProcessCluster::of(2, four_partitions);
     cluster.certify(1, "cluster", 1);
     cluster.certify(2, "cluster", 2);
     let mut cluster = filled(cluster).await;

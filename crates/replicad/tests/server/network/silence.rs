@@ -7,7 +7,7 @@ use replica::{Level, NodeId};
 use replicad::store::{Operation, Space, StoreAnswer, StoreRequest};
 use std::time::{Duration, Instant};
 
-use crate::network::cluster::{Cluster, PATIENCE, until};
+use crate::network::cluster::{InProcessCluster, PATIENCE, until};
 use crate::network::proxy::Proxy;
 
 /// A key whose owners are 3, the preferred one, and 2.
@@ -22,7 +22,7 @@ fn key_of_three_and_two(placement: &Placement) -> Bytes {
 /// for the silent peer.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_go_around_a_peer_that_is_connected_and_silent() {
-    let mut cluster = Cluster::new(|options| {
+    let mut cluster = InProcessCluster::new(|options| {
         let configs = [&mut options.configs.strings, &mut options.configs.types];
         for config in configs {
             *config = config.clone().with_owners(2);
@@ -47,7 +47,8 @@ async fn requests_go_around_a_peer_that_is_connected_and_silent() {
     let key = key_of_three_and_two(&cluster.node(1).backend().placement(Space::Strings));
     let put = StoreRequest::new(key.clone(), Operation::put("v".into())).at(Level::Quorum);
     cluster.submit(1, put).await.expect("both owners are up");
-    let suspected = |cluster: &Cluster, by: u32, node: u32| cluster.node(by).suspects(NodeId(node));
+    let suspected =
+        |cluster: &InProcessCluster, by: u32, node: u32| cluster.node(by).suspects(NodeId(node));
     assert!(!suspected(&cluster, 1, 3) && !suspected(&cluster, 3, 1));
 
     links.iter().for_each(|link| link.set_open(false));

@@ -12,11 +12,11 @@ use replicad::store::{
 };
 use std::time::Instant;
 
-use super::cluster::{Cluster, PATIENCE, until};
+use super::cluster::{InProcessCluster, PATIENCE, until};
 use super::{add, key};
 
 async fn steps(
-    cluster: &Cluster,
+    cluster: &InProcessCluster,
     node: u32,
     name: &str,
     steps: Steps,
@@ -29,7 +29,7 @@ async fn steps(
 }
 
 pub(crate) async fn record(
-    cluster: &Cluster,
+    cluster: &InProcessCluster,
     node: u32,
     name: &str,
     step: RecordStep,
@@ -41,7 +41,7 @@ pub(crate) async fn record(
 }
 
 /// Waits until `node` reports these old and unseen nodes.
-async fn until_held_back(cluster: &Cluster, node: u32, old: &[u32], unseen: &[u32]) {
+async fn until_held_back(cluster: &InProcessCluster, node: u32, old: &[u32], unseen: &[u32]) {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     until(Instant::now() + PATIENCE, || {
         let reason = cluster.node(node).backend().check_upgraded();
@@ -51,7 +51,7 @@ async fn until_held_back(cluster: &Cluster, node: u32, old: &[u32], unseen: &[u3
     .await;
 }
 
-async fn restart(cluster: &mut Cluster, node: u32, is_old: bool) {
+async fn restart(cluster: &mut InProcessCluster, node: u32, is_old: bool) {
     cluster.stop(node).await;
     cluster.set_old(node, is_old);
     cluster.start(node).await;
@@ -59,8 +59,8 @@ async fn restart(cluster: &mut Cluster, node: u32, is_old: bool) {
 }
 
 /// Starts a cluster in which nodes 2 and 3 offer only the wire versions of 0.1.0.
-pub(crate) async fn mixed() -> Cluster {
-    let mut cluster = Cluster::new(|_| ());
+pub(crate) async fn mixed() -> InProcessCluster {
+    let mut cluster = InProcessCluster::new(|_| ());
     for node in 1..=3 {
         cluster.set_old(node, node > 1);
         cluster.start_with(node, true).await;
@@ -118,12 +118,13 @@ async fn upgrade_completes_only_while_every_node_is_connected_and_new() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upgraded_cluster_stays_upgraded_and_keeps_an_old_node_out() {
-    let mut cluster = Cluster::bootstrapped(|_| ()).await;
+    let mut cluster = InProcessCluster::bootstrapped(|_| ()).await;
     assert!((1..=3).all(|node| cluster.node(node).backend().is_upgraded()));
     for node in 1..=3 {
         cluster.stop(node).await;
     }
-    let is_running = |cluster: &Cluster, node| cluster.node(node).state() != NodeState::Waiting;
+    let is_running =
+        |cluster: &InProcessCluster, node| cluster.node(node).state() != NodeState::Waiting;
     // Node 1 learns it from its store, and the wiped node 2 from node 1.
     cluster.remove_everything(2);
     for node in [1, 2] {
@@ -138,7 +139,7 @@ async fn upgraded_cluster_stays_upgraded_and_keeps_an_old_node_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_a_partition_is_upgraded_and_forwards_steps() {
-    let mut cluster = Cluster::bootstrapped(|options| {
+    let mut cluster = InProcessCluster::bootstrapped(|options| {
         for config in [&mut options.configs.strings, &mut options.configs.types] {
             *config = config.clone().with_owners(1);
         }
@@ -154,7 +155,7 @@ async fn node_without_a_partition_is_upgraded_and_forwards_steps() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sibling_store_refuses_steps_on_strings_but_has_hashes() {
-    let cluster = Cluster::bootstrapped(|options| {
+    let cluster = InProcessCluster::bootstrapped(|options| {
         options.conflict = ConflictPolicy::Siblings;
         options.configs.strings.clock = replica::ClockKind::Lamport;
     })
@@ -169,7 +170,7 @@ async fn sibling_store_refuses_steps_on_strings_but_has_hashes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_carries_deltas_hashes_and_deadlines() {
     const DEADLINE_MS: u64 = 4_000_000_000_000;
-    let mut cluster = Cluster::bootstrapped(|options| {
+    let mut cluster = InProcessCluster::bootstrapped(|options| {
         for config in [&mut options.configs.strings, &mut options.configs.types] {
             *config = config.clone().with_owners(1);
         }
