@@ -1,5 +1,6 @@
-//! A `replicad` process of a test: started on free ports, killed at the end.
+//! The `replicad` processes of a test: started on free ports, killed at the end.
 
+pub(crate) mod cluster;
 mod ports;
 pub(crate) mod running;
 
@@ -15,7 +16,7 @@ use std::time::Duration;
 /// How long each node may take to start.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
-/// A running cluster.
+/// One process that runs a cluster of three nodes.
 pub(crate) struct Process {
     child: Running,
     pub(crate) port: u16,

@@ -12,11 +12,12 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::common::cluster::{ProcessCluster, Setup};
+use crate::common::running::{all_nodes_agree, up_nodes_agree};
 use crate::relay::Relay;
-use crate::running::{Running, all_nodes_agree, nodes_up, up_nodes_agree};
 use crate::world::{output, run};
 
-pub(crate) use crate::running::{PATIENCE, until};
+pub(crate) use crate::common::running::{PATIENCE, until};
 
 /// How long a client waits for a connection: packets to a node that is cut off are lost.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
@@ -94,12 +95,11 @@ impl Default for Plan {
     }
 }
 
-/// A cluster. Its nodes end with it.
-#[derive(Debug)]
-pub(crate) struct Cluster {
-    directory: tempfile::TempDir,
+pub(crate) type Cluster = ProcessCluster<Namespaces>;
+
+/// Nodes that each have a network namespace and a configuration file.
+pub(crate) struct Namespaces {
     plan: Plan,
-    children: BTreeMap<u32, Running>,
     relays: BTreeMap<u32, Arc<Relay>>,
     /// The library that sets clocks.
     faketime: Option<String>,
@@ -141,27 +141,24 @@ pub(crate) fn faketime() -> Option<String> {
 impl Cluster {
     /// Nodes that have not started, connected with each other.
     pub(crate) fn new(plan: Plan) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
         let faketime = plan
             .has_clocks
             .then(|| faketime().expect("faketime is installed"));
         let relayed = (1..=plan.nodes).filter(|_| plan.has_relays);
         let relay = |node| (node, Relay::to(format!("{}:7101", ip(node))));
-        let cluster = Self {
+        let cluster = Self::with_setup(Namespaces {
             relays: relayed.map(relay).collect(),
-            directory,
             plan,
-            children: BTreeMap::new(),
             faketime,
-        };
-        if cluster.plan.has_tls {
+        });
+        if cluster.setup.plan.has_tls {
             cluster.certify();
         }
         for node in cluster.nodes() {
             cluster.wire(node);
             std::fs::write(cluster.file(node, "toml"), cluster.settings(node)).expect("a file");
             std::fs::create_dir(cluster.disk(node)).expect("a directory");
-            if let Some(mib) = cluster.plan.disk_mib {
+            if let Some(mib) = cluster.setup.plan.disk_mib {
                 let disk = cluster.disk(node);
                 run(&format!(
                     "mount -t tmpfs -o size={mib}m tmpfs {}",
@@ -202,11 +199,11 @@ impl Cluster {
     }
 
     fn certificates(&self) -> PathBuf {
-        self.directory.path().join("certificates")
+        self.path("certificates")
     }
 
     fn tls_settings(&self, node: u32) -> String {
-        if !self.plan.has_tls {
+        if !self.setup.plan.has_tls {
             return String::new();
         }
         let file = |name: String| self.certificates().join(name);
@@ -221,12 +218,16 @@ impl Cluster {
     fn settings(&self, node: u32) -> String {
         let entry = |id: u32| {
             let ip = ip(id);
-            let relay = self.relays.get(&id).map(|relay| relay.address.to_string());
+            let relay = self
+                .setup
+                .relays
+                .get(&id)
+                .map(|relay| relay.address.to_string());
             let address = relay.unwrap_or_else(|| format!("{ip}:7101"));
             format!(r#"{{ id = {id}, address = "{address}", client = "{ip}:7001" }}"#)
         };
         let nodes: Vec<String> = self.nodes().map(entry).collect();
-        let owners = self.plan.owners.unwrap_or(self.plan.nodes);
+        let owners = self.setup.plan.owners.unwrap_or(self.setup.plan.nodes);
         format!(
             "[node]\nid = {node}\ndata_dir = {:?}\n[cluster]\nnodes = [{}]\n\
              [listen]\nclients = \"{ip}:7001\"\npeers = \"{ip}:7101\"\ninsecure = true\n\
@@ -234,10 +235,10 @@ impl Cluster {
              [metrics]\nlisten = \"0.0.0.0:7201\"\n",
             self.data(node),
             nodes.join(", "),
-            self.plan.store,
-            self.plan.storage,
-            self.plan.limits,
-            self.plan.timeouts,
+            self.setup.plan.store,
+            self.setup.plan.storage,
+            self.setup.plan.limits,
+            self.setup.plan.timeouts,
             self.tls_settings(node),
             ip = ip(node),
         )
@@ -245,12 +246,12 @@ impl Cluster {
 
     /// The numbers of the nodes.
     pub(crate) fn nodes(&self) -> std::ops::RangeInclusive<u32> {
-        1..=self.plan.nodes
+        1..=self.setup.plan.nodes
     }
 
     /// The file system of a node.
     pub(crate) fn disk(&self, node: u32) -> PathBuf {
-        self.directory.path().join(format!("disk-{node}"))
+        self.path(&format!("disk-{node}"))
     }
 
     /// The data directory of a node.
@@ -259,40 +260,7 @@ impl Cluster {
     }
 
     fn file(&self, node: u32, extension: &str) -> PathBuf {
-        self.directory
-            .path()
-            .join(format!("node-{node}.{extension}"))
-    }
-
-    /// Starts a node.
-    pub(crate) fn start(&mut self, node: u32) {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.file(node, "log"));
-        let log = log.expect("a file");
-        let mut command = Command::new("nsenter");
-        command
-            .arg(format!("--net=/run/netns/n{node}"))
-            .arg(env!("CARGO_BIN_EXE_replicad"))
-            .args(["start", "--config"])
-            .arg(self.file(node, "toml"))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a file"))
-            .stderr(log);
-        if let Some(relay) = self.relays.get(&node) {
-            // Otherwise the peers would fall back to the node's listening address.
-            command.args(["--advertise", &relay.address.to_string()]);
-        }
-        if let Some(library) = &self.faketime {
-            command
-                .env("LD_PRELOAD", library)
-                .env("FAKETIME_TIMESTAMP_FILE", self.file(node, "clock"))
-                .env("FAKETIME_NO_CACHE", "1")
-                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
-                .env("DONT_FAKE_MONOTONIC", "1");
-        }
-        self.children.insert(node, Running::start(&mut command));
+        self.path(&format!("node-{node}.{extension}"))
     }
 
     /// Sets the clock of a node this many seconds before or behind the machine's, also while it runs.
@@ -300,30 +268,14 @@ impl Cluster {
         std::fs::write(self.file(node, "clock"), format!("{seconds:+}s\n")).expect("a file");
     }
 
-    /// Kills a node as `kill -9` does.
-    pub(crate) fn kill(&mut self, node: u32) {
-        self.children.remove(&node).expect("it runs").kill();
-    }
-
-    /// Stops a node as an operator does.
-    pub(crate) fn stop(&mut self, node: u32) {
-        self.children.remove(&node).expect("it runs").stop();
-    }
-
-    /// Sends a signal to a node.
-    pub(crate) fn signal(&self, node: u32, signal: &str) {
-        self.children[&node].signal(signal);
-    }
-
     /// Whether a node's process is there.
     pub(crate) fn is_running(&mut self, node: u32) -> bool {
-        let child = self.children.get_mut(&node);
-        child.is_some_and(|child| matches!(child.0.try_wait(), Ok(None)))
+        self.started().contains(&node) && self.exit_status(node).is_none()
     }
 
     /// The memory of a node, in KiB.
     pub(crate) fn resident_kib(&self, node: u32) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.children[&node].id()));
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid(node)));
         let status = status.expect("the node runs");
         let line = status.lines().find(|line| line.starts_with("VmRSS:"));
         let number = line.and_then(|line| line.split_whitespace().nth(1));
@@ -335,26 +287,6 @@ impl Cluster {
     /// Asks a node over a connection of its own.
     pub(crate) fn ask<T: FromRedisValue>(&self, node: u32, command: &Cmd) -> RedisResult<T> {
         command.query(&mut connect(node)?)
-    }
-
-    /// What a node says of all nodes; `None` if it does not answer.
-    pub(crate) fn status(&self, node: u32) -> Option<serde_json::Value> {
-        let mut command = redis::cmd("REPLICAD");
-        let text: String = self.ask(node, command.arg("STATUS")).ok()?;
-        Some(serde_json::from_str(&text).expect("JSON"))
-    }
-
-    /// How many nodes are up, as one node sees it.
-    pub(crate) fn up_at(&self, node: u32) -> usize {
-        self.status(node).map_or(0, |it| nodes_up(&it).len())
-    }
-
-    /// Waits until every node that runs serves and reaches all that run.
-    pub(crate) fn until_up(&self) {
-        for node in self.children.keys() {
-            let what = format!("node {node} sees {} nodes up", self.children.len());
-            until(&what, || self.up_at(*node) >= self.children.len());
-        }
     }
 
     /// Waits until all nodes know and show the same.
@@ -372,22 +304,23 @@ impl Cluster {
 
     /// Waits until the nodes that run know and show the same.
     pub(crate) fn until_those_up_are_equal(&self) {
-        let Some(asked) = self.children.keys().next() else {
+        let started = self.started();
+        let Some(asked) = started.first() else {
             return;
         };
         until("the nodes that are up are equal", || {
             let status = self.status(*asked);
-            status.is_some_and(|status| up_nodes_agree(&status, self.children.len()))
+            status.is_some_and(|status| up_nodes_agree(&status, started.len()))
         });
     }
 
     /// Whether all nodes know and show the same; `last` is what they have said.
     pub(crate) fn is_equal(&self, last: &mut Option<serde_json::Value>) -> bool {
-        if self.plan.owners.is_some() {
+        if self.setup.plan.owners.is_some() {
             return self.owners_are_equal(last);
         }
         *last = self.status(1);
-        let count = self.plan.nodes as usize;
+        let count = self.setup.plan.nodes as usize;
         last.as_ref().is_some_and(|it| all_nodes_agree(it, count))
     }
 
@@ -404,8 +337,8 @@ impl Cluster {
 
     /// Checks that no node has ended by itself or panicked.
     pub(crate) fn check_health(&mut self) {
-        for node in self.children.keys().copied().collect::<Vec<_>>() {
-            let log = std::fs::read_to_string(self.file(node, "log")).expect("a log");
+        for node in self.started() {
+            let log = std::fs::read_to_string(self.log(node)).expect("a log");
             // By the log, or by the standard library before there is one. A corrupt page can make
             // redb panic, which the node handles by quarantining the store.
             let is_panic = |line: &str| line.contains("panicked") && !line.contains("quarantined");
@@ -416,7 +349,7 @@ impl Cluster {
 
     /// Whether a node's process stands still.
     pub(crate) fn is_paused(&self, node: u32) -> bool {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.children[&node].id()));
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid(node)));
         let status = status.unwrap_or_default();
         let state = status.lines().find(|line| line.starts_with("State:"));
         state.is_some_and(|state| state.contains("T (stopped)"))
@@ -428,19 +361,56 @@ fn inside(node: u32, line: &str) -> String {
     format!("nsenter --net=/run/netns/n{node} {line}")
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.children.clear();
+impl Setup for Namespaces {
+    type Node = u32;
+
+    fn start_command(cluster: &Cluster, node: u32) -> Command {
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(cluster.log(node));
+        let log = log.expect("a file");
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--net=/run/netns/n{node}"))
+            .arg(env!("CARGO_BIN_EXE_replicad"))
+            .args(["start", "--config"])
+            .arg(cluster.file(node, "toml"))
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("a file"))
+            .stderr(log);
+        if let Some(relay) = cluster.setup.relays.get(&node) {
+            // Otherwise the peers would fall back to the node's listening address.
+            command.args(["--advertise", &relay.address.to_string()]);
+        }
+        if let Some(library) = &cluster.setup.faketime {
+            command
+                .env("LD_PRELOAD", library)
+                .env("FAKETIME_TIMESTAMP_FILE", cluster.file(node, "clock"))
+                .env("FAKETIME_NO_CACHE", "1")
+                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+                .env("DONT_FAKE_MONOTONIC", "1");
+        }
+        command
+    }
+
+    fn status(cluster: &Cluster, node: u32) -> Option<serde_json::Value> {
+        let mut command = redis::cmd("REPLICAD");
+        let text: String = cluster.ask(node, command.arg("STATUS")).ok()?;
+        Some(serde_json::from_str(&text).expect("JSON"))
+    }
+
+    fn clean_up(cluster: &Cluster) {
         if std::thread::panicking() {
-            for node in self.nodes() {
-                let log = std::fs::read_to_string(self.file(node, "log")).unwrap_or_default();
+            for node in cluster.nodes() {
+                let log = std::fs::read_to_string(cluster.log(node)).unwrap_or_default();
                 let from = log.len().saturating_sub(2_000);
                 eprintln!("-- node {node}: {}", log.get(from..).unwrap_or(&log));
             }
         }
-        for node in self.nodes() {
-            if self.plan.disk_mib.is_some() {
-                let _unmounted = output(&format!("umount {}", self.disk(node).display()));
+        for node in cluster.nodes() {
+            if cluster.setup.plan.disk_mib.is_some() {
+                let _unmounted = output(&format!("umount {}", cluster.disk(node).display()));
             }
             // The next cluster of this world has the same names.
             let _gone = output(&format!("ip link del v{node}"));

@@ -20,6 +20,9 @@ macro_rules! tests {
 mod bites;
 mod causal;
 mod cluster;
+#[expect(dead_code, reason = "the process tests use the other helpers")]
+#[path = "../common/mod.rs"]
+mod common;
 mod crowd;
 mod deletes;
 mod faults;
@@ -36,8 +39,6 @@ mod races;
 mod raw;
 mod relay;
 mod rounds;
-#[path = "../common/running.rs"]
-mod running;
 mod scenarios;
 mod siblings;
 mod talk;

@@ -76,7 +76,7 @@ impl Cluster {
 
     /// The relay through which others reach a node.
     pub(crate) fn relay(&self, node: u32) -> &Relay {
-        &self.relays[&node]
+        &self.setup.relays[&node]
     }
 
     /// Takes over the address of a node that does not run.

@@ -104,7 +104,7 @@ fn a_client_needs_a_certificate_that_the_node_believes() {
     let settings = ours.section("clients", 1, &ours) + &ours.revoked();
     append(&cluster.config(0), &settings);
     cluster.start(0);
-    let address = format!("127.0.0.1:{}", cluster.clients[0]);
+    let address = format!("127.0.0.1:{}", cluster.port(0));
     let ca = ours.file("ca");
     let ask = ["explain", "k", "--address", &address, "--tls-ca", &ca];
     let with = |issued: &Issued, name: &str| {
@@ -259,7 +259,7 @@ fn documented_commands_set_up_a_cluster_with_tls_and_a_password() {
     let mut cluster = Cluster::new();
     let file = |name: &str| directory.path().join(name);
     fs::write(file("password.txt"), "secret\n").expect("written");
-    let address = format!("127.0.0.1:{}", cluster.clients[0]);
+    let address = format!("127.0.0.1:{}", cluster.port(0));
     let attempt = |command: &str| {
         let command = command
             .replace("HOST:PORT", &address)

@@ -14,7 +14,7 @@ fn connect(process: &Process, node: u16, protocol: u8) -> Connection {
 
 /// Connects to the node of a multi-process cluster with the index `i`.
 pub(crate) fn connect_to(cluster: &Cluster, i: usize) -> Connection {
-    let client = Client::open(("127.0.0.1", cluster.clients[i])).expect("an address");
+    let client = Client::open(("127.0.0.1", cluster.port(i))).expect("an address");
     client.get_connection().expect("the node listens")
 }
 

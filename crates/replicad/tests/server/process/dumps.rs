@@ -8,7 +8,7 @@ use std::fs;
 use std::process::Output;
 
 pub(crate) fn on(cluster: &Cluster, i: usize, subcommand: &[&str]) -> Output {
-    let port = cluster.clients[i].to_string();
+    let port = cluster.port(i).to_string();
     run(&[subcommand, &["--port", &port]].concat())
 }
 

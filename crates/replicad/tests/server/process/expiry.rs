@@ -130,7 +130,7 @@ fn keys_expire_while_a_node_is_away_and_their_remains_go_when_it_returns() {
 #[test]
 fn status_checksum_does_not_depend_on_the_remains_of_a_deleted_counter() {
     let (mut cluster, metrics) = cluster_with_two_keys();
-    let port = cluster.clients[0].to_string();
+    let port = cluster.port(0).to_string();
     let checksum = || {
         let status = run(&["status", "--json", "--port", &port]).stdout;
         let status: serde_json::Value = serde_json::from_slice(&status).unwrap();

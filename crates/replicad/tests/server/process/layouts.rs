@@ -79,7 +79,7 @@ fn cluster_goes_from_1_to_3_to_5_to_4_nodes_with_no_failed_request() {
     load.advance(4);
     assert_eq!(cluster.keys(1), BTreeSet::new());
     direct(&load, &cluster, &[2, 3, 4, 5]);
-    cluster.kill(1);
+    cluster.kill_running(1);
     load.advance(4);
 
     let mut ledger = load.stop();
@@ -94,7 +94,7 @@ fn change_with_faults(cluster: &mut Cluster, load: &Load, change: &str, [asked, 
         wiped,
         &format!("layout plan {change} {CRAWL} --out slow.json"),
     );
-    let mut apply = cluster.command(asked, &format!("layout apply slow.json {WAIT}"));
+    let mut apply = cluster.command_at(asked, &format!("layout apply slow.json {WAIT}"));
     let mut apply = Running::start(apply.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut first_word = [0; 6];
     let output = apply.0.stdout.as_mut().expect("a pipe");
@@ -103,16 +103,16 @@ fn change_with_faults(cluster: &mut Cluster, load: &Load, change: &str, [asked, 
 
     load.advance(4);
     assert!(is_copying(cluster), "the change ended before the kill");
-    cluster.kill(asked);
+    cluster.kill_running(asked);
     // Requests cannot complete if the node is the only replica, so this does not count them.
     std::thread::sleep(Duration::from_millis(300));
-    cluster.restart(asked);
-    cluster.until_up(asked);
+    cluster.start(asked);
+    cluster.until_serving(asked);
 
     cluster.wipe(wiped);
     assert!(is_copying(cluster), "the change ended before the wipe");
     load.advance(4);
-    cluster.start(wiped, &["--join", &cluster.peer_address(asked)]);
+    cluster.start_with_flags(wiped, &["--join", &cluster.peer_address(asked)]);
     // The wiped node recovers while the partitions switch.
     cluster.apply(asked, "--copy-rate 1MiB", "");
 
@@ -122,10 +122,10 @@ fn change_with_faults(cluster: &mut Cluster, load: &Load, change: &str, [asked, 
     assert!(apply.0.wait().expect("an exit status").success(), "{notes}");
     assert!(notes.contains("waiting for the node to return"), "{notes}");
     assert!(!notes.contains(['\x1b', '\r']), "a progress bar: {notes:?}");
-    cluster.until_up(wiped);
+    cluster.until_serving(wiped);
     cluster.until_agreed(&cluster.members(asked));
     // Only one disk may be lost at a time, so the next step waits for the recovery.
-    cluster.until_up(wiped);
+    cluster.until_serving(wiped);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn kills_and_wiped_disks_during_changes_lose_no_write_and_bring_no_key_back() {
     // The leaving node is killed, and a remaining replica loses its disk.
     change_with_faults(&mut cluster, &load, "--remove 2", [2, 5]);
     direct(&load, &cluster, &[1, 3, 4, 5]);
-    cluster.kill(2);
+    cluster.kill_running(2);
     load.advance(4);
 
     let mut ledger = load.stop();

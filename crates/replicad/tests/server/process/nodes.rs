@@ -3,8 +3,9 @@
 mod failures;
 mod limits;
 
-use crate::common::running::{PATIENCE, all_nodes_agree, nodes_up};
-use crate::common::{Running, ask, complaint, free_ports, replicad, run, runtime, until};
+use crate::common::cluster::{ProcessCluster, Setup, local_status};
+use crate::common::running::{PATIENCE, all_nodes_agree};
+use crate::common::{ask, complaint, free_ports, replicad, run, runtime, until};
 use crate::process::text;
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
@@ -17,27 +18,40 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Nodes that may run, three unless said otherwise.
-pub(crate) struct Cluster {
-    children: BTreeMap<usize, Running>,
-    directory: tempfile::TempDir,
-    pub(crate) clients: Vec<u16>,
+pub(crate) type Cluster = ProcessCluster<ConfigFiles>;
+
+/// Nodes on local ports, each with a configuration file that lists all nodes.
+pub(crate) struct ConfigFiles {
+    client_ports: Vec<u16>,
+}
+
+impl Setup for ConfigFiles {
+    /// The node's ID minus 1.
+    type Node = usize;
+
+    fn start_command(cluster: &Cluster, i: usize) -> Command {
+        let mut command = replicad(&["start", "--config"]);
+        command.arg(cluster.config(i)).stdout(Stdio::null());
+        command
+    }
+
+    fn status(cluster: &Cluster, i: usize) -> Option<serde_json::Value> {
+        local_status(cluster.port(i))
+    }
 }
 
 impl Cluster {
+    /// Configures three nodes, and starts none.
     pub(crate) fn new() -> Self {
         Self::of(3, "")
     }
 
     /// So many nodes, with more settings.
     pub(crate) fn of(count: usize, more: &str) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
         let ports: Vec<u16> = (0..2 * count).map(|_| free_ports()).collect();
-        let cluster = Self {
-            clients: ports[..count].to_vec(),
-            directory,
-            children: BTreeMap::new(),
-        };
+        let cluster = Self::with_setup(ConfigFiles {
+            client_ports: ports[..count].to_vec(),
+        });
         let nodes: Vec<String> = (0..count)
             .map(|i| {
                 let id = i + 1;
@@ -77,39 +91,45 @@ impl Cluster {
 
     /// The cluster, once it serves.
     pub(crate) fn begin(mut self) -> Self {
-        for i in 0..self.clients.len() {
+        for i in 0..self.ports().len() {
             self.start(i);
             until(|| self.ask(i, &[b"PING"]).is_some());
         }
-        let port = self.clients[1 % self.clients.len()].to_string();
+        let port = self.port(1 % self.ports().len()).to_string();
         let word = run(&["bootstrap", "--port", &port]);
         assert!(word.status.success(), "{}", complaint(&word));
         self.until_up();
         self
     }
 
+    /// Returns the client ports of all nodes.
+    pub(crate) fn ports(&self) -> &[u16] {
+        &self.setup.client_ports
+    }
+
+    pub(crate) fn port(&self, i: usize) -> u16 {
+        self.ports()[i]
+    }
+
     pub(crate) fn data(&self, i: usize) -> PathBuf {
-        self.directory.path().join(format!("data-{i}"))
+        self.path(&format!("data-{i}"))
     }
 
     pub(crate) fn config(&self, i: usize) -> PathBuf {
-        self.directory.path().join(format!("node-{i}.toml"))
-    }
-
-    /// Starts a node.
-    pub(crate) fn start(&mut self, i: usize) {
-        self.start_with(i, Stdio::inherit());
+        self.path(&format!("node-{i}.toml"))
     }
 
     /// Starts a node that writes its log there.
     pub(crate) fn start_with(&mut self, i: usize, log: Stdio) {
-        self.launch(i, replicad(&["start", "--config"]).stderr(log));
+        let mut command = ConfigFiles::start_command(self, i);
+        self.launch(i, command.stderr(log));
     }
 
     /// Stops a node and starts it again with one setting changed.
     pub(crate) fn restart_with(&mut self, i: usize, setting: &str) {
         self.stop(i);
-        self.launch(i, &mut replicad(&["start", "--set", setting, "--config"]));
+        let mut command = ConfigFiles::start_command(self, i);
+        self.launch(i, command.args(["--set", setting]));
     }
 
     /// Starts a node with a low hard limit on open files, and an even lower soft limit.
@@ -121,72 +141,19 @@ impl Cluster {
     /// Starts a node with a script, in which `$0` is the program and `$1` the configuration file.
     fn start_in_shell(&mut self, i: usize, script: &str) {
         let program = env!("CARGO_BIN_EXE_replicad");
-        self.launch(i, Command::new("sh").args(["-c", script, program]));
-    }
-
-    /// Runs `command` as a node, with the node's configuration file as the last argument.
-    fn launch(&mut self, i: usize, command: &mut Command) {
-        command.arg(self.config(i)).stdout(Stdio::null());
-        self.children.insert(i, Running::start(command));
-    }
-
-    pub(crate) fn kill(&mut self, i: usize) {
-        self.children.remove(&i).expect("it runs").kill();
-    }
-
-    /// Returns the process ID of a running node.
-    pub(crate) fn pid(&self, i: usize) -> u32 {
-        self.children[&i].id()
-    }
-
-    /// Tells a node to stop.
-    pub(crate) fn signal(&self, i: usize) {
-        self.children[&i].signal("TERM");
-    }
-
-    /// Whether a node has ended, and if so, well.
-    pub(crate) fn has_ended(&mut self, i: usize) -> bool {
-        let child = self.children.get_mut(&i).expect("it was started");
-        let ended = child.0.try_wait().expect("the system says");
-        ended.is_some_and(|status| {
-            assert!(status.success());
-            true
-        })
-    }
-
-    /// Where a node may write its log.
-    pub(crate) fn log(&self, i: usize) -> PathBuf {
-        self.directory.path().join(format!("log-{i}"))
-    }
-
-    /// Stops a node as an operator does.
-    pub(crate) fn stop(&mut self, i: usize) {
-        self.children.remove(&i).expect("it runs").stop();
+        let mut command = Command::new("sh");
+        command.args(["-c", script, program]).arg(self.config(i));
+        self.launch(i, command.stdout(Stdio::null()));
     }
 
     pub(crate) fn ask(&self, i: usize, words: &[&[u8]]) -> Option<Value> {
-        ask(self.clients[i], words)
-    }
-
-    /// Waits until every node serves and reaches every other.
-    pub(crate) fn until_up(&self) {
-        for i in self.children.keys() {
-            until(|| self.up_at(*i) == self.children.len());
-        }
-    }
-
-    /// How many nodes are up, as one node sees it.
-    pub(crate) fn up_at(&self, i: usize) -> usize {
-        let Some(Value::Bytes(status)) = self.ask(i, &[b"REPLICAD", b"STATUS"]) else {
-            return 0;
-        };
-        nodes_up(&serde_json::from_slice(&status).expect("JSON")).len()
+        ask(self.port(i), words)
     }
 
     /// Waits until all nodes show the same.
     pub(crate) fn until_equal(&self) {
         until(|| {
-            let status = run(&["status", "--json", "--port", &self.clients[0].to_string()]);
+            let status = run(&["status", "--json", "--port", &self.port(0).to_string()]);
             serde_json::from_slice(&status.stdout).is_ok_and(|status| all_nodes_agree(&status, 3))
         });
     }
@@ -305,9 +272,9 @@ fn a_word_begins_the_cluster_and_what_is_written_through_one_is_read_through_ano
         "{refused:?}"
     );
     cluster.start(2);
-    let word = run(&["bootstrap", "--port", &cluster.clients[0].to_string()]);
+    let word = run(&["bootstrap", "--port", &cluster.port(0).to_string()]);
     assert!(word.status.success(), "{}", complaint(&word));
-    let again = run(&["bootstrap", "--port", &cluster.clients[2].to_string()]);
+    let again = run(&["bootstrap", "--port", &cluster.port(2).to_string()]);
     assert!(!again.status.success(), "once");
     cluster.until_up();
     assert_eq!(cluster.ask(0, &[b"SET", b"k", b"v"]), Some(text("OK")));
@@ -323,7 +290,7 @@ fn a_node_that_is_killed_under_load_comes_back_and_nothing_acknowledged_is_lost(
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..2)
         .map(|i| {
-            let mut ports = cluster.clients.clone();
+            let mut ports = cluster.ports().to_vec();
             let stop = Arc::clone(&stop);
             ports.rotate_left(i);
             std::thread::spawn(move || writer(&ports, &stop))
@@ -356,7 +323,7 @@ fn a_crowd_of_clients_leaves_descriptors_for_peers() {
     cluster.stop(0);
     cluster.start_with_few_descriptors(0);
     cluster.until_up();
-    let address = (Ipv4Addr::LOCALHOST, cluster.clients[0]);
+    let address = (Ipv4Addr::LOCALHOST, cluster.port(0));
     let connect = |_| TcpStream::connect(address).expect("it listens");
     let crowd: Vec<TcpStream> = (0..400).map(connect).collect();
     cluster.kill(1);
@@ -371,7 +338,7 @@ fn a_hangup_ends_no_node() {
     let mut cluster = Cluster::new();
     cluster.start(0);
     until(|| cluster.ask(0, &[b"PING"]).is_some());
-    cluster.children[&0].signal("HUP");
+    cluster.signal(0, "HUP");
     assert!(cluster.ask(0, &[b"PING"]).is_some());
     cluster.stop(0);
 }
@@ -427,7 +394,7 @@ fn increments_and_members_through_three_processes_are_all_there() {
     // Everything is sent at once, which takes an unoptimised node seconds.
     let cluster = Cluster::of(3, "[timeouts]\nrequest_ms = 60000\ndead_ms = 60000\n").begin();
     let clients: Vec<_> = cluster
-        .clients
+        .ports()
         .iter()
         .enumerate()
         .map(|(i, port)| {

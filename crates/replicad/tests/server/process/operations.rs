@@ -58,7 +58,7 @@ pub(crate) fn total(port: u16, name: &str) -> u64 {
 }
 
 fn ask(cluster: &Cluster, i: usize, subcommand: &[&str]) -> Output {
-    let address = format!("127.0.0.1:{}", cluster.clients[i]);
+    let address = format!("127.0.0.1:{}", cluster.port(i));
     run(&[subcommand, &["--address", &address]].concat())
 }
 
@@ -175,7 +175,7 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     );
     cluster.until_equal();
 
-    cluster.signal(0);
+    cluster.signal(0, "TERM");
     until(|| {
         fetch(metrics, "/ready")
             .is_some_and(|(status, why)| status.contains("503") && why.contains("stopping"))
@@ -184,9 +184,10 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     assert_eq!(read, Some(Value::Bytes("v".into())), "it still serves");
     until(|| {
         // An operator who does not want to wait.
-        cluster.signal(0);
-        cluster.has_ended(0)
+        cluster.signal(0, "TERM");
+        cluster.exit_status(0).is_some()
     });
+    assert!(cluster.exit_status(0).is_some_and(|it| it.success()));
     cluster.kill(1);
     until(|| {
         let unready = fetch(metrics + 2, "/ready");

@@ -18,7 +18,7 @@ fn begun(conflict: &str) -> Cluster {
         cluster.start(i);
         until(|| cluster.ask(i, &[b"PING"]).is_some());
     }
-    let word = run(&["bootstrap", "--port", &cluster.clients[0].to_string()]);
+    let word = run(&["bootstrap", "--port", &cluster.port(0).to_string()]);
     assert!(word.status.success(), "{}", complaint(&word));
     cluster.until_up();
     cluster
@@ -156,7 +156,7 @@ fn tombstones_with_caller_timestamps_are_purged_once_all_nodes_have_the_horizon(
     cluster.until_equal();
     assert_eq!(tombstones(&cluster), 3);
     cluster.kill(2);
-    let port = cluster.clients[0].to_string();
+    let port = cluster.port(0).to_string();
     let horizon = || run(&["horizon", "10", "--port", &port]);
     let some = horizon();
     assert_eq!(some.status.code(), Some(4), "{}", complaint(&some));
@@ -242,9 +242,7 @@ fn siblings_are_refused_before_their_key_is_too_long_for_a_message() {
 fn a_count_of_keys_comes_behind_the_writes_that_were_sent_before_it() {
     let cluster = Cluster::begun();
     runtime().block_on(async {
-        let mut client = Client::connect(cluster.clients[0])
-            .await
-            .expect("connected");
+        let mut client = Client::connect(cluster.port(0)).await.expect("connected");
         // Answered in the very turn in which it is made.
         client.call(&[b"R.LEVEL", b"ONE"]).await.expect("it is set");
         for key in 0..20_u8 {

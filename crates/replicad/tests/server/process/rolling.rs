@@ -275,16 +275,16 @@ fn a_rolling_restart_of_nodes_that_forward_requests_refuses_nothing_and_loses_no
 
 fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
     let shared = Arc::new(Shared::default());
-    let stays = (0..cluster.clients.len()).find(|i| !victims.contains(i));
+    let stays = (0..cluster.ports().len()).find(|i| !victims.contains(i));
     let many = stays.map(|i| {
         let shared = Arc::clone(&shared);
-        let port = cluster.clients[i];
+        let port = cluster.port(i);
         std::thread::spawn(move || runtime().block_on(write_many(&shared, port)))
     });
     let clients: Vec<_> = (0..4)
         .map(|i| {
             let shared = Arc::clone(&shared);
-            let ports = cluster.clients.clone();
+            let ports = cluster.ports().to_vec();
             std::thread::spawn(move || {
                 runtime().block_on(async {
                     let session = [&["R.LEVEL", "ONE"], &["R.SESSION", "ON"]];
@@ -326,7 +326,7 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
     assert!(wrong.is_empty(), "{wrong:#?}");
     let acknowledged = shared.acknowledged.lock().expect("not poisoned");
     for (key, value) in &*acknowledged {
-        for i in 0..cluster.clients.len() {
+        for i in 0..cluster.ports().len() {
             let read = cluster.ask(i, &[b"GET", format!("k{key}").as_bytes()]);
             assert!(
                 value_of(&read.expect("the node answers")) >= *value,
@@ -334,6 +334,6 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
             );
         }
     }
-    let port = cluster.clients[0].to_string();
+    let port = cluster.port(0).to_string();
     until(|| run(&["verify", "--port", &port]).status.success());
 }

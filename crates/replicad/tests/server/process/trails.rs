@@ -18,7 +18,7 @@ fn logging(replication_factor: u32, formats: [&str; 3]) -> Cluster {
         cluster.start_with(i, Stdio::from(log));
         until(|| cluster.ask(i, &[b"PING"]).is_some());
     }
-    let port = cluster.clients[0].to_string();
+    let port = cluster.port(0).to_string();
     assert!(run(&["bootstrap", "--port", &port]).status.success());
     cluster.until_up();
     cluster

@@ -1,7 +1,8 @@
 //! Processes that start with flags only, and the `replicad layout` commands against them.
 
-use crate::common::{Running, ask, complaint, free_ports, replicad, until};
-use crate::process::{temporary, utf8};
+use crate::common::cluster::{ProcessCluster, Setup, local_status};
+use crate::common::{ask, free_ports, replicad, until};
+use crate::process::utf8;
 use replicad::client::Value;
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +21,10 @@ const SETTINGS: [&str; 4] = [
 /// The options with which a command waits for the end of a change.
 pub(super) const WAIT: &str = "--wait --timeout-seconds 180";
 
-pub(super) struct Cluster {
-    children: BTreeMap<u32, Running>,
-    directory: tempfile::TempDir,
+pub(super) type Cluster = ProcessCluster<Flags>;
+
+/// Nodes on local ports that have no configuration file.
+pub(super) struct Flags {
     /// The client port of each node, by ID minus 1. The peer port is the next one.
     ports: Vec<u16>,
     /// Settings of all nodes, which take precedence over [`SETTINGS`].
@@ -31,97 +33,89 @@ pub(super) struct Cluster {
     arguments: BTreeMap<u32, Vec<String>>,
 }
 
+impl Setup for Flags {
+    type Node = u32;
+
+    fn start_command(cluster: &Cluster, node: u32) -> Command {
+        let settings = SETTINGS.iter().chain(cluster.setup.settings);
+        let mut command = replicad(&["start", "--node-id", &node.to_string()]);
+        command
+            .args(["--data-dir", utf8(&cluster.data(node))])
+            .arg(format!("--listen-clients=127.0.0.1:{}", cluster.port(node)))
+            .args(["--listen-peers", &cluster.peer_address(node)])
+            .args(settings.flat_map(|setting| ["--set", setting]))
+            .args(&cluster.setup.arguments[&node])
+            .stdout(Stdio::null());
+        command
+    }
+
+    fn status(cluster: &Cluster, node: u32) -> Option<Json> {
+        local_status(cluster.port(node))
+    }
+}
+
 impl Cluster {
     /// Reserves ports for six nodes, and starts none.
     pub(super) fn new() -> Self {
-        Self {
-            children: BTreeMap::new(),
-            directory: temporary(),
+        Self::with_setup(Flags {
             ports: (0..6).map(|_| free_ports()).collect(),
             settings: &[],
             arguments: BTreeMap::new(),
-        }
+        })
     }
 
     /// Starts a cluster of one node.
     pub(super) fn of_one(partitions: u32, settings: &'static [&'static str]) -> Self {
-        let mut cluster = Self {
-            settings,
-            ..Self::new()
-        };
+        let mut cluster = Self::new();
+        cluster.setup.settings = settings;
         let partitions = format!("store.partitions={partitions}");
-        cluster.start(1, &["--bootstrap", "--set", &partitions]);
-        cluster.until_up(1);
+        cluster.start_with_flags(1, &["--bootstrap", "--set", &partitions]);
+        cluster.until_serving(1);
         cluster
     }
 
     pub(super) fn port(&self, node: u32) -> u16 {
-        self.ports[node as usize - 1]
+        self.setup.ports[node as usize - 1]
     }
 
     pub(super) fn peer_address(&self, node: u32) -> String {
         format!("127.0.0.1:{}", self.port(node) + 1)
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
-    }
-
     pub(super) fn data(&self, node: u32) -> PathBuf {
         self.path(&format!("node-{node}"))
     }
 
-    pub(super) fn start(&mut self, node: u32, arguments: &[&str]) {
+    /// Starts a node with more arguments, which also apply to its later starts.
+    pub(super) fn start_with_flags(&mut self, node: u32, arguments: &[&str]) {
         let arguments = arguments.iter().map(ToString::to_string);
-        self.arguments.insert(node, arguments.collect());
-        self.restart(node);
+        self.setup.arguments.insert(node, arguments.collect());
+        self.start(node);
     }
 
     /// Starts nodes that join through `member`, and waits until they serve.
     pub(super) fn join(&mut self, nodes: &[u32], member: u32) {
         for node in nodes {
-            self.start(*node, &["--join", &self.peer_address(member)]);
+            self.start_with_flags(*node, &["--join", &self.peer_address(member)]);
         }
-        nodes.iter().for_each(|node| self.until_up(*node));
-    }
-
-    /// Starts a node with the same command line as before.
-    pub(super) fn restart(&mut self, node: u32) {
-        let settings = SETTINGS.iter().chain(self.settings);
-        let mut command = replicad(&["start", "--node-id", &node.to_string()]);
-        command
-            .args(["--data-dir", utf8(&self.data(node))])
-            .arg(format!("--listen-clients=127.0.0.1:{}", self.port(node)))
-            .args(["--listen-peers", &self.peer_address(node)])
-            .args(settings.flat_map(|setting| ["--set", setting]))
-            .args(&self.arguments[&node])
-            .stdout(Stdio::null());
-        let child = Running::start(&mut command);
-        assert!(self.children.insert(node, child).is_none());
+        nodes.iter().for_each(|node| self.until_serving(*node));
     }
 
     /// Gives a stopped node other ports.
     pub(super) fn relocate(&mut self, node: u32) {
-        self.ports[node as usize - 1] = free_ports();
+        self.setup.ports[node as usize - 1] = free_ports();
     }
 
-    /// Kills a node as `kill -9` does.
-    pub(super) fn kill(&mut self, node: u32) {
-        let mut child = self.children.remove(&node).expect("the node was started");
-        let ended = child.0.try_wait().expect("the process can be queried");
+    /// Checks that a node still runs, and kills it.
+    pub(super) fn kill_running(&mut self, node: u32) {
+        let ended = self.exit_status(node);
         assert_eq!(ended, None, "node {node} had ended by itself");
-    }
-
-    /// Waits until a node has ended by itself with status 1.
-    pub(super) fn until_failed(&mut self, node: u32) {
-        let mut child = self.children.remove(&node).expect("the node was started");
-        until(|| child.0.try_wait().is_ok_and(|ended| ended.is_some()));
-        assert_eq!(child.0.wait().expect("it has ended").code(), Some(1));
+        self.kill(node);
     }
 
     /// Kills a node and deletes its data directory.
     pub(super) fn wipe(&mut self, node: u32) {
-        self.kill(node);
+        self.kill_running(node);
         std::fs::remove_dir_all(self.data(node)).expect("the directory is removed");
     }
 
@@ -139,7 +133,7 @@ impl Cluster {
     }
 
     /// Waits until a node serves, and has learned that no node runs version 0.1.0.
-    pub(super) fn until_up(&self, node: u32) {
+    pub(super) fn until_serving(&self, node: u32) {
         until(|| self.reports(node, "state:up") && self.reports(node, "cluster_upgraded:1"));
         until(|| self.ask(node, "GET absent") == Some(Value::Null));
     }
@@ -168,22 +162,17 @@ impl Cluster {
     }
 
     /// Returns a subcommand against a node. Files in `line` are in the cluster's directory.
-    pub(super) fn command(&self, node: u32, line: &str) -> Command {
-        let mut command = replicad(&Vec::from_iter(line.split_whitespace()));
-        command.args(["--port", &self.port(node).to_string()]);
-        command.current_dir(self.directory.path());
-        command
+    pub(super) fn command_at(&self, node: u32, line: &str) -> Command {
+        self.command(&format!("{line} --port {}", self.port(node)))
     }
 
-    pub(super) fn run(&self, node: u32, line: &str) -> Output {
-        self.command(node, line).output().expect("the program runs")
+    pub(super) fn run_at(&self, node: u32, line: &str) -> Output {
+        self.run(&format!("{line} --port {}", self.port(node)))
     }
 
-    /// Runs a subcommand that must succeed, and returns its output.
+    /// Runs a subcommand against a node, checks that it succeeds, and returns its output.
     pub(super) fn ok(&self, node: u32, line: &str) -> String {
-        let output = self.run(node, line);
-        assert!(output.status.success(), "{line}: {}", complaint(&output));
-        String::from_utf8(output.stdout).expect("UTF-8")
+        self.done(&format!("{line} --port {}", self.port(node)))
     }
 
     pub(super) fn json(&self, node: u32, line: &str) -> Json {
@@ -199,7 +188,7 @@ impl Cluster {
     /// Carries out a change, and waits until all running nodes have learned of its end.
     pub(super) fn change(&self, node: u32, change: &str) -> Json {
         let result = self.apply(node, change, WAIT);
-        self.until_agreed(&Vec::from_iter(self.children.keys().copied()));
+        self.until_agreed(&self.started());
         result
     }
 

@@ -35,7 +35,7 @@ fn check_keys(cluster: &Cluster, node: u32) {
 /// Checks that a command fails with `reason`, and leaves the layout as it was.
 fn refuses(cluster: &Cluster, line: &str, reason: &str) {
     let before = cluster.json(1, "layout show");
-    let output = cluster.run(1, line);
+    let output = cluster.run_at(1, line);
     let error = complaint(&output);
     assert_eq!(output.status.code(), Some(1), "{line}: {error}");
     assert!(error.contains(reason), "{line}: {error}");
@@ -84,7 +84,7 @@ fn change_that_waits_for_an_absent_node_names_it_and_can_be_cancelled() {
     let before = cluster.json(1, "layout show");
     let add = format!("--add 4={}", cluster.peer_address(4));
     cluster.ok(1, &format!("layout plan {add} --out add.json"));
-    let mut apply = cluster.command(2, &format!("layout apply add.json {WAIT}"));
+    let mut apply = cluster.command_at(2, &format!("layout apply add.json {WAIT}"));
     let mut apply = Running::start(apply.stdout(Stdio::null()).stderr(Stdio::piped()));
     until(|| {
         cluster
@@ -135,22 +135,22 @@ fn node_that_dies_while_it_is_replaced_is_declared_dead_and_the_change_completes
         &format!("layout plan --add 3={}", cluster.peer_address(3)),
         "node 3",
     );
-    cluster.kill(1);
+    cluster.kill_running(1);
     check_keys(&cluster, 4);
 }
 
 #[test]
 fn node_moves_to_another_address_while_the_others_keep_running() {
     let mut cluster = three_nodes();
-    cluster.kill(3);
+    cluster.kill_running(3);
     cluster.relocate(3);
     let address = cluster.peer_address(3);
     cluster.apply(1, &format!("--address 3={address}"), WAIT);
-    cluster.restart(3);
-    cluster.until_up(3);
+    cluster.start(3);
+    cluster.until_serving(3);
     cluster.until_agreed(&[1, 2, 3]);
     assert!(cluster.ok(3, "layout show").contains(&address));
-    cluster.kill(1);
+    cluster.kill_running(1);
     until(|| cluster.ask(2, "SET moved yes") == Some(text("OK")));
     check_keys(&cluster, 3);
 }
@@ -158,21 +158,21 @@ fn node_moves_to_another_address_while_the_others_keep_running() {
 #[test]
 fn wiped_founder_that_bootstraps_again_stops_serving_and_the_nodes_with_data_start() {
     let mut cluster = three_nodes();
-    cluster.kill(2);
-    cluster.kill(3);
+    cluster.kill_running(2);
+    cluster.kill_running(3);
     cluster.wipe(1);
-    cluster.restart(1);
-    cluster.until_up(1);
-    cluster.restart(2);
+    cluster.start(1);
+    cluster.until_serving(1);
+    cluster.start(2);
     cluster.until_failed(1);
-    cluster.kill(2);
-    cluster.restart(1);
+    cluster.kill_running(2);
+    cluster.start(1);
     cluster.until_failed(1);
 
     std::fs::rename(cluster.data(1), cluster.path("aside")).expect("it is moved");
-    cluster.restart(2);
-    cluster.restart(3);
-    cluster.until_up(2);
+    cluster.start(2);
+    cluster.start(3);
+    cluster.until_serving(2);
     cluster.join(&[1], 2);
     check_keys(&cluster, 1);
 }
@@ -182,7 +182,7 @@ fn node_with_data_refuses_to_join_through_a_member_of_an_unrelated_cluster() {
     let mut cluster = Cluster::of_one(4, &[]);
     let other = Cluster::of_one(4, &[]);
     cluster.join(&[2], 1);
-    cluster.kill(2);
-    cluster.start(2, &["--join", &other.peer_address(1)]);
+    cluster.kill_running(2);
+    cluster.start_with_flags(2, &["--join", &other.peer_address(1)]);
     cluster.until_failed(2);
 }

@@ -61,9 +61,9 @@ fn data_directories_of_the_released_version_grow_and_move_to_new_nodes() {
         fs::create_dir(&data).expect("created");
         fs::write(data.join("store"), unpack(&format!("node-{node}/store"))).expect("written");
         fs::write(data.join("node.json"), manifest(node)).expect("written");
-        cluster.start(node, &["--set", &nodes, "--set", "store.partitions=1"]);
+        cluster.start_with_flags(node, &["--set", &nodes, "--set", "store.partitions=1"]);
     }
-    (1..=3).for_each(|node| cluster.until_up(node));
+    (1..=3).for_each(|node| cluster.until_serving(node));
     assert_eq!(cluster.json(1, "layout show")["version"], 0);
 
     cluster.join(&[4, 5], 2);
@@ -71,12 +71,12 @@ fn data_directories_of_the_released_version_grow_and_move_to_new_nodes() {
     (1..=5).for_each(|node| check(&cluster, node, "42"));
 
     // The unchanged settings of the first nodes remain valid.
-    cluster.kill(3);
-    cluster.restart(3);
-    cluster.until_up(3);
+    cluster.kill_running(3);
+    cluster.start(3);
+    cluster.until_serving(3);
     assert_eq!(cluster.ask(3, "INCR count"), Some(Value::Integer(43)));
 
     cluster.change(4, "--remove 1 --remove 2 --remove 3 --replication-factor 2");
-    (1..=3).for_each(|node| cluster.kill(node));
+    (1..=3).for_each(|node| cluster.kill_running(node));
     (4..=5).for_each(|node| check(&cluster, node, "43"));
 }

@@ -35,9 +35,9 @@ fn scan_keys_and_flushdb_cover_the_cluster_or_fail() {
     let copies: usize = (1..=4).map(|node| cluster.keys(node).len()).sum();
     assert_eq!(copies, 3 * KEYS);
 
-    cluster.kill(1);
+    cluster.kill_running(1);
     check(&cluster, 4);
-    cluster.kill(2);
+    cluster.kill_running(2);
     for line in ["SCAN 0", "KEYS *", "FLUSHDB"] {
         let reply = cluster.ask(4, line);
         assert!(
@@ -48,14 +48,14 @@ fn scan_keys_and_flushdb_cover_the_cluster_or_fail() {
     let own = Value::Integer(cluster.keys(4).len() as i64);
     assert_eq!(cluster.ask(4, "DBSIZE"), Some(own));
 
-    cluster.restart(2);
+    cluster.start(2);
     until(|| cluster.ask(4, "KEYS *") == listed);
     until(|| cluster.ask(4, "FLUSHDB") == Some(Value::Bytes("OK".into())));
     assert_eq!(cluster.ask(4, "KEYS *"), Some(Value::Array(Vec::new())));
     until(|| (2..=4).all(|node| cluster.keys(node).is_empty()));
 
     // Node 1 restarts with the deleted keys. Only errors may precede the empty list.
-    cluster.restart(1);
+    cluster.start(1);
     until(|| match cluster.ask(1, "KEYS *") {
         Some(Value::Array(keys)) => {
             assert_eq!(keys, []);

@@ -8,7 +8,7 @@ use replicad::client::Value;
 #[test]
 fn status_and_page_count_the_partitions_without_a_quorum() {
     let cluster = Cluster::of(4, "[store]\nreplication_factor = 3\npartitions = 16\n");
-    let port = cluster.clients[0].to_string();
+    let port = cluster.port(0).to_string();
     let metrics = free_ports();
     append(
         &cluster.config(0),
@@ -42,8 +42,7 @@ fn node_whose_storage_fails_exits_with_status_1_if_asked_to() {
     cluster.start_in_shell(0, limited);
     cluster.until_up();
     until(|| cluster.ask(0, &[b"SET", b"k", &vec![7; 500_000]]).is_none());
-    let child = cluster.children.get_mut(&0).expect("it was started");
-    assert_eq!(child.0.wait().expect("it ends").code(), Some(1));
+    cluster.until_failed(0);
 }
 
 #[test]

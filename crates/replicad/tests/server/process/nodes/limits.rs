@@ -53,7 +53,7 @@ fn a_node_with_a_full_disk_reports_it_and_its_peers_show_it() {
     assert_contains(http_get(metrics, "/ready"), "503");
     assert_contains(http_get(metrics, "/health"), "200");
     assert_contains(ask(&cluster, "INFO"), "rejects_writes:disk_full");
-    let status = run(&["status", "--port", &cluster.clients[1].to_string()]);
+    let status = run(&["status", "--port", &cluster.port(1).to_string()]);
     let status = String::from_utf8_lossy(&status.stdout);
     assert_contains(&status, "up,disk_full");
     assert_contains(&status, "node 1 REJECTS WRITES: its disk is nearly full");
