@@ -110,3 +110,8 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
         .build()
         .expect("a runtime")
 }
+
+/// Returns `full` if `FULL_TESTS` is set, as under `tests/full`, and otherwise `usual`.
+pub(crate) fn sample<T>(usual: T, full: T) -> T {
+    std::env::var_os("FULL_TESTS").map_or(usual, |_| full)
+}

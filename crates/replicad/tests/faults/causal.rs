@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, PATIENCE, Plan, connect, until};
+use crate::common::sample;
 use crate::metrics::counted;
 use crate::raw::{Answer, Raw, runtime};
 use crate::talk::{Shown, delete, get, put};
@@ -24,12 +25,13 @@ fn session(words: &[&str]) -> Cmd {
 
 /// B8: every process is killed at once, and all that was acknowledged is there when they are back.
 pub(crate) fn data_survives_restarts() {
+    let keys: u32 = sample(40, 200);
     let plan = Plan {
         store: "conflict = \"caller\"".into(),
         ..Plan::patient()
     };
     let mut cluster = Cluster::begun(plan);
-    for n in 0..200_u64 {
+    for n in 0..u64::from(keys) {
         let mut write = cmd("R.PUT");
         write.arg(format!("k{n}")).arg(format!("v{n}"));
         write.arg("TIMESTAMP").arg(n + 10);
@@ -47,7 +49,7 @@ pub(crate) fn data_survives_restarts() {
             cluster.start(node);
         }
         cluster.until_up();
-        for n in 0..200 {
+        for n in 0..keys {
             let expected = (n != 7).then(|| format!("v{n}"));
             assert_eq!(
                 value(&cluster, n % 3 + 1, &format!("k{n}"), "QUORUM"),
@@ -66,18 +68,18 @@ pub(crate) fn data_survives_restarts() {
 /// C1, C6, C7: five processes share the keys, each key on three of them; any node takes puts, gets and
 /// deletes of any key, over TCP.
 pub(crate) fn keys_are_partitioned_over_processes() {
-    const KEYS: u32 = 300;
+    let keys: u32 = sample(60, 300);
     let plan = Plan {
         nodes: 5,
         owners: Some(3),
         ..Plan::patient()
     };
     let mut cluster = Cluster::begun(plan);
-    for n in 0..KEYS {
+    for n in 0..keys {
         let write = put(&format!("k{n}"), &n.to_string(), "QUORUM");
         assert_eq!(cluster.ask::<i64>(n % 5 + 1, &write).expect("a quorum"), 1);
     }
-    for n in 0..KEYS {
+    for n in 0..keys {
         let read = value(&cluster, (n + 2) % 5 + 1, &format!("k{n}"), "QUORUM");
         assert_eq!(read, Some(n.to_string()));
     }
@@ -88,14 +90,14 @@ pub(crate) fn keys_are_partitioned_over_processes() {
         sizes.collect::<Vec<u32>>()
     };
     until("each key is on three nodes", || {
-        held(&cluster).iter().sum::<u32>() == 3 * KEYS
+        held(&cluster).iter().sum::<u32>() == 3 * keys
     });
     let sizes = held(&cluster);
     assert!(
-        sizes.iter().all(|size| (1..KEYS).contains(size)),
+        sizes.iter().all(|size| (1..keys).contains(size)),
         "{sizes:?}"
     );
-    for n in 0..KEYS {
+    for n in 0..keys {
         let deletion = delete(&format!("k{n}"), "QUORUM");
         assert_eq!(
             cluster

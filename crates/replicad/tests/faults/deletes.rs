@@ -7,12 +7,10 @@ use std::thread;
 use std::time::Instant;
 
 use crate::cluster::{Cluster, Plan, until};
+use crate::common::sample;
 use crate::history::{Recorder, combined, linearizable_greeting};
 use crate::porcupine::check;
 use crate::talk::Talk;
-
-/// Nearly every race exposes a `DEL` that is not atomic.
-const RACES: u32 = 10;
 
 /// Delays the messages between nodes, so that each `DEL` starts before another reaches its node.
 const DELAY_MS: u64 = 20;
@@ -25,7 +23,8 @@ pub(crate) fn concurrent_dels_count_a_key_once() {
     for node in cluster.nodes() {
         cluster.relay(node).set_delay(DELAY_MS);
     }
-    for number in 0..RACES {
+    // Nearly every race exposes a `DEL` that is not atomic.
+    for number in 0..sample(4, 10) {
         let (history, counts) = combined(race(&format!("k{number}")));
         check(&history, &counts).unwrap_or_else(|failure| panic!("{failure}"));
         assert_eq!((counts.len(), counts.values().sum::<i64>()), (3, 1));

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cluster::{Cluster, Plan, until};
+use crate::common::sample;
 use crate::talk::{Shown, get, put};
 
 /// A fault.
@@ -145,7 +146,7 @@ pub(crate) fn a_full_disk_refuses_writes_and_serves_reads() {
         let written = write(&cluster, 1, "k", 1);
         written.is_err_and(|refusal| refusal.code() == Some("NOROOM"))
     });
-    for n in 0..300 {
+    for n in 0..sample(60_u32, 300) {
         let key = format!("elsewhere-{n}");
         write(&cluster, 2, &key, n).expect("the others take it");
         let read: Value = cluster.ask(1, &get(&key, "QUORUM")).expect("it serves");

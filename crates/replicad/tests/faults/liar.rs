@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::cluster::{Cluster, Plan, ip, until};
+use crate::common::sample;
 use crate::metrics::counted;
 use crate::talk::{Shown, get, put};
 use crate::world::lock;
@@ -193,7 +194,7 @@ impl Liar {
 /// While one of three sends garbage, the other two serve as if it were down, and what they hold stays as it was.
 pub(crate) fn garbage_harms_nobody() {
     let (mut cluster, mut liar) = begun();
-    for n in 0..200 {
+    for n in 0..sample(50_u32, 200) {
         for _ in 0..5 {
             liar.babble();
         }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 
 use crate::cluster::{Cluster, Plan, connect, ip};
+use crate::common::sample;
 use crate::rounds::rounds_and_seed;
 use comparison::{Redis, Resp, compare};
 
@@ -55,7 +56,7 @@ pub(crate) fn far_node_follows_every_acknowledged_write() {
 
 pub(crate) fn hash_that_replaces_a_string_survives_a_concurrent_expire() {
     let mut cluster = with_far_node(20);
-    for pause_ms in (0..80).step_by(4) {
+    for pause_ms in (0..80).step_by(sample(12, 4)) {
         let key = format!("k{pause_ms}");
         let line = |text: &str| command(&text.replace('k', &key));
         cluster.ask::<()>(1, &line("SET k v")).expect("a string");
@@ -77,7 +78,7 @@ pub(crate) fn hash_that_replaces_a_string_survives_a_concurrent_expire() {
 
 /// Each round is one acquisition.
 pub(crate) fn lock_has_one_holder_and_gives_no_error() {
-    let (rounds, _) = rounds_and_seed("lock_has_one_holder_and_gives_no_error", 200);
+    let (rounds, _) = rounds_and_seed("lock_has_one_holder_and_gives_no_error", sample(30, 200));
     // The short run must not depend on the speed of the machine.
     let plan = if rounds > 1_000 {
         Plan::default()

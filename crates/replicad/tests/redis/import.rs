@@ -1,6 +1,6 @@
 //! `replicad import` from `redis-server`. An independent client reads both sides back.
 
-use crate::common::{Process, complaint, free_ports, run};
+use crate::common::{Process, complaint, free_ports, run, sample};
 use crate::comparison::Redis;
 use redis::{Connection, Value, cmd, pipe};
 use std::process::Output;
@@ -132,7 +132,7 @@ fn script(side: &mut Connection, commands: &str) {
 
 /// `tests/deploy/run` sets `FULL_TESTS`, and uses a release build.
 fn mixed_keys() -> Result<(), String> {
-    let count: u32 = std::env::var_os("FULL_TESTS").map_or(2_000, |_| 100_000);
+    let count: u32 = sample(2_000, 100_000);
     let mut pair = Pair::start()?;
     let mut keys = Vec::new();
     let mut writes = pipe();

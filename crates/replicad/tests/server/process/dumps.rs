@@ -1,6 +1,6 @@
 //! What a cluster holds on its way into another.
 
-use crate::common::{Process, complaint, replicad, run};
+use crate::common::{Process, complaint, replicad, run, sample};
 use crate::process::nodes::Cluster;
 use crate::process::{text, utf8};
 use replicad::client::Value;
@@ -23,13 +23,14 @@ pub(crate) fn load_commands(cluster: &Cluster, i: usize, script: &str) {
 
 #[test]
 fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
+    let count: usize = sample(100, 1_000);
     let store = "[store]\nconflict = \"caller\"\n";
     let mut from = Cluster::of(4, &format!("{store}replication_factor = 3\n")).begin();
     let directory = tempfile::tempdir().expect("a directory");
     let file = |name: &str| utf8(&directory.path().join(name)).to_owned();
     let keys = file("keys.txt");
     let dump = file("dump.resp");
-    let lines: String = (0..1_000).map(|n| format!("k{n}\n")).collect();
+    let lines: String = (0..count).map(|n| format!("k{n}\n")).collect();
     fs::write(&keys, lines).expect("written");
     let loaded = on(&from, 0, &["load", &keys, "--timestamp", "5"]);
     assert!(loaded.status.success(), "{}", complaint(&loaded));
@@ -54,11 +55,11 @@ fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
     from.stop(3);
     let rows = on(&from, 1, &["dump"]);
     assert_eq!(rows.status.code(), Some(1));
-    let left_out = "counters: 2, sets: 1, timestamps: 1001;";
-    assert!(complaint(&rows).contains(left_out), "{}", complaint(&rows));
+    let left_out = format!("counters: 2, sets: 1, timestamps: {};", count + 1);
+    assert!(complaint(&rows).contains(&left_out), "{}", complaint(&rows));
     assert_eq!(
         rows.stdout.iter().filter(|byte| **byte == b'\n').count(),
-        1_001
+        count + 1
     );
     let all = on(&from, 1, &["dump", "--format", "commands"]);
     assert!(all.status.success(), "{}", complaint(&all));

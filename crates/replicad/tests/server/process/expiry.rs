@@ -8,7 +8,7 @@
 //!     cargo test -p replicad --test server -- --ignored --nocapture a_million
 //! ```
 
-use crate::common::{Process, run, until};
+use crate::common::{Process, run, sample, until};
 use crate::process::dumps::load_commands;
 use crate::process::nodes::Cluster;
 use crate::process::operations::{total, watched};
@@ -16,7 +16,7 @@ use replicad::client::Value;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// Keys that are written together. Commands on different keys overlap in a pipeline.
+/// The most keys that are written together. Commands on different keys overlap in a pipeline.
 const GROUP: usize = 400;
 
 /// The test fails if the number of entries has not fallen for this long.
@@ -78,12 +78,14 @@ fn until_only_two_keys_remain(cluster: &Cluster, metrics: u16) {
 }
 
 fn check_that_keys_leave_nothing(keys: usize) {
+    // Each node gets at least one group.
+    let group = GROUP.min(keys / 3);
     let (cluster, metrics) = cluster_with_two_keys();
     let started = Instant::now();
     std::thread::scope(|scope| {
         for i in 0..3 {
-            let firsts = (0..keys).step_by(GROUP).skip(i).step_by(3);
-            let groups = firsts.map(|first| short_lived(first..first + GROUP));
+            let firsts = (0..keys).step_by(group).skip(i).step_by(3);
+            let groups = firsts.map(|first| short_lived(first..first + group));
             let cluster = &cluster;
             let script = String::from_iter(groups);
             scope.spawn(move || load_commands(cluster, i, &script));
@@ -100,8 +102,8 @@ fn check_that_keys_leave_nothing(keys: usize) {
 }
 
 #[test]
-fn thousands_of_short_lived_keys_leave_no_entries() {
-    check_that_keys_leave_nothing(2_400);
+fn short_lived_keys_of_every_type_leave_no_entries() {
+    check_that_keys_leave_nothing(sample(360, 2_400));
 }
 
 #[test]

@@ -1,12 +1,17 @@
 //! Concurrent `INCR`s of one string through three processes.
 
+use crate::common::sample;
 use crate::process::clients::connect_to;
 use crate::process::nodes::Cluster;
 use redis::{Commands, RedisResult, cmd};
 use std::collections::BTreeSet;
 
 const CLIENTS: usize = 6;
-const EACH: usize = 40;
+
+/// Returns the number of increments that each client sends.
+fn per_client() -> usize {
+    sample(10, 40)
+}
 
 /// Increments `n` from several clients, and checks the replies against the final value.
 fn increment_concurrently(cluster: &Cluster, level: &str, start: i64) -> RedisResult<Vec<i64>> {
@@ -19,7 +24,7 @@ fn increment_concurrently(cluster: &Cluster, level: &str, start: i64) -> RedisRe
     let replies: Vec<RedisResult<i64>> = std::thread::scope(|scope| {
         let spawn = |mut connection: redis::Connection| {
             scope.spawn(move || {
-                (0..EACH)
+                (0..per_client())
                     .map(|_| connection.incr("n", 1))
                     .collect::<Vec<_>>()
             })
@@ -33,7 +38,7 @@ fn increment_concurrently(cluster: &Cluster, level: &str, start: i64) -> RedisRe
     let numbers = replies.into_iter().collect::<RedisResult<Vec<i64>>>()?;
     for i in 0..3 {
         let total: i64 = connect(i)?.get("n")?;
-        assert_eq!(total, start + (CLIENTS * EACH) as i64, "node {i}");
+        assert_eq!(total, start + (CLIENTS * per_client()) as i64, "node {i}");
     }
     Ok(numbers)
 }
@@ -58,7 +63,7 @@ fn concurrent_increments_of_a_string_are_all_counted_and_keep_its_deadline() -> 
 #[test]
 fn linearizable_increments_of_a_new_key_return_each_number_once() -> RedisResult<()> {
     let numbers = increment_concurrently(&patient_cluster(), "LINEARIZABLE", 0)?;
-    let expected: BTreeSet<i64> = (1..=(CLIENTS * EACH) as i64).collect();
+    let expected: BTreeSet<i64> = (1..=(CLIENTS * per_client()) as i64).collect();
     assert_eq!(BTreeSet::from_iter(numbers), expected);
     Ok(())
 }

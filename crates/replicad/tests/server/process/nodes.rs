@@ -5,7 +5,7 @@ mod limits;
 
 use crate::common::cluster::{ProcessCluster, Setup, local_status};
 use crate::common::running::{PATIENCE, all_nodes_agree};
-use crate::common::{ask, complaint, free_ports, replicad, run, runtime, until};
+use crate::common::{ask, complaint, free_ports, replicad, run, runtime, sample, until};
 use crate::process::text;
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
@@ -345,8 +345,9 @@ fn a_hangup_ends_no_node() {
 
 #[test]
 fn a_node_that_has_lost_its_data_recovers_from_the_others() {
+    let keys: usize = sample(40, 200);
     let mut cluster = Cluster::begun();
-    for n in 0..200 {
+    for n in 0..keys {
         let key = format!("k{n}");
         let value = n.to_string();
         let set = cluster.ask(n % 3, &[b"SET", key.as_bytes(), value.as_bytes()]);
@@ -358,7 +359,10 @@ fn a_node_that_has_lost_its_data_recovers_from_the_others() {
         remove(&lost);
         cluster.start(victim);
         cluster.until_up();
-        assert_eq!(cluster.ask(victim, &[b"DBSIZE"]), Some(Value::Integer(200)));
+        assert_eq!(
+            cluster.ask(victim, &[b"DBSIZE"]),
+            Some(Value::Integer(keys as i64))
+        );
     }
     cluster.until_equal();
 }
@@ -390,7 +394,7 @@ fn a_node_with_other_settings_of_the_store_is_refused_by_its_data_and_by_its_pee
 
 #[test]
 fn increments_and_members_through_three_processes_are_all_there() {
-    const EACH: i64 = 300;
+    let each: i64 = sample(40, 300);
     // Everything is sent at once, which takes an unoptimised node seconds.
     let cluster = Cluster::of(3, "[timeouts]\nrequest_ms = 60000\ndead_ms = 60000\n").begin();
     let clients: Vec<_> = cluster
@@ -403,14 +407,14 @@ fn increments_and_members_through_three_processes_are_all_there() {
             std::thread::spawn(move || {
                 runtime().block_on(async {
                     let mut client = Client::connect(port).await.expect("connected");
-                    for n in 0..EACH {
+                    for n in 0..each {
                         let by = (n + i).to_string();
                         let member = format!("{i}-{n}");
                         client.queue(&[b"INCRBY", b"visits", by.as_bytes()]);
                         client.queue(&[b"SADD", b"visitors", member.as_bytes()]);
                         client.queue(&[b"SET", format!("k{n}").as_bytes(), b"between"]);
                     }
-                    for _ in 0..EACH {
+                    for _ in 0..each {
                         let counted = client.receive().await.expect("a reply");
                         assert!(matches!(counted, Value::Integer(_)), "{counted:?}");
                         assert_eq!(client.receive().await.expect("a reply"), Value::Integer(1));
@@ -423,14 +427,14 @@ fn increments_and_members_through_three_processes_are_all_there() {
     for client in clients {
         client.join().expect("no panic");
     }
-    let sum: i64 = (0..3).map(|i| (0..EACH).map(|n| n + i).sum::<i64>()).sum();
+    let sum: i64 = (0..3).map(|i| (0..each).map(|n| n + i).sum::<i64>()).sum();
     for i in 0..3 {
         assert_eq!(
             cluster.ask(i, &[b"GET", b"visits"]),
             Some(text(&sum.to_string()))
         );
         let size = cluster.ask(i, &[b"SCARD", b"visitors"]);
-        assert_eq!(size, Some(Value::Integer(3 * EACH)));
+        assert_eq!(size, Some(Value::Integer(3 * each)));
     }
     assert_eq!(
         cluster.ask(0, &[b"SREM", b"visitors", b"1-7", b"9-9"]),

@@ -1,6 +1,6 @@
 //! What an operator asks of a cluster in one process.
 
-use crate::common::{Process, complaint, free_ports, replicad, run, runtime, until};
+use crate::common::{Process, complaint, free_ports, replicad, run, runtime, sample, until};
 use crate::process::text;
 use replicad::client::{Client, Value};
 use std::fs;
@@ -156,11 +156,12 @@ fn a_cluster_in_one_process_refuses_the_snapshot_of_another() {
 /// A read asks other nodes, and a write behind it in the pipeline does not.
 #[test]
 fn a_read_does_not_show_what_is_written_behind_it_in_the_pipeline() {
+    let rounds: u32 = sample(50, 200);
     let directory = tempfile::tempdir().expect("a temporary directory");
     let process = Process::start(directory.path());
     runtime().block_on(async {
         let mut client = Client::connect(process.port).await.expect("connected");
-        for n in 1..=200_u32 {
+        for n in 1..=rounds {
             let value = n.to_string();
             client.queue(&[b"GET", b"key"]);
             client.queue(&[b"SET", b"key", value.as_bytes()]);
@@ -171,7 +172,7 @@ fn a_read_does_not_show_what_is_written_behind_it_in_the_pipeline() {
             0 => Value::Null,
             n => Value::Bytes(n.to_string().into()),
         };
-        for n in 1..=200 {
+        for n in 1..=rounds {
             assert_eq!(client.receive().await.expect("a reply"), text(n - 1));
             assert_eq!(
                 client.receive().await.expect("a reply"),

@@ -1,6 +1,6 @@
 //! Nodes that are stopped and started again one after the other, while clients go on.
 
-use crate::common::{run, runtime, until};
+use crate::common::{run, runtime, sample, until};
 use crate::process::nodes::{Cluster, is_elsewhere, value_of};
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
@@ -303,7 +303,7 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
         let counts = [&shared.written, &shared.read[0], &shared.read[1]];
         counts.map(|count| count.load(Ordering::Relaxed))
     };
-    for i in victims {
+    for i in victims.into_iter().take(sample(2, 4)) {
         // Each client is at work when a node goes, however slow the machine is.
         let before = done();
         std::thread::sleep(Duration::from_millis(300));
