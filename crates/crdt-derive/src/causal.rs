@@ -132,10 +132,13 @@ fn check_names(input: &Input<'_>) -> Result<()> {
 
 /// Implements `crdt::derived::Struct`.
 fn field_list(input: &Input<'_>, bounds: &TokenStream, empty: &TokenStream) -> TokenStream {
-    let krate = &input.krate;
-    let this = &input.this;
-    let generics = &input.generics;
-    let fields = &input.fields;
+    let Input {
+        krate,
+        this,
+        generics,
+        fields,
+        ..
+    } = input;
     let empties = input.fields.iter().map(Field::empty);
     let types = fields.iter().map(|field| &field.ty);
     let described = fields.iter().map(|field| input.describe(field));
@@ -169,8 +172,9 @@ pub(crate) fn edit_trait(
     predicates: &TokenStream,
     methods: &[Method],
 ) -> TokenStream {
-    let krate = &input.krate;
-    let generics = &input.generics;
+    let Input {
+        krate, generics, ..
+    } = input;
     let visibility = &input.syntax.vis;
     let name = unraw(&input.syntax.ident);
     let edit = format_ident!("{name}Edit");

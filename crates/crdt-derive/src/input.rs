@@ -191,8 +191,7 @@ impl<'a> Input<'a> {
     /// Returns the `crdt::derived::Field` that describes `field`.
     pub(crate) fn describe(&self, field: &Field) -> TokenStream {
         let krate = &self.krate;
-        let name = &field.name;
-        let position = field.position;
+        let Field { name, position, .. } = field;
         let variant = field
             .variant
             .as_ref()

@@ -197,7 +197,9 @@ pub fn derive_crdt(input: TokenStream) -> TokenStream {
 ///     highest: Max::of(value),
 ///     sensors: GSet::from_iter([sensor]),
 /// };
-/// let (a, b, c) = (reading("roof", 31), reading("cellar", 12), reading("roof", 35));
+/// let a = reading("roof", 31);
+/// let b = reading("cellar", 12);
+/// let c = reading("roof", 35);
 /// let both = a.clone().joined(&b);
 /// assert_eq!((both.lowest.get(), both.highest.get()), (Some(&12), Some(&31)));
 /// assert_eq!(c.difference(&both), Readings { highest: Max::of(35), ..Readings::default() });

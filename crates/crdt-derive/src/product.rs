@@ -13,10 +13,13 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
         return Err(Error::new(syntax.ident.span(), message));
     };
     let input = Input::new(syntax, &data.fields, false)?;
-    let krate = &input.krate;
-    let this = &input.this;
-    let generics = &input.generics;
-    let predicates = &input.predicates;
+    let Input {
+        krate,
+        this,
+        generics,
+        predicates,
+        ..
+    } = &input;
     let stores = input.parts().stores;
     let field_bounds = input.bounds(&stores, &quote!(#krate::Lattice));
     // The standard derives put their own bounds on the type parameters.

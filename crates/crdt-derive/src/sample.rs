@@ -18,9 +18,13 @@ struct Case<'a> {
 /// Implements `Sample` under the additional predicates `bounds`.
 pub(crate) fn derive(syntax: &DeriveInput, bounds: &TokenStream) -> Result<TokenStream> {
     let input = Input::new(syntax, &Fields::Unit, true)?;
-    let krate = &input.krate;
-    let this = &input.this;
-    let generics = &input.generics;
+    let Input {
+        krate,
+        this,
+        generics,
+        predicates,
+        ..
+    } = &input;
     let cases = cases(syntax)?;
     let values = cases.iter().map(|case| case.sample(krate));
     let body = if matches!(syntax.data, Data::Struct(_)) {
@@ -43,7 +47,6 @@ pub(crate) fn derive(syntax: &DeriveInput, bounds: &TokenStream) -> Result<Token
             }
         }
     });
-    let predicates = &input.predicates;
     let parameters = syntax.generics.type_params().map(|it| &it.ident);
     Ok(quote! {
         #[automatically_derived]

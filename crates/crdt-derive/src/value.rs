@@ -7,7 +7,7 @@ use quote::{ToTokens as _, format_ident, quote};
 use syn::punctuated::Punctuated;
 use syn::{Attribute, Data, DeriveInput, Error, Fields, Member, Meta, Result, Token, parse_quote};
 
-use crate::input::{Input, unraw};
+use crate::input::{Field, Input, unraw};
 
 /// A variant of an enum, or the whole of a struct.
 struct Case<'a> {
@@ -107,23 +107,23 @@ fn sort_key(attributes: &mut Vec<Attribute>, ident: Option<&Ident>) -> Result<[S
 
 /// Returns the part of an `impl` header after `for`, in which each type parameter has `bound`.
 fn bounded(input: &Input<'_>, bound: &TokenStream) -> TokenStream {
-    let this = &input.this;
-    let predicates = &input.predicates;
+    let Input {
+        this, predicates, ..
+    } = input;
     let parameters = input.syntax.generics.type_params().map(|it| &it.ident);
     quote!(#this where #predicates #(#parameters: #bound,)*)
 }
 
 /// Implements the traits of the standard library.
 fn standard(input: &Input<'_>, cases: &[Case<'_>]) -> TokenStream {
-    let krate = &input.krate;
-    let generics = &input.generics;
+    let Input {
+        krate, generics, ..
+    } = input;
     let cases = cases.iter().enumerate().map(|(rank, case)| {
-        let path = &case.path;
-        let name = &case.name;
+        let Case { path, name, .. } = case;
         let fields = &case.input.fields;
         let describe = |&position: &usize| {
-            let member = &fields[position].member;
-            let ty = &fields[position].ty;
+            let Field { member, ty, .. } = &fields[position];
             let [a, b] = ["a", "b"].map(|side| format_ident!("__{side}{position}"));
             quote!(#member #a #b #ty,)
         };
@@ -147,8 +147,9 @@ fn standard(input: &Input<'_>, cases: &[Case<'_>]) -> TokenStream {
 
 /// Implements `Shape` and serde's traits. Serde derives the readable form on `mirror`.
 fn stored(input: &Input<'_>, mut mirror: DeriveInput) -> Result<TokenStream> {
-    let krate = &input.krate;
-    let generics = &input.generics;
+    let Input {
+        krate, generics, ..
+    } = input;
     let name = &input.stored_name;
     let given = options(&mirror.attrs, "serde")?;
     let has = |option| find(&given, option).is_some();

@@ -44,11 +44,14 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
     let empty = unknown.empty();
     input.fields.push(unknown);
     let implementations = implementations(&mut input, &quote!(Self([#(#values),*], #empty())));
-    let krate = &input.krate;
-    let this = &input.this;
-    let generics = &input.generics;
+    let Input {
+        krate,
+        this,
+        generics,
+        predicates,
+        ..
+    } = &input;
     let visibility = &syntax.vis;
-    let predicates = &input.predicates;
     let bounds = input.crdt_bounds();
     let edit_trait = edit_trait(&input, &quote!(#krate::OneOf<#of_enum>), &bounds, &methods);
     let names = data.variants.iter().map(|it| unraw(&it.ident));

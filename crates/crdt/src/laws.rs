@@ -440,10 +440,12 @@ mod tests {
 
     impl<const LAZY: bool> Difference for Numbers<LAZY> {
         fn difference(&self, other: &Self) -> Self {
-            match LAZY {
-                true if self <= other => Self::default(),
-                true => self.clone(),
-                false => Self(self.0.difference(&other.0).copied().collect()),
+            if !LAZY {
+                Self(self.0.difference(&other.0).copied().collect())
+            } else if self <= other {
+                Self::default()
+            } else {
+                self.clone()
             }
         }
     }

@@ -131,8 +131,10 @@ pub struct Merged<T> {
 
 impl<T> Merged<T> {
     const fn from_store(store: Store) -> Self {
-        let merged = Lazy::new();
-        Self { store, merged }
+        Self {
+            store,
+            merged: Lazy::new(),
+        }
     }
 
     const fn stored(&self) -> &DotFun<Encoded> {

@@ -141,8 +141,10 @@ fn keep<S: Struct>(this: &mut S, mut unknown: Unknown) -> Result<(), InvalidByte
 /// or, in a compact format, is out of order.
 pub fn deserialize<'de, S: ReadFields<'de>, D: Deserializer<'de>>(from: D) -> Result<S, D::Error> {
     let is_text = from.is_human_readable();
-    let of = PhantomData;
-    from.deserialize_map(Fields { is_text, of })
+    from.deserialize_map(Fields {
+        is_text,
+        of: PhantomData,
+    })
 }
 
 /// Writes `field` as the next value of `map`.

@@ -210,7 +210,9 @@ fn remove_others(array: &mut Edit<'_, List<Node>>, sources: &[Option<Source>]) -
     }
     // Going backwards keeps the indices valid, even if an unobserved item survives its removal.
     for index in (0..array.len()).rev().filter(|index| !is_kept[*index]) {
-        array.get(index).into_iter().for_each(|v| texts.add(v));
+        if let Some(item) = array.get(index) {
+            texts.add(item);
+        }
         in_range(array.remove(index));
     }
     texts

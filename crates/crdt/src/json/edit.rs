@@ -69,7 +69,8 @@ impl Edit<'_, Json> {
     /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
     /// # use serde_json::json;
     /// # let replica = |id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id));
-    /// # let (mut a, mut b) = (replica(1), replica(2));
+    /// # let mut a = replica(1);
+    /// # let mut b = replica(2);
     /// b.join(&a.change(|doc| doc.set("", &json!([{"sku": "tea"}]))))?;
     /// let cart = json!([{"sku": "jam"}, {"sku": "tea", "count": 2}]);
     /// let _ = a.change(|doc| doc.set_keyed("", &cart, &["sku"]));
@@ -115,7 +116,8 @@ impl Edit<'_, Json> {
     /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
     /// # use serde_json::json;
     /// # let replica = |id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id));
-    /// # let (mut a, mut b) = (replica(1), replica(2));
+    /// # let mut a = replica(1);
+    /// # let mut b = replica(2);
     /// b.join(&a.change(|doc| doc.set("", &json!([{"name": "tea"}]))))?;
     /// let _ = a.change(|doc| doc.replace("/0", &json!({"name": "jam"})));
     /// a.join(&b.change(|doc| doc.set("/0/paid", &json!(true))))?;

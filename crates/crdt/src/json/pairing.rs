@@ -171,7 +171,7 @@ pub(super) fn sources(array: &Node, values: &[Value], keys: &[&str]) -> Vec<Opti
         // of an array such as `[x, y]` when two replicas write it.
         for (from, to) in hunk.old.zip(hunk.new) {
             let is_plain = !is_taken[from] && items[from].head() != Some(&Head::Text);
-            if let (Label::Scalar(_), Label::Scalar(_), true) = (&old[from], &new[to], is_plain) {
+            if is_plain && let (Label::Scalar(_), Label::Scalar(_)) = (&old[from], &new[to]) {
                 sources[to] = sources[to].or(source(from, to, false));
             }
         }

@@ -75,9 +75,10 @@ impl<'a> Pointer<'a> {
     /// Follows the pointer from `root`. Missing keys are allowed, and missing items are not.
     pub(super) fn route<'n>(&self, root: &'n Node, limit: usize) -> Result<Route<'n>, JsonError> {
         let tokens = self.tokens(limit)?;
-        let hops = SmallVec::new();
-        let node = Some(root);
-        let mut route = Route { hops, node };
+        let mut route = Route {
+            hops: SmallVec::new(),
+            node: Some(root),
+        };
         for token in tokens {
             route.follow(token)?;
         }

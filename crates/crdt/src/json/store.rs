@@ -33,8 +33,11 @@ impl<S: DotStore> Boxed<S> {
     }
 
     fn modify<R>(&mut self, change: impl FnOnce(&mut S) -> R) -> R {
-        let result = change(self.0.get_or_insert_default());
-        self.0.take_if(|store| store.is_bottom());
+        let store = self.0.get_or_insert_default();
+        let result = change(store);
+        if store.is_bottom() {
+            self.0 = None;
+        }
         result
     }
 }

@@ -132,8 +132,9 @@ impl<'de> Visitor<'de> for Parts {
             return Err(A::Error::invalid_length(5, &self));
         }
         let containers = Boxed::new((object, (array, text)));
-        let parts = (register, containers);
-        let node = Node { parts };
+        let node = Node {
+            parts: (register, containers),
+        };
         let empty = InvalidBytes::Empty("the last container of a JSON value");
         if container_count(&node) == count {
             Ok(node)

@@ -213,10 +213,10 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
         let undos = [0, 1, 2, 6][choices.pick(4)];
         for step in 0..2 * undos - [0, 0, 1][choices.pick(3)] {
             if step < undos {
-                history.undo(&mut self.document)
+                history.undo(&mut self.document);
             } else {
-                history.redo(&mut self.document)
-            };
+                history.redo(&mut self.document);
+            }
             // The law does not cover a step that precedes a remote change.
             if !self.views.contains_key(&history.undo_len()) {
                 self.views.clear();
@@ -256,8 +256,9 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
             .document
             .changes_since(self.saved, self.file.len() as u64);
         if let Some(chunk) = required(CHUNKS, chunk)? {
-            self.file
-                .truncate(if chunk.is_whole { 0 } else { usize::MAX });
+            if chunk.is_whole {
+                self.file.clear();
+            }
             self.file.extend(chunk.bytes);
             self.saved = chunk.saved;
             self.check_bytes(CHUNKS, &self.file)?;

@@ -149,7 +149,9 @@ impl<V: Sample + Clone + Ord + Debug + Hash> Generate for Siblings<V> {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
         match choices.pick(4) {
             0 => edit.remove(),
-            _ => drop(edit.put(V::sample(choices), usize::MAX)),
+            _ => {
+                let _ = edit.put(V::sample(choices), usize::MAX);
+            }
         }
     }
 }

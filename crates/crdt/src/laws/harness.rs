@@ -182,7 +182,9 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     }
 
     fn with_merge<R>(mut self, merge: impl Fn(&mut T, &T) -> R + 'static) -> Self {
-        self.merge = Some(Box::new(move |state, other| drop(merge(state, other))));
+        self.merge = Some(Box::new(move |state, other| {
+            merge(state, other);
+        }));
         self
     }
 

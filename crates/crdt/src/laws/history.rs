@@ -122,9 +122,8 @@ impl<'a, O> History<'a, O> {
     /// Iterates over the visible events in causal order: each event comes after all events that its
     /// author had seen.
     pub fn events(&self) -> impl Iterator<Item = &'a Event<O>> + use<'a, O> {
-        let events = self.events;
         let visible = self.visible;
-        events
+        self.events
             .iter()
             .filter(move |event| visible.contains(event.index))
     }

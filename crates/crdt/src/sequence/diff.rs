@@ -23,9 +23,10 @@ pub(crate) struct Hunk {
 
 impl Hunk {
     pub(crate) const fn between(start: Pair, end: Pair) -> Self {
-        let old = start.0..end.0;
-        let new = start.1..end.1;
-        Self { old, new }
+        Self {
+            old: start.0..end.0,
+            new: start.1..end.1,
+        }
     }
 }
 
@@ -136,8 +137,8 @@ fn search<T: Eq>(old: &[T], new: &[T], start: Pair, hunks: &mut Vec<Hunk>) -> Op
         for deletions in 0..=edits {
             let (mut x, mut y) = rows.last().map_or(start, |row| last_edit(row, deletions).1);
             while x < old.len() && y < new.len() && old[x] == new[y] {
-                x = x + 1;
-                y = y + 1;
+                x += 1;
+                y += 1;
             }
             if (x, y) == (old.len(), new.len()) {
                 trace_back(&rows, deletions, hunks);

@@ -214,8 +214,9 @@ impl<T: Crdt> DotStore for List<T> {
         let mut affected = Vec::new();
         let mut changed =
             positions.join_observed(mine, &other.store.0, theirs, |runs, new, obsolete| {
-                let follow = |index: &mut Index| index.follow(runs, new, obsolete, &mut affected);
-                if index.get_mut().map(follow) == Some(false) {
+                if let Some(built) = index.get_mut()
+                    && !built.follow(runs, new, obsolete, &mut affected)
+                {
                     index.forget();
                 }
             });

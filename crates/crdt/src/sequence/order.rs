@@ -422,15 +422,13 @@ impl Order {
             Side::Left => self.spans.get(at).node,
             Side::Right => self.spans.get(at).last(),
         };
-        let node = self.blocks.intern(node);
-        let flags = 0;
         Span {
-            node,
+            node: self.blocks.intern(node),
             len,
             size,
             parent,
             side,
-            flags,
+            flags: 0,
         }
     }
 
@@ -464,7 +462,7 @@ impl Order {
         let mut skipped = parent;
         loop {
             at = self.spans.step(at, side);
-            *steps = *steps + 1;
+            *steps += 1;
             let sibling = *self.spans.get(at);
             if sibling.parent != new.parent {
                 continue;
@@ -477,7 +475,7 @@ impl Order {
             let mut open_links = isize::from(sibling.has(has_child(side)));
             while open_links > 0 {
                 at = self.spans.step(at, side);
-                *steps = *steps + 1;
+                *steps += 1;
                 open_links += self.spans.get(at).excess(side);
             }
             if !has_outer {

@@ -116,8 +116,10 @@ pub enum RichTextError {
 
 impl RichText {
     const fn new(parts: (Text, Marks)) -> Self {
-        let index = Lazy::new();
-        Self { parts, index }
+        Self {
+            parts,
+            index: Lazy::new(),
+        }
     }
 
     /// Returns the formats of the character at `position`, or `None` if there is no such character.

@@ -221,7 +221,8 @@ impl Runs {
         self.digest = self.digest.wrapping_add(digest_of_range(run.dots()));
         let count = self.chunks.len();
         let Some(runs) = self.chunks.get_mut(chunk) else {
-            return self.chunks = smallvec![Chunk::from_buf([run])];
+            self.chunks = smallvec![Chunk::from_buf([run])];
+            return;
         };
         if runs.len() == CHUNK_RUNS {
             let keep = index.max(CHUNK_RUNS / 2);
@@ -235,7 +236,7 @@ impl Runs {
             }
             self.chunks.insert(chunk + 1, moved);
             if index >= keep {
-                chunk = chunk + 1;
+                chunk += 1;
                 index = 0;
             }
         }

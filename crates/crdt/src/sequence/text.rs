@@ -262,7 +262,8 @@ impl Edit<'_, Text> {
     /// ```
     /// # use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
     /// let replica = |id| CausalReplica::<Text>::new(ObjectId(1), ReplicaId(id));
-    /// let (mut a, mut b) = (replica(1), replica(2));
+    /// let mut a = replica(1);
+    /// let mut b = replica(2);
     /// b.join(&a.change(|text| text.set("buy tea")))?;
     /// let _ = a.change(|text| text.set("Buy tea!"));
     /// a.join(&b.change(|text| text.set("buy green tea")))?;

@@ -133,8 +133,10 @@ pub enum TreeError {
 
 impl<T> Tree<T> {
     const fn new(store: (Layout, Nodes<T>)) -> Self {
-        let index = Lazy::new();
-        Self { store, index }
+        Self {
+            store,
+            index: Lazy::new(),
+        }
     }
 
     /// Returns the number of nodes on all levels.

@@ -202,12 +202,13 @@ fn charged_runs<'de, D: Deserializer<'de>>(from: D) -> Result<Packed, D::Error> 
 
 /// Encodes for the serialiser with the error type `E`.
 fn encode_for<E: serde::ser::Error>(runs: &Runs) -> Result<Packed, E> {
-    match has_tables::<E>() {
-        false if runs.iter().any(Run::is_undo) => Err(E::custom(
+    let is_compact = has_tables::<E>();
+    if !is_compact && runs.iter().any(Run::is_undo) {
+        return Err(E::custom(
             "only a compact document can hold the text and positions that an undo has restored",
-        )),
-        is_compact => Ok(encode(runs, is_compact)),
+        ));
     }
+    Ok(encode(runs, is_compact))
 }
 
 fn encode(runs: &Runs, is_compact: bool) -> Packed {
@@ -266,9 +267,10 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
             bytes.extend_from_slice(column);
         }
     }
-    let firsts = writer.firsts;
-    let bytes = Bytes(bytes);
-    Packed { firsts, bytes }
+    Packed {
+        firsts: writer.firsts,
+        bytes: Bytes(bytes),
+    }
 }
 
 /// Decodes the runs of a text with the characters `text`, or of a list if `text` is `None`.

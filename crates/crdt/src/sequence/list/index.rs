@@ -91,10 +91,10 @@ fn paired_with(pairs: &BTreeSet<(Dot, Dot)>, key: Dot) -> impl Iterator<Item = D
 
 fn set_member(pairs: &mut BTreeSet<(Dot, Dot)>, pair: (Dot, Dot), is_member: bool) {
     if is_member {
-        pairs.insert(pair)
+        pairs.insert(pair);
     } else {
-        pairs.remove(&pair)
-    };
+        pairs.remove(&pair);
+    }
 }
 
 impl Index {
@@ -152,10 +152,12 @@ impl Index {
     /// Makes `item` appear at its current position, or disappear.
     pub(super) fn set_present(&mut self, item: Dot, is_present: bool) {
         let Some(node) = self.positions.current(item) else {
-            match (self.unplaced.binary_search(&item), is_present) {
-                (Ok(index), false) => drop(self.unplaced.remove(index)),
-                (Err(index), true) => self.unplaced.insert(index, item),
-                (Ok(_), true) | (Err(_), false) => {}
+            match self.unplaced.binary_search(&item) {
+                Ok(index) if !is_present => {
+                    self.unplaced.remove(index);
+                }
+                Err(index) if is_present => self.unplaced.insert(index, item),
+                _ => {}
             }
             return;
         };

@@ -39,9 +39,10 @@ impl<'a, T> IntoIterator for &'a List<T> {
     type IntoIter = ListIter<'a, T>;
 
     fn into_iter(self) -> ListIter<'a, T> {
-        let list = self;
-        let indices = 0..self.len();
-        ListIter { list, indices }
+        ListIter {
+            list: self,
+            indices: 0..self.len(),
+        }
     }
 }
 

@@ -126,9 +126,11 @@ impl<T: View> List<T> {
             match (from, self.by_id(id)) {
                 (Some(from), _) if from != to => patches.push(Action::MoveItem { from, to, id }),
                 (None, Some(item)) => {
-                    let index = to;
-                    let value = item.to_json()?;
-                    patches.push(Action::InsertItem { index, id, value });
+                    patches.push(Action::InsertItem {
+                        index: to,
+                        id,
+                        value: item.to_json()?,
+                    });
                 }
                 _ => {}
             }

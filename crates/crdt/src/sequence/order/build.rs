@@ -48,7 +48,6 @@ impl Order {
             let Piece {
                 len, anchor, size, ..
             } = pieces[piece];
-            let node = ids[piece];
             let side = anchor.side();
             let parent = match (parents[piece], side) {
                 (Some(parent), Side::Left) => ids[parent],
@@ -56,7 +55,7 @@ impl Order {
                 (None, _) => blocks.intern(anchor.parent()),
             };
             let span = Span {
-                node,
+                node: ids[piece],
                 len,
                 size,
                 parent,

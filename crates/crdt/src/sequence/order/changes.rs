@@ -43,7 +43,7 @@ impl Order {
                 return false;
             }
             rest.node = plus(rest.node, len);
-            rest.offset = rest.offset + len;
+            rest.offset += len;
             rest.len -= len;
         }
         true

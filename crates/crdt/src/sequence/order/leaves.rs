@@ -30,7 +30,8 @@ impl Leaves {
         if self.0.len() <= span.node.block() {
             self.0.resize(span.node.block() + 1, Vec::new());
         }
-        let (keys, offset) = (&mut self.0[span.node.block()], span.node.offset);
+        let keys = &mut self.0[span.node.block()];
+        let offset = span.node.offset;
         let index = keys.partition_point(|key| key.0 < offset);
         if keys.get(index).is_none_or(|key| key.0 != offset) {
             keys.insert(index, (offset, 0));

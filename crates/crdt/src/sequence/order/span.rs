@@ -92,7 +92,7 @@ impl Span {
         };
         self.len = len;
         self.size = size;
-        self.flags = self.flags | HAS_RIGHT;
+        self.flags |= HAS_RIGHT;
         rest
     }
 

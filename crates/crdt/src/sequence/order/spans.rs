@@ -247,8 +247,7 @@ impl Spans {
             rest
         });
         let finger = &mut self.finger;
-        let spans = &self.pages;
-        let spans = &spans[finger.at.leaf].spans;
+        let spans = &self.pages[finger.at.leaf].spans;
         while rest < finger.chars {
             finger.retreat(spans);
         }
@@ -331,7 +330,7 @@ impl Spans {
         let mut count = 1;
         if offset > 0 {
             part = span.split_off(offset, span.size_of(offset, &own[start..]));
-            start = start + span.bytes();
+            start += span.bytes();
             at = at.after();
             count = 0;
         }
@@ -355,12 +354,11 @@ impl Spans {
             .into_iter()
             .flatten()
         {
-            match count {
-                0 => insert_at(spans, at.index, *span),
-                _ => {
-                    spans[at.index] = *span;
-                    count = count - 1;
-                }
+            if count == 0 {
+                insert_at(spans, at.index, *span);
+            } else {
+                spans[at.index] = *span;
+                count -= 1;
             }
             at = at.after();
         }
@@ -465,10 +463,11 @@ impl Finger {
 
 /// Returns `true` if `position` is less than `size`, and otherwise subtracts `size` from it.
 fn is_within(position: &mut usize, size: usize) -> bool {
-    position
-        .checked_sub(size)
-        .map(|rest| *position = rest)
-        .is_none()
+    if *position < size {
+        return true;
+    }
+    *position -= size;
+    false
 }
 
 fn total(spans: &[Span]) -> Size {

@@ -62,9 +62,11 @@ pub(super) struct Style {
 
 impl Style {
     pub(super) fn new(key: Option<&str>, value: &Value, expand: Expand) -> Result<Self, ViewError> {
-        let value = Cbor::new(value).map_err(ViewError::new)?;
-        let key = key.map(String::from);
-        Ok(Self { key, value, expand })
+        Ok(Self {
+            key: key.map(String::from),
+            value: Cbor::new(value).map_err(ViewError::new)?,
+            expand,
+        })
     }
 
     pub(super) fn key(&self) -> Option<&str> {

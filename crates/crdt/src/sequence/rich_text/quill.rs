@@ -21,7 +21,12 @@ pub(super) fn steps(
     end: End,
 ) -> Result<Vec<(Range<usize>, Step)>, RichTextError> {
     let mut parsed = Vec::new();
-    let mut parse_all = |ops| each_item(ops, |op| parse(op, expand, end).map(|it| parsed.push(it)));
+    let mut parse_all = |ops| {
+        each_item(ops, |op| {
+            parsed.push(parse(op, expand, end)?);
+            Ok(())
+        })
+    };
     match delta.get("ops") {
         Some(ops) => parse_all(ops).map_err(|error| error.inside("ops"))?,
         None => parse_all(delta)?,
@@ -50,7 +55,8 @@ fn parse(
     let mut styles = Vec::new();
     if !op["attributes"].is_null() {
         each_entry(&op["attributes"], |key, value| {
-            Style::new(Some(key), value, expand(key)).map(|style| styles.push(style))
+            styles.push(Style::new(Some(key), value, expand(key))?);
+            Ok(())
         })
         .map_err(|error| error.inside("attributes"))?;
     }

@@ -177,9 +177,10 @@ impl RichText {
         };
         if was.embed() != now.embed() && !was.0.is_empty() {
             // An editor cannot change an embed in place, so the character starts again as plain.
-            let range = range.clone();
-            let text = EMBED.into();
-            patches.push(Action::Splice { range, text });
+            patches.push(Action::Splice {
+                range: range.clone(),
+                text: EMBED.into(),
+            });
         }
         if embed.is_some() || !attributes.is_empty() {
             patches.push(Action::Format {

@@ -28,7 +28,7 @@ impl Edit<'_, Text> {
                 store.form.discard_order();
             }
             self.record(Head::insertion(dot, len), anchor, piece);
-            position = position + usize::from(len);
+            position += usize::from(len);
             text = rest;
         }
     }
@@ -49,8 +49,8 @@ impl Edit<'_, Text> {
                 chain.len = (0..chain.len).take_while(is_seen).count() as u16;
             }
             if chain.len == 0 {
-                position = position + 1;
-                count = count - 1;
+                position += 1;
+                count -= 1;
                 continue;
             }
             let order = store.form.order_mut();
@@ -98,7 +98,7 @@ impl Edit<'_, Text> {
                 "",
             );
             node = plus(node, len);
-            count = count - len;
+            count -= len;
             anchor = Anchor::chained(node);
         }
     }

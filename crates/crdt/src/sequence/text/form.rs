@@ -178,7 +178,9 @@ impl Form {
     /// Removes live events of one run. The caller updates the order.
     pub(super) fn remove(&mut self, head: Head) {
         match self {
-            Self::Plain(runs, _) => drop(runs.cut(head.dot, head.len)),
+            Self::Plain(runs, _) => {
+                runs.cut(head.dot, head.len);
+            }
             Self::Packed(table, order) => table.remove(&mut order.blocks, head.dot, head.len),
         }
     }

@@ -45,10 +45,10 @@ impl Restored {
         while head.len > 0 {
             let len = self.of(head.node, head.len).0;
             if is_live {
-                self.0.insert((head.node, head.dot), len)
+                self.0.insert((head.node, head.dot), len);
             } else {
-                self.0.remove(&(head.node, head.dot))
-            };
+                self.0.remove(&(head.node, head.dot));
+            }
             head = head.slice((len, head.len));
         }
     }

@@ -151,11 +151,11 @@ impl Text {
             let chain = order
                 .locate(head.node, len)
                 .expect("the order has all nodes");
-            match has_source {
+            if !has_source {
+                order.hide(chain);
+            } else if !order.is_regular {
                 // The remaining events may have other characters.
-                true if !order.is_regular => self.form.discard_order(),
-                true => {}
-                false => order.hide(chain),
+                self.form.discard_order();
             }
             head = head.slice((chain.len, head.len));
         }

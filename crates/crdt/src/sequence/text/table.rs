@@ -141,7 +141,8 @@ impl Table {
         if self.entries.len() <= id.block() {
             self.entries.resize(id.block() + 1, Vec::new());
         }
-        let (entries, start) = (&mut self.entries[id.block()], block_start(head.dot));
+        let entries = &mut self.entries[id.block()];
+        let start = block_start(head.dot);
         let mut index = count_before(entries, id.offset);
         if index > 0 && entries[index - 1].append(&new, blocks) {
             index -= 1;
@@ -161,7 +162,8 @@ impl Table {
     /// Removes the `len` events from `dot` on, which must be live and in one run.
     pub(super) fn remove(&mut self, blocks: &mut Blocks, dot: Dot, len: u16) {
         let id = blocks.intern(dot);
-        let (entries, start) = (&mut self.entries[id.block()], block_start(dot));
+        let entries = &mut self.entries[id.block()];
+        let start = block_start(dot);
         let index = count_before(entries, id.offset);
         let old = entries[index];
         if let Some(digest) = self.digest.get_mut() {
@@ -170,7 +172,9 @@ impl Table {
         let keep = |from, to| (from < to).then(|| old.slice(from, to));
         let from = id.offset - old.offset;
         match (keep(0, from), keep(from + len, old.len)) {
-            (None, None) => drop(entries.remove(index)),
+            (None, None) => {
+                entries.remove(index);
+            }
             (Some(part), None) | (None, Some(part)) => entries[index] = part,
             (Some(low), Some(high)) => {
                 entries[index] = low;

@@ -19,7 +19,8 @@ impl View for Text {
     }
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
-        from_json(json).map(|text: String| edit.push_str(&text))
+        edit.push_str(&from_json::<String>(json)?);
+        Ok(())
     }
 
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
@@ -71,9 +72,10 @@ impl Text {
         }
         if !self.order().extends(old.order(), &nodes) {
             if !self.chars().eq(old.chars()) {
-                let range = 0..old.len_in(unit);
-                let text = self.to_string();
-                patches.push(Action::Splice { range, text });
+                patches.push(Action::Splice {
+                    range: 0..old.len_in(unit),
+                    text: self.to_string(),
+                });
                 if !self.is_empty() {
                     note(0..self.len());
                 }

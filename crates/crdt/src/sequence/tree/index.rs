@@ -35,13 +35,15 @@ impl Placement {
     /// Returns the placement of `id` that counts. Without any, the node is on the top level.
     pub(super) fn of((_, registers): &Layout, id: Dot) -> Self {
         let live = registers.get(&id).into_iter().flat_map(DotFun::values);
-        let parent = None;
-        let slot = id;
+        let root = Position {
+            parent: None,
+            slot: id,
+        };
         live.copied().max_by_key(|it| it.time).unwrap_or(Self {
             time: 0,
             since: 0,
-            target: Position { parent, slot },
-            fallback: Position { parent, slot },
+            target: root,
+            fallback: root,
         })
     }
 }
@@ -81,11 +83,12 @@ impl Index {
                 ancestors[node] = root_of(&mut ancestors, parent);
                 ancestors[node] != node
             };
-            let parent = None;
-            let slot = placement.target.slot;
             let position = ([placement.target, placement.fallback].into_iter())
                 .find(|choice| choice.parent.is_none_or(&mut try_link))
-                .unwrap_or(Position { parent, slot });
+                .unwrap_or(Position {
+                    parent: None,
+                    slot: placement.target.slot,
+                });
             if position != placement.target {
                 index.displaced.insert(id);
             }

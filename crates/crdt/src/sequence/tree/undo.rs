@@ -116,9 +116,11 @@ impl<T: Undo> Tree<T> {
             return Vec::new();
         }
         let departure = |id| {
-            let before = old.pinned(id, old.index().position(id)?);
-            let after = self.index().position(id);
-            Some(Departure { id, before, after })
+            Some(Departure {
+                id,
+                before: old.pinned(id, old.index().position(id)?),
+                after: self.index().position(id),
+            })
         };
         let ids = old.index().top_down(&self.repositioned(old, ids));
         ids.into_iter().filter_map(departure).collect()

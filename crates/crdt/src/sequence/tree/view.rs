@@ -234,7 +234,8 @@ fn check_fields(json: &Value, known: &[&str]) -> Result<(), ViewError> {
 }
 
 fn error_at(pointer: &str, reason: &str) -> ViewError {
-    let pointer = pointer.into();
-    let reason = reason.into();
-    ViewError { pointer, reason }
+    ViewError {
+        pointer: pointer.into(),
+        reason: reason.into(),
+    }
 }

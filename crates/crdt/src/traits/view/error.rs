@@ -22,9 +22,10 @@ impl ViewError {
     /// Creates an error with an empty `pointer`. During `View::fill`, each enclosing container
     /// prepends its key or index as the error propagates.
     pub fn new(reason: impl Display) -> Self {
-        let pointer = String::new();
-        let reason = reason.to_string();
-        Self { pointer, reason }
+        Self {
+            pointer: String::new(),
+            reason: reason.to_string(),
+        }
     }
 
     pub(crate) fn inside(self, key: impl Display) -> Self {

@@ -16,17 +16,24 @@ pub(super) fn apply(action: &Action, view: &mut Value) -> Option<()> {
         _ => return None,
     };
     let held = view.get("nodes")?.as_object()?.get(&id);
-    (held.is_some_and(Value::is_object) == from.is_some()).then_some(())?;
+    if held.is_some_and(Value::is_object) != from.is_some() {
+        return None;
+    }
     if let Some((parent, index)) = to {
         let is_sibling = from.is_some_and(|from| from.0 == parent);
         let others = children(view, parent)?
             .len()
             .checked_sub(is_sibling.into())?;
-        (index <= others).then_some(())?;
+        if index > others {
+            return None;
+        }
     }
     if let Some((parent, index)) = from {
         let siblings = children(view, parent)?;
-        (*siblings.get(index)? == id).then(|| siblings.remove(index))?;
+        if *siblings.get(index)? != id {
+            return None;
+        }
+        siblings.remove(index);
     }
     let Some((parent, index)) = to else {
         return view["nodes"].as_object_mut()?.remove(&id).map(drop);

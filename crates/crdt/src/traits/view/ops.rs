@@ -53,9 +53,11 @@ pub(super) fn edit(
     let ops = delta.get_mut("ops")?.as_array_mut()?;
     let start = split(ops, range.start.min(range.end), unit);
     let indices = start.zip(split(ops, range.end, unit));
-    let result = indices.map(|(start, end)| change(ops, start..end));
+    if let Some((start, end)) = indices {
+        change(ops, start..end);
+    }
     compact(ops);
-    result
+    indices.and(Some(()))
 }
 
 /// Makes an operation end at `position`, and returns the index of the next one.
@@ -72,7 +74,7 @@ fn split(ops: &mut Vec<Value>, mut position: usize, unit: Unit) -> Option<usize>
             halves[1]["insert"] = tail.into();
             ops.splice(index..=index, halves);
         }
-        index = index + 1;
+        index += 1;
         position = position.saturating_sub(len);
     }
     Some(index)

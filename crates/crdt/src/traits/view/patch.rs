@@ -148,9 +148,10 @@ impl Patch {
                 let (parent, key) = self.pointer.rsplit_once('/')?;
                 let entries = view.pointer_mut(parent)?.as_object_mut()?;
                 let key = key.replace("~1", "/").replace("~0", "~");
-                match &self.action {
-                    Action::Set(value) => drop(entries.insert(key, value.clone())),
-                    _ => drop(entries.remove(&key)?),
+                if let Action::Set(value) = &self.action {
+                    entries.insert(key, value.clone());
+                } else {
+                    entries.remove(&key)?;
                 }
             }
             (Action::Splice { range, text }, Some(Value::String(held))) => {

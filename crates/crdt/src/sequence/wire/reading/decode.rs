@@ -185,9 +185,8 @@ impl Reader<'_> {
     /// Reads the events that declare the nodes of `span`.
     #[inline(always)]
     fn events(&mut self, span: &Span, kind: Kind, is_near: bool) -> Result {
-        let node = span.node;
-        let len = span.len;
-        let mut dot = span.node;
+        let Span { node, len, .. } = *span;
+        let mut dot = node;
         if kind == Kind::Inserted {
             self.inserted = self
                 .inserted
@@ -198,12 +197,10 @@ impl Reader<'_> {
             dot = self.dots(start, len)?;
         }
         if kind == Kind::Restored {
-            let dot = self.blocks.dot(dot);
-            let node = self.blocks.dot(node);
             self.restored.push(Head {
-                dot,
+                dot: self.blocks.dot(dot),
                 len,
-                node,
+                node: self.blocks.dot(node),
                 kind,
             });
         }
@@ -211,10 +208,9 @@ impl Reader<'_> {
             self.repeats
                 .push((dot.block(), self.entries[dot.block()].len()));
         }
-        let offset = dot.offset;
         let is_chained = self.is_chained(span);
         self.entries[dot.block()].push(Entry {
-            offset,
+            offset: dot.offset,
             len,
             node,
             kind,
@@ -234,7 +230,7 @@ impl Reader<'_> {
             };
             let child = &self.spans[*child];
             require(inner.is_none_or(|inner| child.node < inner), UNSORTED)?;
-            index = index - 1;
+            index -= 1;
             inner = Some(child.node);
             has_more = child.has(HAS_OUTER);
         }
@@ -263,14 +259,17 @@ impl Reader<'_> {
             require(sibling < Some(span.node), UNSORTED)?;
             span.parent = parent;
             if span.has(HAS_OUTER) {
-                let sibling = Some(span.node);
-                self.links.push(Link::Right { parent, sibling });
+                self.links.push(Link::Right {
+                    parent,
+                    sibling: Some(span.node),
+                });
             }
         }
         if span.has(HAS_RIGHT) {
-            let parent = span.last();
-            let sibling = None;
-            self.links.push(Link::Right { parent, sibling });
+            self.links.push(Link::Right {
+                parent: span.last(),
+                sibling: None,
+            });
         }
         Ok(())
     }
@@ -289,7 +288,9 @@ impl Reader<'_> {
         }
         for &(block, index) in &self.repeats {
             let entry = &mut self.entries[block][index];
-            let (block, offset, len) = (entry.node.block(), entry.node.offset, entry.len);
+            let block = entry.node.block();
+            let offset = entry.node.offset;
+            let len = entry.len;
             let [visible, chained] = &nodes[block];
             let fits = if entry.kind.has_text() {
                 len <= MAX_REPEATED_CHARS && visible.contains(offset, len)
@@ -406,8 +407,8 @@ fn masks(mut offset: u16, mut len: u16) -> impl Iterator<Item = (usize, u64)> {
         let word = usize::from(offset / 64);
         let bit = offset % 64;
         let count = len.min(64 - bit);
-        offset = offset + count;
-        len = len - count;
+        offset += count;
+        len -= count;
         (count > 0).then(|| (word, u64::MAX >> (64 - count) << bit))
     })
 }

@@ -157,7 +157,10 @@ impl Writer {
             let (start, end) = self.recent.adjacent(age);
             (number == end || number + len == start).then(|| age << 1 | u64::from(number != end))
         });
-        code.inspect(|code| self.put(ADJACENT, *code)).is_some()
+        if let Some(code) = code {
+            self.put(ADJACENT, code);
+        }
+        code.is_some()
     }
 
     fn put_near(&mut self, number: u64, len: u64) {
@@ -189,8 +192,9 @@ impl Writer {
             put(&mut bytes, column.len() as u128);
             bytes.extend_from_slice(&column);
         }
-        let firsts = Some(firsts);
-        let bytes = Bytes(bytes);
-        Packed { firsts, bytes }
+        Packed {
+            firsts: Some(firsts),
+            bytes: Bytes(bytes),
+        }
     }
 }
