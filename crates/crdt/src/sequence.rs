@@ -32,6 +32,8 @@ mod cursor;
 pub(crate) mod diff;
 pub(crate) mod list;
 mod order;
+#[cfg(feature = "json")]
+mod patch;
 mod position;
 mod record_list;
 #[cfg(feature = "json")]

@@ -5,6 +5,7 @@ mod index;
 mod intervals;
 mod mark;
 mod marks;
+pub(super) mod ops;
 mod plan;
 mod quill;
 mod spans;
@@ -25,6 +26,7 @@ use serde_json::{Map, Value};
 use self::index::Index;
 pub use self::mark::Expand;
 use self::marks::{Marks, MarksOn};
+use self::ops::EMBED;
 use self::spans::Spans;
 use super::{PositionError, Text};
 use crate::causal::search::has_any;
@@ -35,7 +37,6 @@ use crate::codec::envelope::RICH_TEXT;
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
 use crate::collections::lazy::Lazy;
 use crate::traits::view::ViewError;
-use crate::traits::view::ops::EMBED;
 
 /// Text with formats, such as bold, links and headings, and with embeds, such as images.
 ///

@@ -14,6 +14,8 @@
 
 mod edit;
 mod index;
+#[cfg(feature = "json")]
+pub(super) mod nodes;
 mod siblings;
 #[cfg(feature = "json")]
 mod undo;

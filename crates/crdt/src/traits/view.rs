@@ -1,8 +1,6 @@
 //! The [`View`] trait, and helpers for its implementations.
 
 mod error;
-pub(crate) mod nodes;
-pub(crate) mod ops;
 mod patch;
 mod patch_json;
 

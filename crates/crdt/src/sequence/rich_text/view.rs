@@ -8,12 +8,12 @@ use super::index::merged;
 use super::plan::End;
 use super::spans::{Placed, Spans, Styles};
 use super::steps::{CHECKED, Step};
-use super::{EMBED, Expand, RichText, RichTextError, quill};
+use super::{EMBED, Expand, RichText, RichTextError, ops, quill};
 use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::collections::sort::collect_tree;
 use crate::sequence::{Text, Unit};
 use crate::traits::undo::is_untouched;
-use crate::traits::view::{Action, Patches, View, ViewError, ops};
+use crate::traits::view::{Action, Patches, View, ViewError};
 
 impl View for RichText {
     fn to_json(&self) -> Result<Value, ViewError> {

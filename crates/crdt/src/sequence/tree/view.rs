@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use super::Tree;
 use super::index::{Index, Position};
+use super::nodes::{name, node};
 use super::siblings::{Child, Siblings};
 use crate::causal::path::escape;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
 use crate::collections::sort::collect_tree;
 use crate::sequence::Text;
-use crate::traits::view::nodes::{name, node};
 use crate::traits::view::{Action, Patches, View, ViewError, each_entry, write};
 
 impl<T: View> View for Tree<T> {

@@ -44,7 +44,7 @@ pub(crate) fn compact(ops: &mut Vec<Value>) {
 /// Calls `change` with the indices of the operations that make up `range`.
 ///
 /// Returns `None`, and changes nothing, if `delta` lacks that range.
-pub(super) fn edit(
+pub(crate) fn edit(
     delta: &mut Value,
     range: &Range<usize>,
     unit: Unit,

@@ -4,11 +4,11 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use serde_json::{Value, json};
 
-use super::Action;
 use crate::causal::Dot;
+use crate::traits::view::Action;
 
 /// Applies an action on a node to the view of a tree, or returns `None` and changes nothing.
-pub(super) fn apply(action: &Action, view: &mut Value) -> Option<()> {
+pub(crate) fn apply(action: &Action, view: &mut Value) -> Option<()> {
     let (id, from, to) = match *action {
         Action::InsertNode { id, to, .. } => (name(id), None, Some(to)),
         Action::MoveNode { id, from, to } => (name(id), Some(from), Some(to)),
