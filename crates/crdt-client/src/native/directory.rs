@@ -219,10 +219,13 @@ impl Files {
 
     fn mark(&self, extension: &str, is_set: bool) -> Result<(), Error> {
         let marker = self.chunks.with_extension(extension);
-        let result = match (marker.exists(), is_set) {
-            (true, false) => fs::remove_file(&marker),
-            (false, true) => replace(&marker, self.name.as_bytes()),
-            _ => Ok(()),
+        if marker.exists() == is_set {
+            return Ok(());
+        }
+        let result = if is_set {
+            replace(&marker, self.name.as_bytes())
+        } else {
+            fs::remove_file(&marker)
         };
         result.map_err(at(&marker))
     }

@@ -63,7 +63,9 @@ impl Task {
                         fetch = Fuse::terminated();
                     }
                     Action::FetchToken => fetch = self.token.fetch().fuse(),
-                    Action::Send(frame) => drop(outgoing.send(frame)),
+                    Action::Send(frame) => {
+                        let _socket_reports_its_end = outgoing.send(frame);
+                    }
                     Action::Run(job) => start(Arc::clone(shared), job),
                 }
             }

@@ -275,12 +275,13 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
         let len = if compact { 0 } else { self.saved.1 };
         let synced = self.synced.borrow();
         let document = synced.document.document();
-        Ok(document.changes_since(saved, len as u64)?.map(|mut chunk| {
-            let kept = if chunk.is_whole { 0 } else { len };
-            self.saved = (chunk.saved, kept + chunk.bytes.len());
-            chunk.bytes.push(chunk.is_whole.into());
-            chunk.bytes
-        }))
+        let Some(mut chunk) = document.changes_since(saved, len as u64)? else {
+            return Ok(None);
+        };
+        let kept = if chunk.is_whole { 0 } else { len };
+        self.saved = (chunk.saved, kept + chunk.bytes.len());
+        chunk.bytes.push(chunk.is_whole.into());
+        Ok(Some(chunk.bytes))
     }
 }
 

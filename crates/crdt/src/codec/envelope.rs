@@ -190,8 +190,9 @@ pub(crate) fn encode_with<T: Enveloped + Serialize>(
     bytes.extend(T::SHAPE.to_le_bytes());
     let encoded = postcard::to_extend(&limit.apply(value), bytes);
     if limit.is_exceeded() {
-        let limit = MAX_ENVELOPE_DEPTH;
-        return Err(EnvelopeError::TooDeep { limit });
+        return Err(EnvelopeError::TooDeep {
+            limit: MAX_ENVELOPE_DEPTH,
+        });
     }
     // Postcard discards the text of an error, and the compact encoder keeps it.
     if !T::ALWAYS_DECODES
@@ -367,9 +368,10 @@ mod tests {
         assert_eq!(with(0, b'X'), EnvelopeError::NotAnEnvelope);
         assert_eq!(with(4, 0), EnvelopeError::NotAnEnvelope);
         assert_eq!(with(4, 9), EnvelopeError::UnknownVersion { version: 9 });
-        let expected = 1;
-        let found = 2;
-        let wrong = EnvelopeError::WrongKind { expected, found };
+        let wrong = EnvelopeError::WrongKind {
+            expected: 1,
+            found: 2,
+        };
         assert_eq!(with(5, 2), wrong);
         let expected = VersionVector::SHAPE;
         let found = expected ^ 0xff;

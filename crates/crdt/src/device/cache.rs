@@ -180,11 +180,13 @@ impl Cache {
         let Some(channel) = self.members.get_mut(&member).filter(|it| it.takes_changes) else {
             return;
         };
-        let accepted = match channel.can_write {
-            true => self.contents.accept(bytes, !channel.is_watching),
+        let accepted = if channel.can_write {
+            self.contents.accept(bytes, !channel.is_watching)
+        } else if bytes.is_empty() {
             // A reader may once ask to confirm what the node already has, such as a template.
-            false if bytes.is_empty() => Ok(None),
-            false => Err(SyncError::ReadOnly),
+            Ok(None)
+        } else {
+            Err(SyncError::ReadOnly)
         };
         channel.takes_changes = channel.can_write && accepted.is_ok();
         match accepted {
@@ -222,7 +224,15 @@ impl Cache {
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Option<Result<Result<R, E>, SyncError>> {
         let edited = self.contents_for::<T>(member)?.edit(writer, change);
-        Some(edited.map(|(result, news)| result.inspect(|_| self.note_accepted(member, 0, news))))
+        Some(match edited {
+            Ok((result, news)) => {
+                if result.is_ok() {
+                    self.note_accepted(member, 0, news);
+                }
+                Ok(result)
+            }
+            Err(error) => Err(error),
+        })
     }
 
     /// Handles a device's presence. A channel has at most one entry.
@@ -296,8 +306,10 @@ impl Cache {
         for (member, number) in flight.unconfirmed {
             self.send(member, ToDevice::Stored(number));
         }
-        let mut opening = flight.opening.into_iter();
-        opening.try_for_each(|(member, summary)| self.serve(member, summary))
+        for (member, summary) in flight.opening {
+            self.serve(member, summary)?;
+        }
+        Ok(())
     }
 
     /// Closes the document for all clients with `error`, and empties the cache. If an
@@ -371,9 +383,12 @@ impl Cache {
             delta,
         };
         self.send(member, opened);
-        let present = self.presence.entries().filter(|_| theirs.is_some());
-        let present = present.map(|entry| Output::Send(member, ToDevice::Presence(entry.clone())));
-        self.outputs.extend(present);
+        if theirs.is_some() {
+            for entry in self.presence.entries() {
+                let message = ToDevice::Presence(entry.clone());
+                self.outputs.push_back(Output::Send(member, message));
+            }
+        }
         Ok(())
     }
 
@@ -399,9 +414,11 @@ impl Cache {
     fn update_presence(&mut self, entry: &Entry) {
         if self.presence.supersedes(entry) {
             // A dead connection must not repeat the entry of a handle that has reconnected.
-            let is_older = |it: &mut Entry| it.handle == entry.handle && it.version < entry.version;
+            let is_older = |it: &Entry| it.handle == entry.handle && it.version < entry.version;
             for channel in self.members.values_mut() {
-                channel.presence.take_if(is_older);
+                if channel.presence.as_ref().is_some_and(is_older) {
+                    channel.presence = None;
+                }
             }
         }
         if self.presence.update(entry) {

@@ -217,7 +217,11 @@ impl<T: DocumentType + Send> Contents<T> {
     /// Joins a delta that the estimate already includes, and whose live events are new.
     fn join(&mut self, delta: &Causal<T>) {
         self.state.join_new(delta);
-        self.draft.take_if(|draft| draft.join(delta).is_err());
+        if let Some(draft) = &mut self.draft
+            && draft.join(delta).is_err()
+        {
+            self.draft = None;
+        }
         if self.estimate.is_stale()
             && let Ok(estimate) = Estimate::measure(&self.state)
         {

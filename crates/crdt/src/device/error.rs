@@ -107,28 +107,32 @@ fn remedy(what: &str) -> &'static str {
 #[doc(hidden)]
 impl SyncError {
     pub fn unavailable(reason: impl Display) -> Self {
-        let reason = printable(&reason.to_string());
-        Self::Unavailable { reason }
+        Self::Unavailable {
+            reason: printable(&reason.to_string()),
+        }
     }
 
     pub fn incompatible(reason: impl Display) -> Self {
-        let reason = printable(&reason.to_string());
-        Self::Incompatible { reason }
+        Self::Incompatible {
+            reason: printable(&reason.to_string()),
+        }
     }
 
     pub const fn too_many_documents(limit: usize) -> Self {
-        let limit = limit as u64;
-        Self::TooManyDocuments { limit }
+        Self::TooManyDocuments {
+            limit: limit as u64,
+        }
     }
 
     pub fn check_limit(what: &str, size: usize, limit: usize) -> Result<(), Self> {
         if size <= limit {
             return Ok(());
         }
-        let what = what.into();
-        let size = size as u64;
-        let limit = limit as u64;
-        Err(Self::OverLimit { what, size, limit })
+        Err(Self::OverLimit {
+            what: what.into(),
+            size: size as u64,
+            limit: limit as u64,
+        })
     }
 }
 
@@ -141,9 +145,10 @@ impl SyncError {
     }
 
     pub(super) const fn too_large(size: usize, limit: usize) -> Self {
-        let size = size as u64;
-        let limit = limit as u64;
-        Self::TooLarge { size, limit }
+        Self::TooLarge {
+            size: size as u64,
+            limit: limit as u64,
+        }
     }
 }
 

@@ -113,8 +113,10 @@ impl<D: Syncable + ?Sized> Synced<D> {
             digest: self.link.summarise(self.document.summary(), outbox),
         };
         let channel = outbox.last_channel + 1;
-        let send = |open: Open| self.send(channel, &ToNode::Open(open.into()), outbox);
-        if let Err(error) = open.check().map(|()| open).and_then(send) {
+        let sent = open
+            .check()
+            .and_then(|()| self.send(channel, &ToNode::Open(open.into()), outbox));
+        if let Err(error) = sent {
             return self.link.end(error, outbox);
         }
         outbox.last_channel = channel;
@@ -261,11 +263,17 @@ impl<D: Syncable + ?Sized> Synced<D> {
             link.is_withheld = self.document.has_edits_beyond(theirs);
         }
         // The node may have an unconfirmed edit from one replica only, so even nothing is sent.
-        match (link.is_withheld, link.is_read_only) {
-            (true, true) => link.refuse(link.edits, SyncError::ReadOnly, outbox),
-            (true, false) => link.refuse(link.edits, SyncError::Withheld, outbox),
-            (false, true) => self.send_change(Ok(Bytes::new()), outbox),
-            (false, false) => self.send_change(missing.map(|(delta, _)| delta), outbox),
+        if link.is_withheld {
+            let error = if link.is_read_only {
+                SyncError::ReadOnly
+            } else {
+                SyncError::Withheld
+            };
+            link.refuse(link.edits, error, outbox);
+        } else if link.is_read_only {
+            self.send_change(Ok(Bytes::new()), outbox);
+        } else {
+            self.send_change(missing.map(|(delta, _)| delta), outbox);
         }
         false
     }

@@ -51,8 +51,10 @@ impl Entry {
     }
 
     pub(super) fn into_removal(self) -> Self {
-        let value = None;
-        Self { value, ..self }
+        Self {
+            value: None,
+            ..self
+        }
     }
 }
 
@@ -83,7 +85,9 @@ impl Presence {
 
     /// Ages the entries, and returns the removals of those that are too old.
     pub(super) fn tick(&mut self) -> Vec<Entry> {
-        self.0.values_mut().for_each(|(_, age)| *age += 1);
+        for (_, age) in self.0.values_mut() {
+            *age += 1;
+        }
         let expired = self.0.values().filter(|(_, age)| *age >= LIFETIME_TICKS);
         expired.map(|(it, _)| it.clone().into_removal()).collect()
     }

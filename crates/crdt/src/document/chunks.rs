@@ -66,13 +66,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// use crdt::{Document, Text};
     ///
     /// let mut note = Document::<Text>::new()?.with_format(Format::Compact);
-    /// let (mut file, mut saved) = (Vec::new(), SavePoint::default());
+    /// let mut file = Vec::new();
+    /// let mut saved = SavePoint::default();
     /// for word in ["buy", " tea"] {
     ///     note.change(|text| text.push_str(word));
     ///     if let Some(chunk) = note.changes_since(saved, file.len() as u64)? {
-    ///         match chunk.is_whole {
-    ///             true => file = chunk.bytes, // write a temporary file, fsync it and rename it
-    ///             false => file.extend(chunk.bytes), // append and fsync
+    ///         if chunk.is_whole {
+    ///             file = chunk.bytes; // write a temporary file, fsync it and rename it
+    ///         } else {
+    ///             file.extend(chunk.bytes); // append and fsync
     ///         }
     ///         saved = chunk.saved;
     ///     }

@@ -174,7 +174,8 @@ pub(crate) fn unreadable(error: DocumentError) -> DocumentError {
 fn unknown_field(message: &str) -> Option<DocumentError> {
     let (name, rest) = message.strip_prefix('`')?.split_once("` has no field \"")?;
     let (field, _) = rest.split_once("\"; upgrade to a version")?;
-    let name = name.into();
-    let field = field.into();
-    Some(DocumentError::UnknownField { name, field })
+    Some(DocumentError::UnknownField {
+        name: name.into(),
+        field: field.into(),
+    })
 }

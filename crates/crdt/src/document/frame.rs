@@ -73,13 +73,10 @@ pub(crate) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
     }
     let header = take_checked(&mut rest, HEADER)?;
     let word = |at: usize| u32::from_le_bytes(core::array::from_fn(|i| header[at + i]));
-    let kind = header[5];
-    let length = word(6);
-    let shape = word(10);
-    let payload = take_checked(&mut rest, length as usize)?;
+    let payload = take_checked(&mut rest, word(6) as usize)?;
     Ok(Frame {
-        kind,
-        shape,
+        kind: header[5],
+        shape: word(10),
         payload,
         rest,
     })

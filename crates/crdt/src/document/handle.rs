@@ -248,9 +248,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `Option`, `Vec` or `Float`.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
-        let document = self.id();
-        let state = self.replica.state();
-        let file = File { document, state };
+        let file = File {
+            document: self.id(),
+            state: self.replica.state(),
+        };
         self.format.encode::<File<Causal<T>>>(&file)
     }
 
@@ -266,10 +267,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (result, is_changed) =
             (self.replica).change_into(&mut delta, is_logged, self.format, change);
         mem::forget(guard);
-        match (is_changed, is_logged) {
-            (true, true) => self.log.push(None, delta, None),
-            (true, false) => self.log.skip(),
-            (false, _) => {}
+        if is_changed && is_logged {
+            self.log.push(None, delta, None);
+        } else if is_changed {
+            self.log.skip();
         }
         result
     }

@@ -163,15 +163,17 @@ impl<E: Enum<Fields: Generate>> Generate for OneOf<E> {
 
 impl<E: Enum> Clone for OneOf<E> {
     fn clone(&self) -> Self {
-        let store = self.store.clone();
-        Self { store }
+        Self {
+            store: self.store.clone(),
+        }
     }
 }
 
 impl<E: Enum> Default for OneOf<E> {
     fn default() -> Self {
-        let store = Default::default();
-        Self { store }
+        Self {
+            store: Default::default(),
+        }
     }
 }
 

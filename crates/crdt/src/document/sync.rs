@@ -227,9 +227,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             link.use_compatible().withhold(&mut message);
             bytes = encode(&message);
         }
-        bytes
-            .inspect(|_| link.use_compatible().note_sent())
-            .map(Some)
+        let bytes = bytes?;
+        link.use_compatible().note_sent();
+        Ok(Some(bytes))
     }
 
     /// Applies a message from `peer`, and returns the paths of the changed values in ascending
@@ -346,10 +346,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         let (link, _) = self.links.open(peer);
         if format == Format::Compact && is_marked {
-            link.prompt(format)
+            link.prompt(format);
         } else {
             link.use_compatible()
-                .note_received(replica, message, is_refused)
+                .note_received(replica, message, is_refused);
         }
         link.follows_refusal = is_refused;
         self.drop_acknowledged();
@@ -369,7 +369,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let before = self.log.version();
         let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
         let chain = remote.and_then(|remote| remote.received_chain.as_ref());
-        let (remote, received) = remote.map_or((None, None), |it| (it.id, it.received));
+        let received = remote.and_then(|remote| remote.received);
+        let remote = remote.and_then(|remote| remote.id);
         let route = remote.map(|from| Route { document, from, to });
         let decoded = Packet::decode::<T>(bytes, route, chain, self.budget())?;
         if let Some((packet, _)) = &decoded {
@@ -415,15 +416,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         // A digest adds removals that neither the message nor the decoder has counted.
         let estimate = body.budget.spent.saturating_add(bytes.len());
         let estimate = digest.is_none().then_some(estimate);
-        let joined = delta.and_then(|delta| {
-            let join = |delta| self.join_message(packet.route.from, delta, estimate, paths);
-            delta.map(join).transpose()
-        });
-        let outcome = match &joined {
-            Ok(Some(())) => Outcome::Joined { before },
-            Ok(None) => Outcome::Skipped,
-            Err(error) => Outcome::Refused(error),
+        let joined = match delta {
+            Ok(Some(delta)) => self
+                .join_message(packet.route.from, delta, estimate, paths)
+                .map(|()| Outcome::Joined { before }),
+            Ok(None) => Ok(Outcome::Skipped),
+            Err(error) => Err(error),
         };
+        let outcome = joined.as_ref().copied().unwrap_or_else(Outcome::Refused);
         let (link, _) = self.links.open(peer);
         link.compatible = None;
         link.follows_refusal = false;

@@ -25,7 +25,9 @@ impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for DotFun<V> {
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
         if !self.values().eq(edit.values()) {
             edit.clear();
-            self.values().for_each(|value| edit.add(value.clone()));
+            for value in self.values() {
+                edit.add(value.clone());
+            }
         }
     }
 }

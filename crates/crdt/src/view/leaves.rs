@@ -24,7 +24,8 @@ macro_rules! leaves {
             }
 
             fn write_json($edit: &mut Edit<'_, Self>, $json: &Value) -> Result<(), ViewError> {
-                $write
+                $write;
+                Ok(())
             }
         })*
     };
@@ -32,27 +33,27 @@ macro_rules! leaves {
 
 leaves! {
     Register<V: Ord>: |this| to_json(&this.get()),
-        |edit, json| from_json::<V>(json).map(|value| edit.set(value));
+        |edit, json| edit.set(from_json::<V>(json)?);
     Counter: |this| Ok(count(this.value())),
-        |edit, json| from_json(json).map(|amount| edit.add(amount));
+        |edit, json| edit.add(from_json(json)?);
     ResettableCounter: |this| Ok(count(this.value())),
-        |edit, json| from_json(json).map(|amount| edit.add(amount));
+        |edit, json| edit.add(from_json(json)?);
     DotSet: |this| to_json(&!this.is_empty()),
-        |edit, json| if_true(json, || edit.replace());
+        |edit, json| if from_json(json)? { edit.replace(); };
     EnableWinsFlag: |this| to_json(&this.is_enabled()),
-        |edit, json| if_true(json, || edit.enable());
+        |edit, json| if from_json(json)? { edit.enable(); };
     DisableWinsFlag: |this| to_json(&this.is_enabled()),
-        |edit, json| if_true(json, || edit.enable());
+        |edit, json| if from_json(json)? { edit.enable(); };
     AddWinsSet<V: Eq>: |this| sorted(this.iter()),
-        |edit, json| each_element(json, |element| edit.add(element));
+        |edit, json| each_element(json, |element| edit.add(element))?;
     RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
-        |edit, json| each_element(json, |element| edit.add(element));
+        |edit, json| each_element(json, |element| edit.add(element))?;
     DotFun<V: Ord>: |this| sorted(this.values()),
-        |edit, json| each_element(json, |element| edit.add(element));
+        |edit, json| each_element(json, |element| edit.add(element))?;
     MvCell<V: Ord>: |this| sorted(this.values()),
-        |edit, json| at_most_one(json, |value| edit.set(value));
+        |edit, json| at_most_one(json, |value| edit.set(value))?;
     Siblings<V: Ord>: |this| sorted(this.values()),
-        |edit, json| at_most_one(json, |value| _ = edit.put(value, usize::MAX));
+        |edit, json| at_most_one(json, |value| _ = edit.put(value, usize::MAX))?;
 }
 
 /// Returns a count as an integer, or as a float beyond 64 bits. Concurrent increments can reach
@@ -75,16 +76,13 @@ fn each_element<V: DeserializeOwned>(
 ) -> Result<(), ViewError> {
     let mut elements = Vec::new();
     each_item(json, |item| {
-        from_json(item).map(|it| elements.push((item.to_string(), it)))
+        let element = from_json(item)?;
+        elements.push((item.to_string(), element));
+        Ok(())
     })?;
     elements.sort_by(|a, b| a.0.cmp(&b.0));
-    elements.into_iter().for_each(|(_, element)| add(element));
-    Ok(())
-}
-
-fn if_true(json: &Value, enable: impl FnOnce()) -> Result<(), ViewError> {
-    if from_json(json)? {
-        enable();
+    for (_, element) in elements {
+        add(element);
     }
     Ok(())
 }

@@ -17,7 +17,8 @@ use crate::sequence::Unit;
 ///
 /// let mut here = Document::<Text>::new()?;
 /// here.change(|text| text.push_str("buy tea"));
-/// let (mut buffer, mut observer) = (here.to_string(), Observer::new(&here, Unit::Utf8));
+/// let mut buffer = here.to_string();
+/// let mut observer = Observer::new(&here, Unit::Utf8);
 ///
 /// let mut there = Document::<Text>::open(&here.save()?)?;
 /// there.change(|text| text.insert(4, "green "))?;

@@ -111,7 +111,9 @@ fn bytes_of(tree: &Tree) -> Vec<u8> {
 /// Drops skipped fields and sorts maps, so that equal values have equal bytes.
 fn normalise(tree: &mut Tree, keys: Keys) {
     if let Tree::Array(items) = tree {
-        items.iter_mut().for_each(|item| normalise(item, keys));
+        for item in items {
+            normalise(item, keys);
+        }
     } else if let Tree::Map(entries) = tree {
         entries.retain(|entry| !matches!(entry.1, Tree::Tag(SKIPPED, _)));
         for (key, value) in &mut *entries {

@@ -180,7 +180,11 @@ impl<'de, const COMPACT: bool> Deserializer<'de> for &mut Reader<'de, COMPACT> {
         deserialize_newtype_struct(name: Name) = {
             let outer = self.limit;
             self.limit = if name == DEEP { MAX_DEPTH } else { outer };
-            to.visit_newtype_struct(&mut *self).inspect(|_| self.limit = outer)
+            let value = to.visit_newtype_struct(&mut *self);
+            if value.is_ok() {
+                self.limit = outer;
+            }
+            value
         };
         deserialize_tuple(len: usize) = to.visit_seq(self.fields(len));
         deserialize_tuple_struct(name: Name, len: usize) = {

@@ -160,9 +160,10 @@ impl<'t> Encoder<'t> {
 
     /// Opens a container that does not count as a level.
     const fn fields(&mut self) -> Contents<'_, 't> {
-        let outer = self.depth;
-        let encoder = self;
-        Contents { encoder, outer }
+        Contents {
+            outer: self.depth,
+            encoder: self,
+        }
     }
 
     /// Opens a container that starts with `code` and counts as a level.

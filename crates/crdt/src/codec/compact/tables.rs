@@ -38,7 +38,8 @@ impl Tables {
     /// Ends a payload. An overfull table is emptied, so that it refills with the entries in use.
     pub(super) fn trim(&mut self) {
         if self.numbers.entries.len() > self.capacity {
-            (self.numbers, self.followers) = Default::default();
+            self.numbers = Table::default();
+            self.followers = Entries::new();
         }
         if self.strings.entries.len() > self.capacity {
             self.strings = Table::default();

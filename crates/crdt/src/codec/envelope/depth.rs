@@ -47,9 +47,11 @@ impl Limit {
 
     /// Wraps an outermost value or a deserialiser.
     pub(crate) fn apply<T>(&self, inner: T) -> Limited<'_, T> {
-        let limit = self;
-        let levels = 0;
-        Depth { limit, levels }.wrap(inner)
+        Depth {
+            limit: self,
+            levels: 0,
+        }
+        .wrap(inner)
     }
 
     pub(crate) fn is_exceeded(&self) -> bool {
@@ -78,8 +80,10 @@ impl<'a> Depth<'a> {
             self.limit.is_exceeded.set(true);
             return Err(error("the value is nested too deeply"));
         }
-        let levels = self.levels + 1;
-        Ok(Self { levels, ..self })
+        Ok(Self {
+            levels: self.levels + 1,
+            ..self
+        })
     }
 }
 

@@ -28,8 +28,12 @@ pub(crate) fn charged<'de, D: Deserializer<'de>, S: DeserializeSeed<'de>>(
     seed: S,
     bytes: fn(&S::Value) -> usize,
 ) -> Result<S::Value, D::Error> {
-    let name = CHARGE;
-    Corrected { name, seed, bytes }.read(from)
+    Corrected {
+        name: CHARGE,
+        seed,
+        bytes,
+    }
+    .read(from)
 }
 
 /// Decodes a value, and takes `bytes` of it from the estimate.
@@ -38,8 +42,12 @@ pub(crate) fn refunded<'de, D: Deserializer<'de>, S: DeserializeSeed<'de>>(
     seed: S,
     bytes: fn(&S::Value) -> usize,
 ) -> Result<S::Value, D::Error> {
-    let name = REFUND;
-    Corrected { name, seed, bytes }.read(from)
+    Corrected {
+        name: REFUND,
+        seed,
+        bytes,
+    }
+    .read(from)
 }
 
 struct Corrected<S, T> {

@@ -58,9 +58,14 @@ impl<'de, A: Deserialize<'de>, B: Deserialize<'de>> Deserialize<'de> for MaybeCo
         }
 
         let is_readable = deserializer.is_human_readable();
-        let of = PhantomData;
         let length = if is_readable { 2 } else { 3 };
-        deserializer.deserialize_tuple(length, Items { is_readable, of })
+        deserializer.deserialize_tuple(
+            length,
+            Items {
+                is_readable,
+                of: PhantomData,
+            },
+        )
     }
 }
 

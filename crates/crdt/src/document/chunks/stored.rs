@@ -130,13 +130,13 @@ impl<'a> Stored<'a> {
 
     /// Adds these chunks to `known`, unless a delta follows a chunk that is in neither.
     pub(super) fn extend(&self, mut known: Ancestry) -> Result<Ancestry, DocumentError> {
-        let wholes = self.0.iter().filter(|(it, _)| it.document.is_some());
-        for (whole, _) in wholes {
-            whole
-                .others
-                .iter()
-                .chain([&whole.id])
-                .for_each(|id| known.include(*id));
+        for (header, _) in &self.0 {
+            if header.document.is_some() {
+                known.include(header.id);
+                for id in &header.others {
+                    known.include(*id);
+                }
+            }
         }
         // Each delta with its unchecked predecessors. It waits under the first that is unknown.
         let mut ready: Vec<_> = self.deltas().map(|it| (it.id, &it.others[..])).collect();

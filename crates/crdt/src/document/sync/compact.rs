@@ -221,17 +221,25 @@ impl Link {
         let is_only_delta = matches!(content, Content::Delta { after: None });
         let is_probe = is_framed || !remote.is_confirmed || !(is_quiet || is_only_delta);
         let is_bare = is_quiet && !is_probe && remote.owed.echo == Some(0);
-        let fingerprint = is_framed.then(|| self.fingerprint(state, version));
-        let fingerprint = fingerprint.transpose()?;
+        let fingerprint = if is_framed {
+            Some(self.fingerprint(state, version)?)
+        } else {
+            None
+        };
         let wants_sketches =
             fingerprint.is_some_and(|it| Sketch::pays(self.sketch_level, it.ranges));
         let remote = &mut self.remote;
-        let document = local.object();
-        let from = local.id();
-        let to = remote.id;
-        let chain = remote.sent_chain.take_if(|_| is_only_delta && !is_framed);
+        let chain = if is_only_delta && !is_framed {
+            remote.sent_chain.take()
+        } else {
+            None
+        };
         let packet = Packet {
-            route: Route { document, from, to },
+            route: Route {
+                document: local.object(),
+                from: local.id(),
+                to: remote.id,
+            },
             header: Header {
                 probe: if is_probe { *probes + 1 } else { 0 },
                 echo: remote.owed.echo.unwrap_or(0),
@@ -327,7 +335,9 @@ impl Link {
         self.note_refusal(header.refusal.as_ref().filter(|_| is_addressed));
         self.check_flight(echo, probes);
         // A handle that introduces itself may have forgotten the chain.
-        self.remote.sent_chain.take_if(|_| packet.hash.is_some());
+        if packet.hash.is_some() {
+            self.remote.sent_chain = None;
+        }
         if self.remote.is_confirmed && self.remote.included > included && !self.remote.owed.digest {
             // Deltas outdate the guess, and too low a guess resends values. An owed catch-up needs
             // it all the same, because the peer cannot join a bare digest.
@@ -427,7 +437,9 @@ impl Link {
             return;
         };
         if self.remote.included >= Some(flight.sent) {
-            self.guess = self.guess.take().map(|guess| guess.joined(&flight.context));
+            if let Some(guess) = &mut self.guess {
+                guess.join(&flight.context);
+            }
             self.remote.sent_chain = flight.chain.take();
             self.flight = None;
         } else if self.remote.included >= Some(flight.due) {
@@ -458,7 +470,9 @@ impl Link {
             self.pause = 0;
         }
         // The peer needs a digest, which only a payload has.
-        self.remote.refused.take_if(|_| outcome == Outcome::Skipped);
+        if outcome == Outcome::Skipped {
+            self.remote.refused = None;
+        }
         // A handle that includes no local version gets a catch-up anyway.
         self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.included.is_some();
     }
@@ -501,7 +515,10 @@ impl Remote {
             }
             _ => {}
         }
-        self.refusing
-            .take_if(|it| Some(it.version) <= self.received);
+        if let Some(refusal) = &self.refusing
+            && Some(refusal.version) <= self.received
+        {
+            self.refusing = None;
+        }
     }
 }

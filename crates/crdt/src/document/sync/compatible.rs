@@ -140,13 +140,15 @@ impl Link {
         if message.digest.is_some() {
             self.digest = message.digest;
         }
-        self.owed = self.owed.max(match (is_joined, message.wants_reply) {
-            // A reply would only draw the same delta again.
-            _ if is_refused && is_addressed => Reply::None,
-            (false, _) => Reply::Digest,
-            (true, true) => Reply::Acknowledgement,
-            (true, false) => Reply::None,
-        });
+        // A reply to a refused delta would only draw the same delta again.
+        if is_refused && is_addressed {
+            return;
+        }
+        if !is_joined {
+            self.owed = Reply::Digest;
+        } else if message.wants_reply {
+            self.prompt();
+        }
     }
 
     fn delta<T: DotStore + Serialize>(&self, state: &Causal<T>, log: &Log<T>) -> Option<Causal<T>> {
