@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_envelope_of_the_type_is_refused() {
+    fn decoder_given_no_envelope_of_its_type_refuses_it() {
         let bytes = encode(&vector()).expect("vectors encode");
         assert_eq!(bytes[..7], *b"CRDT\x03\x01\x00");
         assert_eq!(bytes[7..11], VersionVector::SHAPE.to_le_bytes());

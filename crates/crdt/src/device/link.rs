@@ -31,7 +31,7 @@ const MAX_UNCONFIRMED: usize = 16;
 const DENIED_PAUSE_MS: u64 = 256_000;
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct NodeLink {
     pub(super) name: String,
     pub(super) stage: Stage,
     /// The latest channel, the latest one that has opened, and the first that satisfies a refresh.
@@ -361,7 +361,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
     }
 }
 
-impl Link {
+impl NodeLink {
     pub(super) fn new(name: &str, noticed: Version, marks: Marks) -> Self {
         Self {
             name: name.into(),

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use bytes::Bytes;
 
-use super::link::{Link, Stage};
+use super::link::{NodeLink, Stage};
 use super::presence::MAX_PRESENCE_BYTES;
 use super::syncable::Syncable;
 use super::wire::check_name;
@@ -13,7 +13,7 @@ use super::{Status, SyncError};
 /// on the `Device` that syncs it.
 #[derive(Debug)]
 pub struct Synced<D: ?Sized> {
-    pub(super) link: Link,
+    pub(super) link: NodeLink,
     /// The document, which must have the compact format.
     pub document: D,
 }
@@ -41,7 +41,7 @@ impl<D: Syncable> Synced<D> {
             is_loading: true,
             ..Marks::default()
         });
-        let link = Link::new(name, document.version(), marks);
+        let link = NodeLink::new(name, document.version(), marks);
         Ok(Self { link, document })
     }
 }

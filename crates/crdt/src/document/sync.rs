@@ -39,7 +39,8 @@ use super::{Crdt, Document, DocumentError, Format, Path, Paths};
 use crate::causal::Causal;
 use crate::codec::EnvelopeError::{Invalid, InvalidValue};
 use crate::codec::Shape;
-use compact::Outcome;
+use compact::{CompactLink, Outcome};
+use compatible::CompatibleLink;
 use packet::{Content, Packet, Route};
 
 /// One in this many consecutive unanswered messages is an invitation.
@@ -48,16 +49,16 @@ const INVITATION_PERIOD: u64 = 16;
 /// The links of one handle, by the name of the peer.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    peers: BTreeMap<String, Link>,
+    peers: BTreeMap<String, Peer>,
     /// The last probe. It outlives the links, so that a late echo never matches a new probe.
     probes: u64,
 }
 
 #[derive(Debug, Default)]
-struct Link {
+struct Peer {
     /// While this is set, `compact` is in its initial state.
-    compatible: Option<compatible::Link>,
-    compact: compact::Link,
+    compatible: Option<CompatibleLink>,
+    compact: CompactLink,
     /// Whether the last message that needed the compact format was sent without its changes.
     has_withheld: bool,
     /// Whether the next message replies to a compatible message whose changes are refused.
@@ -72,19 +73,19 @@ impl Links {
     }
 
     /// Returns the link to `peer`, which is created if necessary, and the last probe.
-    fn open(&mut self, peer: &str) -> (&mut Link, &mut u64) {
+    fn open(&mut self, peer: &str) -> (&mut Peer, &mut u64) {
         if !self.peers.contains_key(peer) {
-            self.peers.insert(peer.into(), Link::new(self.probes));
+            self.peers.insert(peer.into(), Peer::new(self.probes));
         }
         let link = self.peers.get_mut(peer).expect("the link exists");
         (link, &mut self.probes)
     }
 }
 
-impl Link {
+impl Peer {
     fn new(probes: u64) -> Self {
         Self {
-            compact: compact::Link::new(probes),
+            compact: CompactLink::new(probes),
             ..Self::default()
         }
     }
@@ -96,8 +97,8 @@ impl Link {
         skips
     }
 
-    fn use_compatible(&mut self) -> &mut compatible::Link {
-        self.compact = compact::Link::default();
+    fn use_compatible(&mut self) -> &mut CompatibleLink {
+        self.compact = CompactLink::default();
         self.compatible.get_or_insert_default()
     }
 
@@ -209,7 +210,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             let link = &mut link.compact;
             let bytes = if link.unanswered % INVITATION_PERIOD == INVITATION_PERIOD - 1
                 && !link.is_quiet(log.version())
-                && let Some(invitation) = compatible::Link::default().message(local, log)
+                && let Some(invitation) = CompatibleLink::default().message(local, log)
             {
                 Some(encode(&invitation)?)
             } else {
@@ -368,8 +369,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let to = Some(replica);
         let before = self.log.version();
         let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
-        let chain = remote.and_then(|remote| remote.received_chain.as_ref());
-        let received = remote.and_then(|remote| remote.received);
+        let chain = remote.and_then(|remote| remote.their_chain.as_ref());
+        let received = remote.and_then(|remote| remote.their_included);
         let remote = remote.and_then(|remote| remote.id);
         let route = remote.map(|from| Route { document, from, to });
         let decoded = Packet::decode::<T>(bytes, route, chain, self.budget())?;
@@ -432,16 +433,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         compact.note_received(&packet, digest, outcome, &self.replica, version, probes);
         let is_latest = joined.is_ok() && Some(header.version) >= received;
         if is_latest && let Some(chain) = packet.chain(bytes, body.tables) {
-            compact.remote.received_chain = Some(chain);
+            compact.remote.their_chain = Some(chain);
         }
         self.drop_acknowledged();
         joined.map(drop)
     }
 
     fn drop_acknowledged(&mut self) {
-        let acknowledged = |link: &Link| match &link.compatible {
+        let acknowledged = |link: &Peer| match &link.compatible {
             Some(link) => link.acknowledged(),
-            None => link.compact.remote.included.unwrap_or(0),
+            None => link.compact.remote.our_included.unwrap_or(0),
         };
         let slowest = self.links.peers.values().map(acknowledged).min();
         if !self.log.is_followed() {

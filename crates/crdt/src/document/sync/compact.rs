@@ -90,19 +90,19 @@ const BYTES_PER_PAUSE: usize = 256;
 
 /// The knowledge of one handle about a peer. All but `remote` can outlive the peer's handle.
 #[derive(Debug, Default)]
-pub(super) struct Link {
+pub(super) struct CompactLink {
     pub(super) remote: Remote,
     /// The context that the peer probably has.
-    guess: Option<CausalContext>,
+    their_context: Option<CausalContext>,
     flight: Option<Flight>,
     /// The number of calls before the next payload.
     pause: usize,
     backoff: usize,
     /// The highest echo, or else the last probe before the link existed.
-    echo: u64,
+    their_echo: u64,
     /// The number of packets sent since one arrived.
     pub(super) unanswered: u64,
-    fingerprint: Option<Fingerprint>,
+    our_fingerprint: Option<Fingerprint>,
     sketch_level: u32,
 }
 
@@ -115,31 +115,35 @@ struct Fingerprint {
 }
 
 /// The knowledge about the handle that the peer last sent from.
+///
+/// Each side counts its own versions. The prefixes `our` and `their` name the side that a version,
+/// a refusal or a chain comes from.
 #[derive(Debug, Default)]
 pub(super) struct Remote {
     pub(super) id: Option<ReplicaId>,
     /// The last probe before the link named this handle.
-    since: u64,
+    our_earlier_probe: u64,
     is_confirmed: bool,
     /// Whether the previous handle never confirmed the link, so this one may be closed already.
     is_transient: bool,
     wants_sketches: bool,
     /// The latest local version that the remote state includes.
-    pub(super) included: Option<u64>,
+    pub(super) our_included: Option<u64>,
     /// The latest local version that the handle has acknowledged explicitly.
-    acknowledged: Option<u64>,
+    our_acknowledged: Option<u64>,
     /// The latest remote version that the local state includes.
-    pub(super) received: Option<u64>,
-    announced: u64,
+    pub(super) their_included: Option<u64>,
+    /// The latest remote version that any packet has named.
+    their_announced: u64,
     /// All local versions after `start`, up to `end`, came from this handle.
-    authored: Range<u64>,
-    /// The refusal of this handle's changes.
-    refusing: Option<Refusal>,
-    /// This handle's refusal of the local changes.
-    refused: Option<Refusal>,
+    ours_from_them: Range<u64>,
+    /// The local handle's refusal of the remote changes.
+    our_refusal: Option<Refusal>,
+    /// The remote handle's refusal of the local changes.
+    their_refusal: Option<Refusal>,
     /// The chain of the last delta, if the handle has acknowledged that delta.
-    sent_chain: Option<Chain>,
-    pub(super) received_chain: Option<Chain>,
+    our_chain: Option<Chain>,
+    pub(super) their_chain: Option<Chain>,
     pub(super) owed: Owed,
 }
 
@@ -179,11 +183,11 @@ pub(super) enum Outcome<'a> {
     Refused(&'a DocumentError),
 }
 
-impl Link {
+impl CompactLink {
     /// Creates a link for a handle whose last probe is `probes`.
     pub(super) fn new(probes: u64) -> Self {
         Self {
-            echo: probes,
+            their_echo: probes,
             ..Self::default()
         }
     }
@@ -191,10 +195,11 @@ impl Link {
     /// Returns whether each direction is settled or refused.
     pub(super) fn is_quiet(&self, version: u64) -> bool {
         let remote = &self.remote;
-        let is_delivered = remote.included == Some(version)
-            && (remote.is_confirmed || remote.acknowledged == Some(version));
+        let is_delivered = remote.our_included == Some(version)
+            && (remote.is_confirmed || remote.our_acknowledged == Some(version));
         (is_delivered || self.withheld(version).is_some())
-            && (remote.received >= Some(remote.announced) || remote.refusing.is_some())
+            && (remote.their_included >= Some(remote.their_announced)
+                || remote.our_refusal.is_some())
     }
 
     /// Returns the next packet, or `None` if the link is quiet and no reply is owed. `probes` is
@@ -230,7 +235,7 @@ impl Link {
             fingerprint.is_some_and(|it| Sketch::pays(self.sketch_level, it.ranges));
         let remote = &mut self.remote;
         let chain = if is_only_delta && !is_framed {
-            remote.sent_chain.take()
+            remote.our_chain.take()
         } else {
             None
         };
@@ -243,11 +248,11 @@ impl Link {
             header: Header {
                 probe: if is_probe { *probes + 1 } else { 0 },
                 echo: remote.owed.echo.unwrap_or(0),
-                acknowledged: remote.owed.echo.and(remote.received),
+                acknowledged: remote.owed.echo.and(remote.their_included),
                 version: if is_bare { 0 } else { version },
                 content,
                 is_chained: chain.is_some() || wants_sketches,
-                refusal: remote.refusing.clone(),
+                refusal: remote.our_refusal.clone(),
             },
             hash: fingerprint.map(|it| it.hash),
         };
@@ -263,7 +268,8 @@ impl Link {
             flight.bytes = flight.bytes.max(bytes.len());
             if is_catch_up {
                 flight.context = state.context().clone();
-                self.guess.get_or_insert_with(|| state.context().clone());
+                self.their_context
+                    .get_or_insert_with(|| state.context().clone());
                 self.remote.owed.digest = false;
             }
         }
@@ -291,7 +297,7 @@ impl Link {
         let is_addressed = route.to == Some(local.id());
         let is_new = self.remote.id != Some(route.from);
         let echo = if is_addressed { header.echo } else { 0 };
-        if is_new && header.echo > 0 && self.echo > 0 && echo <= self.echo {
+        if is_new && header.echo > 0 && self.their_echo > 0 && echo <= self.their_echo {
             // The reply is stale. If its sender is open, it sends a newer echo or none.
             return;
         }
@@ -305,8 +311,8 @@ impl Link {
         if is_new {
             self.restart(route.from, probes);
         }
-        self.echo = self.echo.max(echo);
-        let included = self.remote.included;
+        self.their_echo = self.their_echo.max(echo);
+        let included = self.remote.our_included;
         let remote = &mut self.remote;
         if packet.hash.is_some() {
             remote.wants_sketches = header.is_chained;
@@ -316,19 +322,20 @@ impl Link {
             remote.owed.echo = remote.owed.echo.max(Some(header.probe));
         }
         if is_addressed {
-            remote.is_confirmed |= header.echo > remote.since;
-            remote.acknowledged = remote.acknowledged.max(header.acknowledged);
-            remote.included = remote.included.max(header.acknowledged);
+            remote.is_confirmed |= header.echo > remote.our_earlier_probe;
+            remote.our_acknowledged = remote.our_acknowledged.max(header.acknowledged);
+            remote.our_included = remote.our_included.max(header.acknowledged);
         }
-        remote.announced = remote.announced.max(header.version);
+        remote.their_announced = remote.their_announced.max(header.version);
         if is_equal || matches!(outcome, Outcome::Joined { .. }) {
-            remote.received = remote.received.max(Some(header.version));
+            remote.their_included = remote.their_included.max(Some(header.version));
         }
-        if is_equal || remote.included.map(|before| Outcome::Joined { before }) == Some(outcome) {
-            remote.included = Some(version);
+        if is_equal || remote.our_included.map(|before| Outcome::Joined { before }) == Some(outcome)
+        {
+            remote.our_included = Some(version);
         }
         remote.note_outcome(header.version, outcome, version);
-        if remote.included > included {
+        if remote.our_included > included {
             self.pause = 0;
             self.backoff = 0;
         }
@@ -336,21 +343,25 @@ impl Link {
         self.check_flight(echo, probes);
         // A handle that introduces itself may have forgotten the chain.
         if packet.hash.is_some() {
-            self.remote.sent_chain = None;
+            self.remote.our_chain = None;
         }
-        if self.remote.is_confirmed && self.remote.included > included && !self.remote.owed.digest {
+        if self.remote.is_confirmed
+            && self.remote.our_included > included
+            && !self.remote.owed.digest
+        {
             // Deltas outdate the guess, and too low a guess resends values. An owed catch-up needs
             // it all the same, because the peer cannot join a bare digest.
-            self.guess = None;
+            self.their_context = None;
         } else if is_equal {
-            self.guess = Some(state.context().clone());
+            self.their_context = Some(state.context().clone());
         }
         if matches!(header.content, Content::CatchUp(_) | Content::Sketch(_))
-            && Some(header.version) >= self.remote.received
+            && Some(header.version) >= self.remote.their_included
         {
             self.note_catch_up(&header.content, digest, outcome);
         }
-        if self.is_quiet(version) && !self.remote.owed.digest && self.remote.refused.is_none() {
+        if self.is_quiet(version) && !self.remote.owed.digest && self.remote.their_refusal.is_none()
+        {
             self.sketch_level = 0;
         }
         if is_new && self.is_quiet(version) {
@@ -360,9 +371,9 @@ impl Link {
 
     /// Returns the refusal that stops the payloads of `version`, if there is one.
     fn withheld(&self, version: u64) -> Option<&Refusal> {
-        let Range { start, end } = self.remote.authored;
+        let Range { start, end } = self.remote.ours_from_them;
         let changed = if end == version { start } else { version };
-        let refusal = self.remote.refused.as_ref();
+        let refusal = self.remote.their_refusal.as_ref();
         refusal.filter(|refusal| changed <= refusal.version || self.pause > 0)
     }
 
@@ -375,7 +386,7 @@ impl Link {
         let remote = &self.remote;
         let version = Some(log.version());
         let after = self.flight.as_ref().map(|flight| flight.sent);
-        if remote.included == version && !remote.owed.digest {
+        if remote.our_included == version && !remote.owed.digest {
             return (Content::Included, None);
         }
         let may_send = self.pause == 0 && self.withheld(log.version()).is_none();
@@ -383,12 +394,16 @@ impl Link {
             return (Content::Pending, None);
         };
         let uses_log = remote.is_confirmed && !remote.owed.digest;
-        let base = after.or(remote.included).filter(|_| uses_log);
+        let base = after.or(remote.our_included).filter(|_| uses_log);
         match base.and_then(|base| log.since(base, id)) {
             Some(delta) => (Content::Delta { after }, Some(delta)),
             None if after.is_some() => (Content::Pending, None),
             None => {
-                let guess = self.guess.as_ref().unwrap_or(state.context()).clone();
+                let guess = self
+                    .their_context
+                    .as_ref()
+                    .unwrap_or(state.context())
+                    .clone();
                 let events = state.delta_since(&Digest::new(CausalContext::default(), guess));
                 let digest = state.digest();
                 let sketch = remote
@@ -404,21 +419,21 @@ impl Link {
     }
 
     /// Makes the link name another handle.
-    fn restart(&mut self, id: ReplicaId, since: u64) {
+    fn restart(&mut self, id: ReplicaId, probes: u64) {
         if self.remote.is_confirmed {
-            *self = Self::new(self.echo);
+            *self = Self::new(self.their_echo);
         }
         self.remote = Remote {
             id: Some(id),
-            since,
+            our_earlier_probe: probes,
             is_transient: self.remote.id.is_some(),
             ..Remote::default()
         };
     }
 
     fn note_refusal(&mut self, refusal: Option<&Refusal>) {
-        let Some(refusal) = refusal.filter(|it| Some(it.version) > self.remote.included) else {
-            self.remote.refused = None;
+        let Some(refusal) = refusal.filter(|it| Some(it.version) > self.remote.our_included) else {
+            self.remote.their_refusal = None;
             return;
         };
         if let Some(flight) = self
@@ -426,7 +441,7 @@ impl Link {
             .take_if(|it| (it.due..=it.sent).contains(&refusal.version))
         {
             let reason = printable(&refusal.reason);
-            self.remote.refused = Some(Refusal { reason, ..*refusal });
+            self.remote.their_refusal = Some(Refusal { reason, ..*refusal });
             self.back_off(flight.bytes);
         }
     }
@@ -436,13 +451,13 @@ impl Link {
         let Some(flight) = &mut self.flight else {
             return;
         };
-        if self.remote.included >= Some(flight.sent) {
-            if let Some(guess) = &mut self.guess {
+        if self.remote.our_included >= Some(flight.sent) {
+            if let Some(guess) = &mut self.their_context {
                 guess.join(&flight.context);
             }
-            self.remote.sent_chain = flight.chain.take();
+            self.remote.our_chain = flight.chain.take();
             self.flight = None;
-        } else if self.remote.included >= Some(flight.due) {
+        } else if self.remote.our_included >= Some(flight.due) {
             flight.probe = probes;
             flight.due = flight.sent;
         } else if let Some(lost) = self.flight.take_if(|flight| echo > flight.probe) {
@@ -461,7 +476,7 @@ impl Link {
             self.sketch_level = u32::MAX;
         }
         if let Some(digest) = digest {
-            let guess = self.guess.replace(digest.context().clone());
+            let guess = self.their_context.replace(digest.context().clone());
             is_in_vain |= guess.is_some_and(|guess| !digest.context().includes(&guess));
         }
         if is_in_vain {
@@ -471,10 +486,10 @@ impl Link {
         }
         // The peer needs a digest, which only a payload has.
         if outcome == Outcome::Skipped {
-            self.remote.refused = None;
+            self.remote.their_refusal = None;
         }
         // A handle that includes no local version gets a catch-up anyway.
-        self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.included.is_some();
+        self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.our_included.is_some();
     }
 
     fn back_off(&mut self, bytes: usize) {
@@ -487,11 +502,11 @@ impl Link {
         state: &Causal<impl DotStore>,
         version: u64,
     ) -> Result<Fingerprint, DocumentError> {
-        if let Some(known) = self.fingerprint.filter(|it| it.version == version) {
+        if let Some(known) = self.our_fingerprint.filter(|it| it.version == version) {
             return Ok(known);
         }
         let digest = state.digest();
-        Ok(*self.fingerprint.insert(Fingerprint {
+        Ok(*self.our_fingerprint.insert(Fingerprint {
             version,
             hash: hash_of(&digest)?,
             ranges: digest.range_count(),
@@ -502,12 +517,14 @@ impl Link {
 impl Remote {
     /// Records the effect of the handle's `version`, after which the local version is `after`.
     fn note_outcome(&mut self, version: u64, outcome: Outcome<'_>, after: u64) {
-        let refused = self.refusing.as_ref().map(|refusal| refusal.version);
+        let refused = self.our_refusal.as_ref().map(|refusal| refusal.version);
         match outcome {
-            Outcome::Joined { before } if before == self.authored.end => self.authored.end = after,
-            Outcome::Joined { before } => self.authored = before..after,
+            Outcome::Joined { before } if before == self.ours_from_them.end => {
+                self.ours_from_them.end = after
+            }
+            Outcome::Joined { before } => self.ours_from_them = before..after,
             Outcome::Refused(error) if Some(version) > refused => {
-                self.refusing = Some(Refusal {
+                self.our_refusal = Some(Refusal {
                     version,
                     code: 0,
                     reason: printable(&error.to_string()),
@@ -515,10 +532,10 @@ impl Remote {
             }
             _ => {}
         }
-        if let Some(refusal) = &self.refusing
-            && Some(refusal.version) <= self.received
+        if let Some(refusal) = &self.our_refusal
+            && Some(refusal.version) <= self.their_included
         {
-            self.refusing = None;
+            self.our_refusal = None;
         }
     }
 }

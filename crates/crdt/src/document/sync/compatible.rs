@@ -52,14 +52,14 @@ use crate::document::log::Log;
 
 /// The knowledge of one handle about the handle that a peer last sent from.
 #[derive(Debug, Default)]
-pub(super) struct Link {
+pub(super) struct CompatibleLink {
     remote: Option<ReplicaId>,
     /// The latest local version that the remote state includes.
-    acknowledged: Option<u64>,
+    our_included: Option<u64>,
     /// The latest remote version that the local state includes.
-    received: Option<u64>,
+    their_included: Option<u64>,
     /// A digest of the remote state, until an acknowledgement replaces it.
-    digest: Option<Digest>,
+    their_digest: Option<Digest>,
     owed: Reply,
 }
 
@@ -72,10 +72,10 @@ enum Reply {
     Digest,
 }
 
-impl Link {
+impl CompatibleLink {
     /// Returns the local version up to which the peer needs no deltas.
     pub(super) fn acknowledged(&self) -> u64 {
-        self.acknowledged.unwrap_or(0)
+        self.our_included.unwrap_or(0)
     }
 
     /// Builds the next message, or returns `None` if the link is settled and no reply is owed.
@@ -84,7 +84,7 @@ impl Link {
         local: &CausalReplica<T>,
         log: &Log<T>,
     ) -> Option<Message<T>> {
-        let is_settled = self.acknowledged == Some(log.version()) && self.received.is_some();
+        let is_settled = self.our_included == Some(log.version()) && self.their_included.is_some();
         if is_settled && self.owed == Reply::None {
             return None;
         }
@@ -93,7 +93,7 @@ impl Link {
             from: local.id(),
             to: self.remote,
             version: log.version(),
-            acknowledged: self.received,
+            acknowledged: self.their_included,
             wants_reply: !is_settled,
             digest: (self.owed == Reply::Digest).then(|| local.state().digest()),
             delta: self.delta(local.state(), log),
@@ -104,7 +104,7 @@ impl Link {
     pub(super) fn withhold<T: DotStore>(&self, message: &mut Message<T>) {
         // An empty delta for a version that the peer has does not draw a digest.
         message.version = self.acknowledged();
-        message.delta = self.acknowledged.map(|_| Causal::default());
+        message.delta = self.our_included.map(|_| Causal::default());
     }
 
     /// Records that the result of [`message`](Self::message) was handed to the caller.
@@ -131,14 +131,14 @@ impl Link {
         let is_addressed = message.to == Some(local);
         let is_joined = is_addressed && message.delta.is_some();
         if is_joined {
-            self.received = self.received.max(Some(message.version));
+            self.their_included = self.their_included.max(Some(message.version));
         }
-        if is_addressed && message.acknowledged > self.acknowledged {
-            self.acknowledged = message.acknowledged;
-            self.digest = None;
+        if is_addressed && message.acknowledged > self.our_included {
+            self.our_included = message.acknowledged;
+            self.their_digest = None;
         }
         if message.digest.is_some() {
-            self.digest = message.digest;
+            self.their_digest = message.digest;
         }
         // A reply to a refused delta would only draw the same delta again.
         if is_refused && is_addressed {
@@ -153,10 +153,10 @@ impl Link {
 
     fn delta<T: DotStore + Serialize>(&self, state: &Causal<T>, log: &Log<T>) -> Option<Causal<T>> {
         let remote = self.remote?;
-        let logged = self.acknowledged.and_then(|base| log.since(base, remote));
+        let logged = self.our_included.and_then(|base| log.since(base, remote));
         logged
             .map(Cow::into_owned)
-            .or_else(|| Some(state.delta_since(self.digest.as_ref()?)))
+            .or_else(|| Some(state.delta_since(self.their_digest.as_ref()?)))
     }
 }
 
