@@ -1,4 +1,4 @@
-//! The contents of files and sync messages. The order and the types of the fields are frozen.
+//! The encoding of files and sync messages in either format.
 
 use alloc::vec::Vec;
 use postcard::ser_flavors::Size;
@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::DocumentError::Envelope;
 use super::error::{refused, refused_compatible, unreadable, unwritable};
 use super::{DocumentError, frame};
-use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
+use crate::causal::ObjectId;
 use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::codec::envelope::depth::Limit;
-use crate::codec::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with, encode_with};
+use crate::codec::envelope::{DOCUMENT_FILE, decode_with, encode_with};
 use crate::codec::{EnvelopeError, Enveloped, Format, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
@@ -21,30 +21,11 @@ use crate::codec::{EnvelopeError, Enveloped, Format, Shape};
 /// [memory limit](super::Document::with_memory_limit).
 pub const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 
-/// A saved document. `S` is a [`Causal`] state or a reference to one.
+/// A saved document. `S` is a `Causal` state or a reference to one. The fields are frozen.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct File<S> {
     pub(super) document: ObjectId,
     pub(crate) state: S,
-}
-
-/// A message of the compatible [sync protocol](super::sync).
-#[derive(Serialize, Deserialize)]
-#[serde(bound(deserialize = "T: DotStore + Deserialize<'de>"))]
-pub(super) struct Message<T> {
-    pub(super) document: ObjectId,
-    pub(super) from: ReplicaId,
-    /// The handle that `acknowledged` and `delta` are valid for, if the sender has heard of one.
-    pub(super) to: Option<ReplicaId>,
-    /// The sender's version.
-    pub(super) version: u64,
-    /// The sender's state includes the state that `to` had at this version.
-    pub(super) acknowledged: Option<u64>,
-    pub(super) wants_reply: bool,
-    /// The digest of the sender's state, if the receiver asked for it.
-    pub(crate) digest: Option<Digest>,
-    /// Everything that `to` may lack of the sender's state. `None` asks for a digest.
-    pub(super) delta: Option<Causal<T>>,
 }
 
 impl<S: Shape> Shape for File<S> {
@@ -54,15 +35,6 @@ impl<S: Shape> Shape for File<S> {
 
 impl<S: Shape> Enveloped for File<S> {
     const KIND: u16 = DOCUMENT_FILE;
-}
-
-impl<T: Shape> Shape for Message<T> {
-    const SHAPE: u32 = Causal::<T>::SHAPE;
-    const ALWAYS_DECODES: bool = T::ALWAYS_DECODES;
-}
-
-impl<T: Shape> Enveloped for Message<T> {
-    const KIND: u16 = DOCUMENT_MESSAGE;
 }
 
 impl Format {
@@ -128,22 +100,28 @@ pub(super) fn decode<V: Enveloped + DeserializeOwned>(
             |payload: &[u8]| compact::decode_postcard(payload, budget).map_err(refused_compatible);
         return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
     }
-    match compact::decode(unframe::<V>(bytes)?, &mut Tables::new(0), budget).map_err(refused)? {
+    match compact::decode(
+        unframe(bytes, V::KIND, V::SHAPE)?,
+        &mut Tables::new(0),
+        budget,
+    )
+    .map_err(refused)?
+    {
         (value, []) => Ok(value),
         (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
     }
 }
 
-/// Returns the payload of `bytes`, which must be exactly one frame of a `V`.
-pub(super) fn unframe<V: Enveloped>(bytes: &[u8]) -> Result<&[u8], DocumentError> {
+/// Returns the payload of `bytes`, which must be exactly one frame of this kind and shape.
+pub(super) fn unframe(bytes: &[u8], kind: u16, shape: u32) -> Result<&[u8], DocumentError> {
     check_size(bytes)?;
     let frame = frame::read(bytes).map_err(|_| EnvelopeError::Corrupt)?;
-    let expected = V::KIND;
+    let expected = kind;
     let found = frame.kind.into();
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found }.into());
     }
-    let expected = V::SHAPE;
+    let expected = shape;
     let found = frame.shape;
     if found != expected {
         return Err(EnvelopeError::WrongShape { expected, found }.into());

@@ -1,50 +1,25 @@
 //! The exchange of messages between a document and its peers.
 //!
-//! Each [`Format`] has its protocol: [`compatible`] and [`compact`]. A compatible handle speaks
-//! only its own. A compact handle can *fall back* to the compatible protocol, and then
-//! [marks](compatible::mark) its messages. A change of protocol resets the link, which both
-//! protocols tolerate at any time.
-//!
-//! # Invariant
-//!
-//! **Every message shows its sender's format, and a link falls back only while the last message
-//! came from a compatible handle.** One message each way thus brings two compact handles into the
-//! compact protocol, whatever has happened before.
-//!
-//! | Schedule | Defence |
-//! |---|---|
-//! | a compatible handle gets a compact packet | it replies in its own protocol |
-//! | a program without the compact format is settled, and refuses every packet | an invitation |
-//! | the peer is upgraded, or one of its old messages is late | it answers a mark with a packet |
-//! | a change needs the compact format | calls alternate between sending no change and failing |
-//! | prompt replies never settle a refused compatible message | every second reply is skipped |
-//!
-//! An *invitation* is the first message of the compatible protocol, sent in place of a packet.
+//! [`compact`] is the protocol, and [`packet`] has its messages. [`compat`] serves the handles and
+//! peers with [`Format::Compatible`].
 
 mod compact;
-mod compatible;
+mod compat;
 mod packet;
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::mem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::DocumentError::{Envelope, OverMemoryLimit, UnknownField};
-use super::format::{Message, decode};
 use super::{Crdt, Document, DocumentError, Format, Path, Paths};
 use crate::causal::Causal;
-use crate::codec::EnvelopeError::{Invalid, InvalidValue};
 use crate::codec::Shape;
 use compact::{CompactLink, Outcome};
-use compatible::CompatibleLink;
+use compat::Fallback;
 use packet::{Content, Packet, Route};
-
-/// One in this many consecutive unanswered messages is an invitation.
-const INVITATION_PERIOD: u64 = 16;
 
 /// The links of one handle, by the name of the peer.
 #[derive(Debug, Default)]
@@ -56,15 +31,8 @@ pub(super) struct Links {
 
 #[derive(Debug, Default)]
 struct Peer {
-    /// While this is set, `compact` is in its initial state.
-    compatible: Option<CompatibleLink>,
     compact: CompactLink,
-    /// Whether the last message that needed the compact format was sent without its changes.
-    has_withheld: bool,
-    /// Whether the next message replies to a compatible message whose changes are refused.
-    follows_refusal: bool,
-    /// The local version at the last call for a message, unless that call was skipped.
-    last_call: Option<u64>,
+    fallback: Fallback,
 }
 
 impl Links {
@@ -87,29 +55,6 @@ impl Peer {
         Self {
             compact: CompactLink::new(probes),
             ..Self::default()
-        }
-    }
-
-    /// Returns whether a call sends nothing. That never happens twice in a row, or after a change.
-    fn skips_call(&mut self, version: u64) -> bool {
-        let skips = mem::take(&mut self.follows_refusal) && self.last_call == Some(version);
-        self.last_call = (!skips).then_some(version);
-        skips
-    }
-
-    fn use_compatible(&mut self) -> &mut CompatibleLink {
-        self.compact = CompactLink::default();
-        self.compatible.get_or_insert_default()
-    }
-
-    /// Makes the link introduce the local handle in `format`.
-    fn prompt(&mut self, format: Format) {
-        match format {
-            Format::Compatible => self.use_compatible().prompt(),
-            Format::Compact => {
-                self.compatible = None;
-                self.compact.remote.owed.hello = true;
-            }
         }
     }
 }
@@ -195,42 +140,20 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let format = self.format();
         let local = &self.replica;
         let log = &self.log;
-        let encode = |message: &Message<T>| {
-            let bytes = Format::Compatible.encode::<Message<T>>(message);
-            match format {
-                Format::Compatible => bytes,
-                Format::Compact => compatible::mark(bytes?),
-            }
-        };
         let (link, probes) = self.links.open(peer);
-        if link.skips_call(log.version()) {
+        if link.fallback.skips_call(log.version()) {
             return Ok(None);
         }
-        if format == Format::Compact && link.compatible.is_none() {
-            let link = &mut link.compact;
-            let bytes = if link.unanswered % INVITATION_PERIOD == INVITATION_PERIOD - 1
-                && !link.is_quiet(log.version())
-                && let Some(invitation) = CompatibleLink::default().message(local, log)
-            {
-                Some(encode(&invitation)?)
-            } else {
-                link.send(local, log, probes)?
-            };
-            link.unanswered += u64::from(bytes.is_some());
-            return Ok(bytes);
+        if format == Format::Compatible || link.fallback.link.is_some() {
+            return link.send_compatible(local, log, format);
         }
-        let Some(mut message) = link.use_compatible().message(local, log) else {
-            return Ok(None);
+        let link = &mut link.compact;
+        let bytes = match compat::invitation(link, local, log) {
+            Some(invitation) => Some(invitation.encode(format)?),
+            None => link.send(local, log, probes)?,
         };
-        let mut bytes = encode(&message);
-        link.has_withheld = !link.has_withheld && bytes == Err(DocumentError::NeedsCompactFormat);
-        if link.has_withheld {
-            link.use_compatible().withhold(&mut message);
-            bytes = encode(&message);
-        }
-        let bytes = bytes?;
-        link.use_compatible().note_sent();
-        Ok(Some(bytes))
+        link.unanswered += u64::from(bytes.is_some());
+        Ok(bytes)
     }
 
     /// Applies a message from `peer`, and returns the paths of the changed values in ascending
@@ -307,54 +230,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
         if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
-            return self.receive_packet(peer, message, paths);
-        }
-        let decoded = decode(message, &mut self.budget());
-        let is_marked = compatible::is_marked(message);
-        if let Err(
-            UnknownField { .. }
-            | OverMemoryLimit { .. }
-            | Envelope(Invalid { .. } | InvalidValue { .. }),
-        ) = decoded
-            && let Ok(rest) = compatible::without_delta(message, &mut self.budget())
-        {
-            // The refusal of the delta is the error to report.
-            let _ = self.receive_compatible(peer, rest, is_marked, true, None);
-        }
-        self.receive_compatible(peer, decoded?, is_marked, false, paths)
-    }
-
-    fn receive_compatible(
-        &mut self,
-        peer: &str,
-        message: Message<T>,
-        is_marked: bool,
-        is_refused: bool,
-        paths: Option<&mut Paths>,
-    ) -> Result<(), DocumentError> {
-        self.check_document(message.document)?;
-        let replica = self.replica.id();
-        let format = self.format();
-        if message.from == replica {
-            return Ok(());
-        }
-        let is_addressed = message.to == Some(replica);
-        if is_addressed && message.acknowledged > Some(self.log.version()) {
-            return Err(DocumentError::ReplicaIdReused { replica });
-        }
-        if let Some(delta) = message.delta.as_ref().filter(|_| is_addressed) {
-            self.join(Some(message.from), delta, paths)?;
-        }
-        let (link, _) = self.links.open(peer);
-        if format == Format::Compact && is_marked {
-            link.prompt(format);
+            self.receive_packet(peer, message, paths)
         } else {
-            link.use_compatible()
-                .note_received(replica, message, is_refused);
+            self.receive_compatible(peer, message, paths)
         }
-        link.follows_refusal = is_refused;
-        self.drop_acknowledged();
-        Ok(())
     }
 
     fn receive_packet(
@@ -426,8 +305,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         };
         let outcome = joined.as_ref().copied().unwrap_or_else(Outcome::Refused);
         let (link, _) = self.links.open(peer);
-        link.compatible = None;
-        link.follows_refusal = false;
+        link.fallback.end();
         let compact = &mut link.compact;
         let version = self.log.version();
         compact.note_received(&packet, digest, outcome, &self.replica, version, probes);
@@ -440,7 +318,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     fn drop_acknowledged(&mut self) {
-        let acknowledged = |link: &Peer| match &link.compatible {
+        let acknowledged = |link: &Peer| match &link.fallback.link {
             Some(link) => link.acknowledged(),
             None => link.compact.remote.our_included.unwrap_or(0),
         };

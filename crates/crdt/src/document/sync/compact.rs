@@ -2,7 +2,7 @@
 //!
 //! # Invariant
 //!
-//! As in the [compatible protocol](super::compatible), **joining a packet equals joining its
+//! As in the [compatible protocol](super::compat), **joining a packet equals joining its
 //! sender's whole state,** so no state has a causal gap. There are two kinds of *payload*.
 //!
 //! - A *delta* comes from the log, and only the addressed handle joins it. It starts at a version

@@ -30,9 +30,10 @@ use crate::causal::{Causal, Digest, DotStore, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::checksum::checksum;
 use crate::codec::compact::{self, Tables};
-use crate::codec::{EnvelopeError, Enveloped as _, Shape};
+use crate::codec::envelope::DOCUMENT_MESSAGE;
+use crate::codec::{EnvelopeError, Shape};
 use crate::document::error::{refused, unreadable, unwritable};
-use crate::document::format::{Message, check_size, unframe};
+use crate::document::format::{check_size, unframe};
 use crate::document::sketch::Sketch;
 use crate::document::{DocumentError, frame};
 
@@ -154,7 +155,7 @@ impl Packet {
             }
         }
         let bytes = if self.hash.is_some() {
-            frame::write(Message::<T>::KIND as u8, Message::<T>::SHAPE, &bytes)
+            frame::write(DOCUMENT_MESSAGE as u8, Causal::<T>::SHAPE, &bytes)
         } else {
             let end = bytes.len();
             bytes.extend_from_slice(&previous);
@@ -177,7 +178,7 @@ impl Packet {
     ) -> Result<Option<(Self, Body<'a>)>> {
         check_size(bytes)?;
         let Some((stated, rest)) = split_short(bytes) else {
-            let payload = unframe::<Message<T>>(bytes)?;
+            let payload = unframe(bytes, DOCUMENT_MESSAGE, Causal::<T>::SHAPE)?;
             let mut body = Body::new(payload, Tables::new(usize::MAX), budget);
             let (route, hash): Hello = body.take()?;
             let packet = Self {
