@@ -34,7 +34,8 @@ use core::fmt::Debug;
 /// use crdt::causal::VersionVector;
 /// use crdt::{Lattice, ReplicaId};
 ///
-/// let (a, b) = (ReplicaId(1), ReplicaId(2));
+/// let a = ReplicaId(1);
+/// let b = ReplicaId(2);
 /// let mut left: VersionVector = [(a, 2)].into_iter().collect();
 /// let right: VersionVector = [(a, 1), (b, 1)].into_iter().collect();
 /// assert!(left.join(&right), "left grew");

@@ -36,13 +36,10 @@ impl DotRange {
 
 impl From<Dot> for DotRange {
     fn from(dot: Dot) -> Self {
-        let replica = dot.replica;
-        let first = dot.counter;
-        let last = dot.counter;
         Self {
-            replica,
-            first,
-            last,
+            replica: dot.replica,
+            first: dot.counter,
+            last: dot.counter,
         }
     }
 }

@@ -32,7 +32,8 @@ use crate::lattice::{Difference, Lattice};
 /// b.join(&a.change(|set| set.extend(["milk", "tea"])))?;
 /// let _lost = a.change(|set| set.remove("milk"));
 /// // A removal generates no dot, so the contexts are equal but the digests differ.
-/// let (here, there) = (a.state().digest(), b.state().digest());
+/// let here = a.state().digest();
+/// let there = b.state().digest();
 /// assert_eq!(here.context(), there.context());
 /// assert!(here > there);
 /// b.join(&a.state().delta_since(&there))?;

@@ -111,9 +111,10 @@ fn split(counter: u64) -> (u64, u64) {
 /// The positions of the bits that are set.
 fn bits(mut mask: u64) -> impl Iterator<Item = u64> {
     core::iter::from_fn(move || {
-        let bit = mask
-            .checked_ilog2()
-            .map(|_| u64::from(mask.trailing_zeros()))?;
+        if mask == 0 {
+            return None;
+        }
+        let bit = u64::from(mask.trailing_zeros());
         mask &= mask - 1;
         Some(bit)
     })
@@ -140,9 +141,9 @@ impl<V> Block<V> {
     fn insert(&mut self, bit: u64, value: V) {
         let is_last = self.live < bit;
         if is_last {
-            self.values.push(value)
+            self.values.push(value);
         } else {
-            self.values.insert(self.rank(bit), value)
+            self.values.insert(self.rank(bit), value);
         }
         self.live |= bit;
     }
@@ -159,7 +160,7 @@ impl<V> Block<V> {
                 _ => taken.push(value),
             }
         }
-        self.live = self.live & !gone;
+        self.live &= !gone;
         self.values = kept;
         taken
     }

@@ -36,7 +36,8 @@ use crate::memory_use::spilled_bytes;
 ///
 /// let mut a = CausalReplica::<DotFun<&str>>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<DotFun<&str>>::new(ObjectId(1), ReplicaId(2));
-/// let (tea, coffee) = (a.change(|v| v.replace("tea")), b.change(|v| v.replace("coffee")));
+/// let tea = a.change(|v| v.replace("tea"));
+/// let coffee = b.change(|v| v.replace("coffee"));
 /// a.join(&coffee)?;
 /// b.join(&tea)?;
 /// assert_eq!(a.values().collect::<Vec<_>>(), [&"tea", &"coffee"]);
@@ -312,9 +313,9 @@ mod wire {
             let mut code = DeltaDots::default();
             for (dot, value) in self.iter() {
                 if readable {
-                    list.serialize_element(&(dot, value))?
+                    list.serialize_element(&(dot, value))?;
                 } else {
-                    list.serialize_element(&(code.encode(dot), value))?
+                    list.serialize_element(&(code.encode(dot), value))?;
                 }
             }
             list.end()

@@ -28,7 +28,8 @@ use crate::collections::text;
 /// let mut b = CausalReplica::<DotSet>::new(ObjectId(1), ReplicaId(2));
 /// b.join(&a.change(|dots| dots.replace()))?;
 /// // A removes the existing event while B concurrently replaces it.
-/// let (removed, replaced) = (a.change(|dots| dots.clear()), b.change(|dots| dots.replace()));
+/// let removed = a.change(|dots| dots.clear());
+/// let replaced = b.change(|dots| dots.replace());
 /// a.join(&replaced)?;
 /// b.join(&removed)?;
 /// assert_eq!(a.state(), b.state());

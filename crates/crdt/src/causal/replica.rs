@@ -250,9 +250,10 @@ impl<S: DotStore> CausalReplica<S> {
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> Result<Causal<S>, ReadContextError> {
         if seen.object != self.object {
-            let read = seen.object;
-            let here = self.object;
-            return Err(ReadContextError::WrongObject { read, here });
+            return Err(ReadContextError::WrongObject {
+                read: seen.object,
+                here: self.object,
+            });
         }
         let missing = seen.context.difference(&self.state.context);
         if !missing.is_empty() {

@@ -80,7 +80,8 @@ impl Report {
 /// let mut a = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));
 /// // A removes "eve" while B concurrently adds her.
-/// let (removed, added) = (a.change(|set| set.remove("eve")), b.change(|set| set.add("eve")));
+/// let removed = a.change(|set| set.remove("eve"));
+/// let added = b.change(|set| set.add("eve"));
 /// let mut stability = Stability::new(ObjectId(1), [ReplicaId(1), ReplicaId(2)]);
 /// stability.report(&a.report());
 /// assert_eq!(a.purge(&stability).unwrap_err(), NotStable::NotReported { member: ReplicaId(2) });

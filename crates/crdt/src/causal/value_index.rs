@@ -247,7 +247,9 @@ fn remove<E: Copy>(
     };
     match next(*held.get()) {
         Some(next) => *held.get_mut() = next,
-        None => drop(held.remove()),
+        None => {
+            held.remove();
+        }
     }
 }
 

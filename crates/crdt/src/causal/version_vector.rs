@@ -43,7 +43,8 @@ const MAX_LIST: usize = 512;
 /// use crdt::causal::VersionVector;
 /// use crdt::ReplicaId;
 ///
-/// let (a, b) = (ReplicaId(1), ReplicaId(2));
+/// let a = ReplicaId(1);
+/// let b = ReplicaId(2);
 /// let mut left = VersionVector::default();
 /// left.increment(a);
 /// let mut right = VersionVector::default();
@@ -170,7 +171,8 @@ impl VersionVector {
     /// use crdt::counter::CounterOverflow;
     /// use crdt::ReplicaId;
     ///
-    /// let (a, b) = (ReplicaId(1), ReplicaId(2));
+    /// let a = ReplicaId(1);
+    /// let b = ReplicaId(2);
     /// let mut forged: VersionVector = [(a, u64::MAX)].into_iter().collect();
     /// assert_eq!(forged.try_increment(a), Err(CounterOverflow { replica: a }));
     /// assert_eq!(forged.try_increment(b), Ok(Dot::new(b, 1)));

@@ -251,7 +251,8 @@ mod tests {
 
     #[test]
     fn a_timestamp_too_far_ahead_changes_nothing() {
-        let (mut near, mut far) = (clock(1), clock(2));
+        let mut near = clock(1);
+        let mut far = clock(2);
         let before = near.last();
         let ahead = far.tick(NOW + 1_001).expect("in range");
         let refused = near.observe(ahead, NOW);
@@ -270,7 +271,8 @@ mod tests {
 
     #[test]
     fn slots_make_equal_times_unique() {
-        let (a, b) = (clock(1).tick(NOW), clock(2).tick(NOW));
+        let a = clock(1).tick(NOW);
+        let b = clock(2).tick(NOW);
         assert_ne!(a, b);
     }
 

@@ -140,7 +140,9 @@ impl<K: Ord + Copy, V, const N: usize> SmallMap<K, V, N> {
                     *self = Self::tree_of(core::mem::take(list));
                 }
             }
-            Self::Tree(tree) => drop(tree.insert(key, value)),
+            Self::Tree(tree) => {
+                tree.insert(key, value);
+            }
         }
     }
 

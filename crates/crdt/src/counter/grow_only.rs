@@ -25,7 +25,8 @@ use crate::lattice::{Difference, Lattice};
 /// use crdt::counter::GCounter;
 /// use crdt::{Lattice, ReplicaId};
 ///
-/// let (mut left, mut right) = (GCounter::default(), GCounter::default());
+/// let mut left = GCounter::default();
+/// let mut right = GCounter::default();
 /// let three = left.increment(ReplicaId(1), 3)?;
 /// let four = right.increment(ReplicaId(2), 4)?;
 /// left.join(&four);

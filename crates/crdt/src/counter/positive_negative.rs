@@ -24,7 +24,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 /// ```
 /// use crdt::{Lattice, PnCounter, ReplicaId};
 ///
-/// let (mut left, mut right) = (PnCounter::default(), PnCounter::default());
+/// let mut left = PnCounter::default();
+/// let mut right = PnCounter::default();
 /// let up = left.increment(ReplicaId(1), 2)?;
 /// let down = right.decrement(ReplicaId(2), 5)?;
 /// left.join(&down);
@@ -116,9 +117,12 @@ impl fmt::Display for PnCounter {
     /// Formats the value and then the increments and decrements of each replica, for example
     /// `-1 (+1 <3:1>, -2 <1:1, 2:1>)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let value = self.value();
-        let up = &self.increments;
-        let down = &self.decrements;
-        write!(f, "{value} (+{up}, -{down})")
+        write!(
+            f,
+            "{} (+{}, -{})",
+            self.value(),
+            self.increments,
+            self.decrements
+        )
     }
 }

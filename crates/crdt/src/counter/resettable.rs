@@ -50,7 +50,8 @@ use run::{Run, Runs, overlaps};
 /// let mut b = CausalReplica::<ResettableCounter>::new(ObjectId(1), ReplicaId(2));
 /// b.join(&a.change(|visits| visits.add(4)))?;
 /// // B resets the counter while A concurrently increments it.
-/// let (reset, more) = (b.change(|visits| visits.reset()), a.change(|visits| visits.add(1)));
+/// let reset = b.change(|visits| visits.reset());
+/// let more = a.change(|visits| visits.add(1));
 /// a.join(&reset)?;
 /// b.join(&more)?;
 /// assert_eq!(a.state(), b.state());

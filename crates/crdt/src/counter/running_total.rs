@@ -47,7 +47,8 @@ use crate::causal::{Cell, Dot, DotFun, DotStore, Edit, forward_store};
 /// let mut b = CausalReplica::<RunningTotalCounter>::new(ObjectId(1), ReplicaId(2));
 /// b.join(&a.change(|visits| visits.add(4)))?;
 /// // B resets the counter while A concurrently increments it.
-/// let (reset, more) = (b.change(|visits| visits.reset()), a.change(|visits| visits.add(1)));
+/// let reset = b.change(|visits| visits.reset());
+/// let more = a.change(|visits| visits.add(1));
 /// a.join(&reset)?;
 /// b.join(&more)?;
 /// assert_eq!(a.state(), b.state());

@@ -61,7 +61,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// use crdt::delta::DeltaBuffer;
 /// use crdt::{Causal, CausalReplica, MvCell, ObjectId, ReplicaId};
 ///
-/// let (id_a, id_b) = (ReplicaId(1), ReplicaId(2));
+/// let id_a = ReplicaId(1);
+/// let id_b = ReplicaId(2);
 /// let mut a = CausalReplica::<MvCell<&str>>::new(ObjectId(1), id_a);
 /// let mut b = CausalReplica::<MvCell<&str>>::new(ObjectId(1), id_b);
 /// let mut from_a = DeltaBuffer::new(a.state(), 100);
@@ -425,12 +426,10 @@ impl<L: Difference> DeltaBuffer<L> {
         let known = peers.get_mut(&peer);
         let known = known.ok_or(AcknowledgeError::UnknownPeer { peer })?;
         if sequence > known.sent {
-            let sent = known.sent;
-            let acknowledged = sequence;
             return Err(AcknowledgeError::AheadOfSent {
                 peer,
-                sent,
-                acknowledged,
+                sent: known.sent,
+                acknowledged: sequence,
             });
         }
         Ok(known)

@@ -30,7 +30,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// use crdt::lattice::{MapOf, Max};
 /// use crdt::Lattice;
 ///
-/// let (mut left, mut right) = (MapOf::default(), MapOf::default());
+/// let mut left = MapOf::default();
+/// let mut right = MapOf::default();
 /// let one = left.update("height", |max: &mut Max<u32>| max.raise(170));
 /// let two = right.update("height", |max: &mut Max<u32>| max.raise(180));
 /// left.join(&two);

@@ -26,7 +26,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// use crdt::lattice::SetUnion;
 /// use crdt::Lattice;
 ///
-/// let (mut left, mut right) = (SetUnion::default(), SetUnion::default());
+/// let mut left = SetUnion::default();
+/// let mut right = SetUnion::default();
 /// let tea = left.insert("tea");
 /// let coffee = right.insert("coffee");
 /// left.join(&coffee);

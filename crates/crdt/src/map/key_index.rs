@@ -115,13 +115,10 @@ impl<K: Clone + Eq> KeyIndex<K> {
         let backwards = self.runs.range(..=end).rev();
         backwards
             .map(|(start, (last, key))| {
-                let replica = start.replica;
-                let first = start.counter;
-                let last = *last;
                 let run = DotRange {
-                    replica,
-                    first,
-                    last,
+                    replica: start.replica,
+                    first: start.counter,
+                    last: *last,
                 };
                 (run, key)
             })

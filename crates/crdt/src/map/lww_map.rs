@@ -45,7 +45,8 @@ use crate::store::Horizon;
 /// use crdt::map::LwwMap;
 /// use crdt::{Lattice, Timestamp};
 ///
-/// let (mut left, mut right) = (LwwMap::default(), LwwMap::default());
+/// let mut left = LwwMap::default();
+/// let mut right = LwwMap::default();
 /// let red = left.insert("colour", "red", Timestamp(1));
 /// right.join(&red);
 /// let removed = left.remove("colour", Timestamp(2));

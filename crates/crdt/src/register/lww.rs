@@ -28,7 +28,8 @@ use crate::register::lww_order::LwwWrite;
 /// use crdt::register::LwwRegister;
 /// use crdt::{Lattice, Timestamp};
 ///
-/// let (mut left, mut right) = (LwwRegister::default(), LwwRegister::default());
+/// let mut left = LwwRegister::default();
+/// let mut right = LwwRegister::default();
 /// let tea = left.write(Timestamp(5), "tea");
 /// let coffee = right.write(Timestamp(5), "coffee");
 /// left.join(&coffee);

@@ -74,7 +74,8 @@ impl<V: Ord> Version<V> {
 /// use crdt::register::MvRegister;
 /// use crdt::{Lattice, ReplicaId};
 ///
-/// let (mut left, mut right) = (MvRegister::default(), MvRegister::default());
+/// let mut left = MvRegister::default();
+/// let mut right = MvRegister::default();
 /// let tea = left.write(ReplicaId(1), "tea")?;
 /// let coffee = right.write(ReplicaId(2), "coffee")?;
 /// left.join(&coffee);

@@ -178,9 +178,9 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
         let at = set.adds.insert(dot, element.clone());
         set.live_digest = set.live_digest.wrapping_add(digest);
         if is_new {
-            lookup.note_new(&set.adds, at, hash)
+            lookup.note_new(&set.adds, at, hash);
         } else {
-            lookup.note_added(&set.adds, at)
+            lookup.note_added(&set.adds, at);
         }
         delta.insert_with(dot, element, digest);
     }

@@ -35,7 +35,8 @@ use crate::store::Horizon;
 /// use crdt::set::LwwSet;
 /// use crdt::{Lattice, Timestamp};
 ///
-/// let (mut left, mut right) = (LwwSet::default(), LwwSet::default());
+/// let mut left = LwwSet::default();
+/// let mut right = LwwSet::default();
 /// let inserted = left.insert("tea", Timestamp(5));
 /// let removed = right.remove("tea", Timestamp(5));
 /// left.join(&removed);

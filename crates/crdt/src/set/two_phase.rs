@@ -30,7 +30,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// use crdt::set::TwoPhaseSet;
 /// use crdt::Lattice;
 ///
-/// let (mut left, mut right) = (TwoPhaseSet::default(), TwoPhaseSet::default());
+/// let mut left = TwoPhaseSet::default();
+/// let mut right = TwoPhaseSet::default();
 /// let inserted = left.insert("job 7");
 /// let cancelled = right.remove("job 7");
 /// left.join(&cancelled);

@@ -291,13 +291,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
             .map(|(key, _)| key)
             .peekable();
         let mut held_only = Vec::new();
-        let is_held = listing.cells().iter().map(|(key, _)| {
+        let mut is_held = Vec::with_capacity(listing.cells().len());
+        for (key, _) in listing.cells() {
             while let Some(before) = held.next_if(|held| *held < key) {
                 held_only.push(before.clone());
             }
-            held.next_if_eq(&key).is_some()
-        });
-        let is_held = is_held.collect();
+            is_held.push(held.next_if_eq(&key).is_some());
+        }
         held_only.extend(held.cloned());
         (is_held, held_only)
     }
@@ -318,12 +318,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         let join = |cell: &mut C| {
             let before = cell.sibling_count();
             let tombstone = cell.tombstone();
-            let changed = cell.join(&mine, theirs, known);
-            let change = changed.then(|| {
+            let mut change = None;
+            if cell.join(&mine, theirs, known) {
                 let now = cell.sibling_count();
                 *visible = *visible + usize::from(now > 0) - usize::from(before > 0);
-                Change::between(before, now)
-            });
+                change = Some(Change::between(before, now));
+            }
             see(Seen {
                 key,
                 change,
@@ -332,9 +332,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
             });
         };
         if may_be_held {
-            self.entries.alter(key, join, is_kept)
+            self.entries.alter(key, join, is_kept);
         } else {
-            self.entries.fill(key, join, is_kept)
+            self.entries.fill(key, join, is_kept);
         }
     }
 

@@ -36,7 +36,8 @@ use crate::lattice::{Difference, Lattice};
 ///
 /// let dead = ReplicaId(7);
 /// let seen: CausalContext = [1, 2, 3].map(|counter| Dot::new(dead, counter)).into_iter().collect();
-/// let (mut here, mut there) = (Closed::default(), Closed::default());
+/// let mut here = Closed::default();
+/// let mut there = Closed::default();
 /// // Only the writer's first two events had reached another replica when it was closed.
 /// let left = seen.ranges().next().map(|run| crdt::DotRange { last: 2, ..run });
 /// here.record(dead, &left.into_iter().collect());

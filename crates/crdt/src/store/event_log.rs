@@ -85,13 +85,8 @@ impl<K> Keys<K> {
             Some(last) if *last.key() == counter / BLOCK => last.into_mut(),
             last => {
                 // A writer that has filled one block will probably fill the next.
-                let room = last.map_or(0, |last| {
-                    if *last.key() + 1 == counter / BLOCK {
-                        last.get().len()
-                    } else {
-                        0
-                    }
-                });
+                let previous = last.filter(|last| *last.key() + 1 == counter / BLOCK);
+                let room = previous.map_or(0, |previous| previous.get().len());
                 let block = self.blocks.entry(counter / BLOCK);
                 block.or_insert_with(|| Vec::with_capacity(room))
             }

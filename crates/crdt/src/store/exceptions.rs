@@ -165,11 +165,13 @@ impl<K: Ord + Clone> Exceptions<K> {
             named: contexts.flat_map(CausalContext::ranges).collect(),
         };
         for (interval, context) in steps {
-            let start = interval.start().clone();
-            let end = interval.end().clone();
-            exceptions.steps.insert(start, Arc::new(context));
-            if end != Cut::AboveAll {
-                exceptions.steps.insert(end, Arc::default());
+            exceptions
+                .steps
+                .insert(interval.start().clone(), Arc::new(context));
+            if *interval.end() != Cut::AboveAll {
+                exceptions
+                    .steps
+                    .insert(interval.end().clone(), Arc::default());
             }
         }
         exceptions

@@ -222,9 +222,11 @@ impl<K: Ord + Clone> Knowledge<K> {
         mut on_new: impl FnMut(Dot),
     ) {
         let mut grew = false;
-        for dot in dots.filter(|dot| self.base.insert(*dot)) {
-            grew = true;
-            on_new(dot);
+        for dot in dots {
+            if self.base.insert(dot) {
+                grew = true;
+                on_new(dot);
+            }
         }
         if grew {
             self.settle();

@@ -90,11 +90,12 @@ impl<V: Ord> LwwEntry<V> {
 /// use crdt::store::LwwCell;
 /// use crdt::{ReplicaId, Timestamp};
 ///
-/// let (a, b) = (Dot::new(ReplicaId(1), 1), Dot::new(ReplicaId(2), 1));
+/// let a = Dot::new(ReplicaId(1), 1);
+/// let b = Dot::new(ReplicaId(2), 1);
 /// let mut left = LwwCell::entry(a, Timestamp(5), Some("tea"));
 /// let right = LwwCell::entry(b, Timestamp(5), Some("coffee"));
-/// let (seen_a, seen_b): (CausalContext, CausalContext) =
-///     ([a].into_iter().collect(), [b].into_iter().collect());
+/// let seen_a = CausalContext::from_iter([a]);
+/// let seen_b = CausalContext::from_iter([b]);
 /// left.join(&seen_a, &right, &seen_b);
 /// assert_eq!(left.value(), Some(&"coffee"), "equal times: the smaller value");
 /// ```

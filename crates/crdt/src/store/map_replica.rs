@@ -77,10 +77,8 @@ use crate::store::stability::Horizon;
 /// let _lost = b.write("dish", |cell, dot| cell.write(dot, "soup"));
 /// // Each replica sends its causal context and receives the updates that it lacks.
 /// let budget = Budget { events: 1_000, bytes: 1 << 20 };
-/// let (for_a, for_b) = (
-///     b.delta_since(a.knowledge(), budget, |_, _| 16)?,
-///     a.delta_since(b.knowledge(), budget, |_, _| 16)?,
-/// );
+/// let for_a = b.delta_since(a.knowledge(), budget, |_, _| 16)?;
+/// let for_b = a.delta_since(b.knowledge(), budget, |_, _| 16)?;
 /// for listing in &for_a.listings {
 ///     a.join(listing)?;
 /// }

@@ -30,7 +30,8 @@ use crate::lattice::{Difference, Lattice};
 /// use crdt::store::OwnerView;
 /// use crdt::{Lattice, ReplicaId};
 ///
-/// let (mut here, mut there) = (OwnerView::default(), OwnerView::default());
+/// let mut here = OwnerView::default();
+/// let mut there = OwnerView::default();
 /// here.record(0, ReplicaId(11));
 /// there.record(0, ReplicaId(10));
 /// assert!(there.join(&here));
@@ -186,11 +187,13 @@ pub struct Promise {
 /// use crdt::store::{OwnerView, Promise, Promises};
 /// use crdt::{Lattice, ReplicaId, Timestamp};
 ///
-/// let (me, other) = (ReplicaId(1), ReplicaId(2));
+/// let me = ReplicaId(1);
+/// let other = ReplicaId(2);
 /// let mut view = OwnerView::default();
 /// view.record(0, me);
 /// view.record(1, other);
-/// let (mut promises, mut news) = (Promises::default(), Promises::default());
+/// let mut promises = Promises::default();
+/// let mut news = Promises::default();
 /// news.record(other, Promise { time: Timestamp(20), counter: 1 });
 /// let mut known = CausalContext::default();
 /// let horizon = |promises: &Promises, known: &_| promises.horizon(&view, 2, me, known, Timestamp(30));

@@ -113,9 +113,9 @@ impl<'a, V> Entries<'a, V> {
         let run = core::mem::take(&mut self.run);
         if run.len() < MIN_RUN || size_of::<V>() == 0 {
             self.entries
-                .extend(run.into_iter().map(|value| Entry::One(1, value)))
+                .extend(run.into_iter().map(|value| Entry::One(1, value)));
         } else {
-            self.entries.push(Entry::Run(run))
+            self.entries.push(Entry::Run(run));
         }
     }
 }

@@ -67,9 +67,10 @@ impl<'de> Visitor<'de> for ReadableVisitor {
     }
 
     fn visit_u64<E: serde::de::Error>(self, counter: u64) -> Result<Readable, E> {
-        let first = counter;
-        let last = counter;
-        Ok(Readable::Counters { first, last })
+        Ok(Readable::Counters {
+            first: counter,
+            last: counter,
+        })
     }
 
     fn visit_i64<E: serde::de::Error>(self, counter: i64) -> Result<Readable, E> {

@@ -114,10 +114,10 @@ impl<'p, K: Ord + Clone, V: Clone, P: Policy<K, V>, const MAX: usize> Pass<'p, K
 
     fn fits_between(&self, theirs: &Chunk<K, V>) -> bool {
         // Sharing chunks that are less than half full would fragment the map.
-        let (Some(last), true) = (
-            theirs.entries.last(),
-            theirs.entries.len() >= SortedMap::<K, V, MAX>::LIMIT / 2,
-        ) else {
+        if theirs.entries.len() < SortedMap::<K, V, MAX>::LIMIT / 2 {
+            return false;
+        }
+        let Some(last) = theirs.entries.last() else {
             return false;
         };
         let held = match (&self.source, &self.current) {

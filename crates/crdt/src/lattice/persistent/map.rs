@@ -166,7 +166,9 @@ impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for PersistentMap<K, L> {
                 DiffItem::Update { old, new } => {
                     let order = old.1.partial_cmp(new.1);
                     is_ahead |= order != Some(Ordering::Less);
-                    news.extend((order != Some(Ordering::Greater)).then_some(new));
+                    if order != Some(Ordering::Greater) {
+                        news.push(new);
+                    }
                 }
             }
         }
@@ -275,9 +277,10 @@ impl<K: Ord + Clone, L: Lattice> Extend<(K, L)> for PersistentMap<K, L> {
     fn extend<I: IntoIterator<Item = (K, L)>>(&mut self, entries: I) {
         let bottom = L::default();
         for (key, value) in entries.into_iter().filter(|(_, value)| *value != bottom) {
-            match self.entries.get_mut(&key) {
-                Some(held) => drop(held.join(&value)),
-                None => drop(self.entries.insert(key, value)),
+            if let Some(held) = self.entries.get_mut(&key) {
+                held.join(&value);
+            } else {
+                self.entries.insert(key, value);
             }
         }
     }

@@ -29,7 +29,8 @@ use crate::lattice::{Difference, Lattice, product_order};
 ///
 /// let mut left: PersistentSet<u32> = (0..1_000).collect();
 /// let mut right = left.clone();
-/// let (_, delta) = (left.insert(1_000), right.insert(2_000));
+/// let _ = left.insert(1_000);
+/// let delta = right.insert(2_000);
 /// assert_eq!(right.difference(&left), delta);
 /// left.join(&right);
 /// assert_eq!(left.len(), 1_002);
@@ -114,9 +115,9 @@ impl<T: Ord + Clone + fmt::Debug> Lattice for PersistentSet<T> {
         }
         let grew = !news.is_empty();
         if is_ahead {
-            self.elements.extend(news.into_iter().cloned())
+            self.elements.extend(news.into_iter().cloned());
         } else {
-            self.clone_from(other)
+            self.clone_from(other);
         }
         grew
     }

@@ -49,12 +49,16 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         delta.note_digest(before.1, after.1);
         map.note_keys(&key, events.touched_since(mark));
         match (at, is_bottom) {
-            (Ok(place), true) => drop(map.entries.remove_at(place)),
+            (Ok(place), true) => {
+                map.entries.remove_at(place);
+            }
             (Err(place), false) => map.entries.insert_at(place, key.clone(), absent),
             (Ok(_), false) | (Err(_), true) => {}
         }
         match (news_at, news.is_bottom()) {
-            (Ok(place), true) => drop(delta.entries.remove_at(place)),
+            (Ok(place), true) => {
+                delta.entries.remove_at(place);
+            }
             (Ok(place), false) => *delta.entries.value_mut(place) = news,
             (Err(place), false) => delta.entries.insert_at(place, key, news),
             (Err(_), true) => {}

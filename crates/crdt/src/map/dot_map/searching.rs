@@ -75,9 +75,9 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         };
         for Touched { range, is_live } in touched.iter().copied() {
             if is_live {
-                index.insert(range, key.clone())
+                index.insert(range, key.clone());
             } else {
-                index.remove(range)
+                index.remove(range);
             }
         }
         if index.is_worn() {

@@ -64,7 +64,8 @@ where
     /// use crdt::map::LwwMap;
     /// use crdt::Timestamp;
     ///
-    /// let (mut left, mut right) = (LwwMap::default(), LwwMap::default());
+    /// let mut left = LwwMap::default();
+    /// let mut right = LwwMap::default();
     /// let _red = left.insert("colour", "red", Timestamp(1));
     /// let _blue = right.insert("colour", "blue", Timestamp(2));
     /// let _large = right.insert("size", "large", Timestamp(3));
@@ -74,16 +75,15 @@ where
     pub fn join_report(&mut self, other: &Self) -> MergeReport<K> {
         let mut report = MergeReport::default();
         let advances = other.purged_up_to > self.purged_up_to;
-        let beneath = |write: &LwwWrite<V>| {
-            advances && write.value.is_some() && Some(write.timestamp) <= other.purged_up_to
-        };
         // The merge first drops these entries, and then restores those that `other` also holds.
-        let dropped: Vec<(K, LwwWrite<V>)> = if advances {
-            let entries = self.entries.iter().filter(|(_, write)| beneath(write));
-            entries.map(|(k, w)| (k.clone(), w.clone())).collect()
-        } else {
-            Vec::new()
-        };
+        let mut dropped = Vec::new();
+        if advances {
+            for (key, write) in self.entries.iter() {
+                if write.value.is_some() && other.is_past(write.timestamp) {
+                    dropped.push((key.clone(), write.clone()));
+                }
+            }
+        }
         let tell = |key: &K, was: bool, is: bool| {
             let change = Change::between(usize::from(was), usize::from(is));
             report.note(key.clone(), change);
@@ -163,12 +163,14 @@ where
     /// use crdt::store::{OwnerView, Promise, Promises};
     /// use crdt::{Lattice, ReplicaId, Timestamp};
     ///
-    /// let (here, there) = (ReplicaId(1), ReplicaId(2));
+    /// let here = ReplicaId(1);
+    /// let there = ReplicaId(2);
     /// let mut owners = OwnerView::default();
     /// owners.record(0, here);
     /// owners.record(1, there);
     /// // Each replica numbers its own writes, and sends each write with its dot.
-    /// let (mut map, mut seen) = (LwwMap::default(), CausalContext::default());
+    /// let mut map = LwwMap::default();
+    /// let mut seen = CausalContext::default();
     /// let _delta = map.insert("tea", 1, Timestamp(1));
     /// seen.insert(Dot::new(here, 1));
     /// let _delta = map.remove("tea", Timestamp(5));

@@ -57,7 +57,9 @@ struct Undo<'a, C> {
 
 impl<C> Drop for Undo<'_, C> {
     fn drop(&mut self) {
-        if let Some(backup) = self.backup.take_if(|_| !self.is_complete) {
+        if !self.is_complete
+            && let Some(backup) = self.backup.take()
+        {
             *self.cell = backup;
         }
     }
@@ -127,10 +129,11 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             let mut changed = cell.clone();
             let is_kept = change(&mut Edit::new(&mut changed, &mut delta, &mut events));
             before.live.check_minted(&changed, events.minted());
-            is_kept.then(|| {
-                cell.clone_from(&changed);
-                (before, changed)
-            })
+            if !is_kept {
+                return None;
+            }
+            cell.clone_from(&changed);
+            Some((before, changed))
         })?;
         if events.last() == last {
             let _bare = events.mint();
@@ -252,9 +255,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             self.map.know(*dot);
             self.log.note(*dot, key.clone());
         }
-        let then = before.tombstone;
-        let now = cell.tombstone();
-        Self::index_tombstone(&mut self.tombstones, &key, then, now);
+        Self::index_tombstone(
+            &mut self.tombstones,
+            &key,
+            before.tombstone,
+            cell.tombstone(),
+        );
         self.list(key, cell, dots, |known| Arc::new(self.events_of(known)))
     }
 
