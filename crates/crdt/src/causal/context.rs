@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_of_runs_follows_from_what_is_known_of_events() {
+    fn range_queries_agree_with_queries_of_single_events() {
         let c = context(&[(1, 1), (1, 2), (1, 5), (2, 3)]);
         let one_by_one = OneByOne(c.clone());
         for replica in (1..4).map(ReplicaId) {
@@ -634,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_one_by_one_is_what_is_known_by_ranges() {
+    fn default_methods_of_knows_agree_with_a_context() {
         let seen = context(&[(1, 1), (1, 2), (1, 5), (1, 70), (2, 3), (3, u64::MAX)]);
         let single = OneByOne(seen.clone());
         assert!(single.as_context().is_none());

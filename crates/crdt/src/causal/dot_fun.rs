@@ -397,7 +397,7 @@ mod tests {
     use crate::{CausalContext, ReplicaId};
 
     #[test]
-    fn of_two_values_under_one_dot_the_smaller_stays() {
+    fn join_of_two_values_under_one_dot_keeps_the_smaller() {
         let dot = Dot::new(ReplicaId(1), 1);
         let seen: CausalContext = [dot].into_iter().collect();
         let of = |value| DotFun::from_iter([(dot, value)]);

@@ -163,7 +163,7 @@ mod tests {
     use crate::{CausalReplica, ObjectId, ReplicaId};
 
     #[test]
-    fn what_a_mutation_replaces_of_its_own_is_not_in_its_delta() {
+    fn event_replaced_within_its_change_is_not_in_the_delta() {
         let mut replica = CausalReplica::<DotSet>::new(ObjectId(1), ReplicaId(1));
         let delta = replica.change(|dots| {
             dots.replace();

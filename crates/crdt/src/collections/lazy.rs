@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reader_has_made_is_moved_and_not_copied() {
+    fn value_made_by_a_reader_is_moved_on_mutable_access() {
         #[derive(Debug)]
         struct Counted<'a>(&'a core::cell::Cell<u32>);
         impl Clone for Counted<'_> {

@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn who_refuses_a_packet_gets_the_deltas_that_are_kept_or_else_the_state() {
+    fn peer_that_refuses_a_packet_gets_the_buffered_deltas_or_the_state() {
         let mut buffer = empty();
         let state = counted(1..=4);
         let [fast, slow] = PEERS;

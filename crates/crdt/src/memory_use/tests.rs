@@ -16,7 +16,7 @@ fn counts(used: MemoryUse) -> (usize, usize) {
 }
 
 #[test]
-fn what_a_map_replica_holds_is_counted() {
+fn memory_use_of_a_map_replica_counts_its_contents() {
     let mut replica = MapReplica::<u8, LwwCell<u8>>::new(ReplicaId(1));
     let empty = replica.memory_use(|_, _| 9);
     assert_eq!(empty, MemoryUse::default());
@@ -212,7 +212,7 @@ fn concurrent<S: DotStore>(change: impl Fn(&mut Edit<'_, S>, u64)) -> S {
 }
 
 #[test]
-fn what_stores_of_many_writers_keep_on_the_heap_is_counted() {
+fn heap_bytes_of_stores_with_many_writers_are_counted() {
     let dots = concurrent::<EnableWinsFlag>(|flag, _| flag.enable()).heap_bytes();
     assert!(dots >= 50 * 8, "{dots}");
     let both = concurrent::<DisableWinsFlag>(|flag, id| match id % 2 {

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_closed_writer_has_not_left_is_lost() {
+    fn events_of_a_closed_writer_that_did_not_survive_are_lost() {
         let mut closed = Closed::default();
         closed.record(ReplicaId(7), &context(&[range(7, 1, 3), range(7, 5, 5)]));
         let seen = context(&[range(1, 1, 9), range(7, 2, 4)]);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_recorded_is_of_the_writer_and_has_an_end() {
+    fn record_keeps_only_bounded_ranges_of_the_writer() {
         let mut closed = Closed::default();
         let all = context(&[range(1, 1, 3), range(7, 1, 3), range(7, 9, u64::MAX)]);
         assert!(closed.record(ReplicaId(7), &all));

@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_of_a_key_is_the_base_and_what_is_beyond_it() {
+    fn context_of_a_key_is_the_base_plus_its_exception() {
         let mut knowledge = Knowledge::<u8>::default();
         assert!(knowledge.join_base(&of(&[1, 2])) && !knowledge.join_base(&of(&[2])));
         assert!(knowledge.join_within(&Interval::of_key(&7), &of(&[2, 4, 70])));

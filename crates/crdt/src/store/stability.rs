@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn who_holds_a_tombstone_back_is_named() {
+    fn held_back_by_names_each_replica_that_prevents_a_purge() {
         let mut promises = Promises::default();
         let view = view();
         let mut base = CausalContext::default();

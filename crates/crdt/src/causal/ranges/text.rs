@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_sorted_list_of_ranges_is_refused() {
+    fn unsorted_or_malformed_ranges_are_refused() {
         for (json, why) in [
             ("[0]", "zero"),
             (r#"["0-3"]"#, "zero"),

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_live_is_what_was_minted() {
+    fn change_may_add_only_dots_that_it_generated() {
         let few = cell([(1, 4), (2, 9)]);
         let many = cell((1..10).map(|counter| (3, 2 * counter)));
         for before in [&few, &many] {

@@ -82,7 +82,7 @@ fn a_write_covers_its_own_events_alone() {
 }
 
 #[test]
-fn what_is_lacking_is_what_a_peer_has_beyond_the_base() {
+fn lacking_returns_events_of_a_peer_outside_the_base() {
     let all = writer();
     let some = told_of(&["a"]);
     let base = all.knowledge().base();
