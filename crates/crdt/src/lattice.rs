@@ -11,6 +11,7 @@ mod pair;
 #[cfg(feature = "im")]
 pub mod persistent;
 mod set_union;
+pub(crate) mod shared;
 
 pub use extremes::{Max, Min};
 pub use lexicographic::LexicographicPair;

@@ -1,8 +1,6 @@
 //! A flag in which a concurrent disable wins over an enable.
 
-use core::fmt;
-
-use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
+use crate::causal::{Edit, RemoveWins};
 
 /// A boolean flag in which a disable wins over a concurrent enable. It is initially disabled.
 ///
@@ -75,23 +73,6 @@ impl Edit<'_, DisableWinsFlag> {
     const fn inner(&mut self) -> Edit<'_, RemoveWins> {
         let (flag, delta, events) = self.parts();
         Edit::nested(&mut flag.marks, &mut delta.marks, events)
-    }
-}
-
-forward_store!([] DisableWinsFlag, marks, |this| this.is_enabled());
-
-impl Clear for DisableWinsFlag {}
-
-impl Crdt for DisableWinsFlag {}
-
-impl fmt::Display for DisableWinsFlag {
-    /// Formats the flag as `enabled` or `disabled`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_enabled() {
-            "enabled"
-        } else {
-            "disabled"
-        })
     }
 }
 

@@ -1,8 +1,6 @@
 //! A flag in which a concurrent enable wins over a disable.
 
-use core::fmt;
-
-use crate::causal::{Clear, Crdt, DotSet, Edit, forward_store};
+use crate::causal::{DotSet, Edit};
 
 /// A boolean flag in which an enable wins over a concurrent disable. It is initially disabled and
 /// leaves no tombstones.
@@ -74,23 +72,6 @@ impl Edit<'_, EnableWinsFlag> {
     const fn inner(&mut self) -> Edit<'_, DotSet> {
         let (flag, delta, events) = self.parts();
         Edit::nested(&mut flag.enables, &mut delta.enables, events)
-    }
-}
-
-forward_store!([] EnableWinsFlag, enables, |this| this.is_enabled());
-
-impl Clear for EnableWinsFlag {}
-
-impl Crdt for EnableWinsFlag {}
-
-impl fmt::Display for EnableWinsFlag {
-    /// Formats the flag as `enabled` or `disabled`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_enabled() {
-            "enabled"
-        } else {
-            "disabled"
-        })
     }
 }
 

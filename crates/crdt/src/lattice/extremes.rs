@@ -3,6 +3,7 @@
 use core::cmp::Reverse;
 use core::fmt;
 
+use crate::lattice::shared::{apply_delta, greatest_wins};
 use crate::lattice::{Difference, Lattice};
 
 /// A register that keeps the largest value written to it.
@@ -68,12 +69,7 @@ impl<T: Ord + Clone + fmt::Debug> Max<T> {
     /// The delta is empty if the register already holds an equal or larger value.
     #[must_use = "the delta is what other replicas join"]
     pub fn raise(&mut self, value: T) -> Self {
-        let delta = Self::of(value);
-        if self.join(&delta) {
-            delta
-        } else {
-            Self::default()
-        }
+        apply_delta(self, Self::of(value))
     }
 }
 
@@ -83,25 +79,7 @@ impl<T> Default for Max<T> {
     }
 }
 
-impl<T: Ord + Clone + fmt::Debug> Lattice for Max<T> {
-    fn join(&mut self, other: &Self) -> bool {
-        let grows = self.value < other.value;
-        if grows {
-            self.value.clone_from(&other.value);
-        }
-        grows
-    }
-}
-
-impl<T: Ord + Clone + fmt::Debug> Difference for Max<T> {
-    fn difference(&self, other: &Self) -> Self {
-        if self.value > other.value {
-            self.clone()
-        } else {
-            Self::default()
-        }
-    }
-}
+greatest_wins!(Max<T>, value);
 
 impl<T: fmt::Display> fmt::Display for Max<T> {
     /// Formats the register as `max(7)`, or as `max()` if it is empty.
@@ -175,12 +153,7 @@ impl<T: Ord + Clone + fmt::Debug> Min<T> {
     /// The delta is empty if the register already holds an equal or smaller value.
     #[must_use = "the delta is what other replicas join"]
     pub fn lower(&mut self, value: T) -> Self {
-        let delta = Self::of(value);
-        if self.join(&delta) {
-            delta
-        } else {
-            Self::default()
-        }
+        apply_delta(self, Self::of(value))
     }
 }
 
@@ -190,25 +163,7 @@ impl<T> Default for Min<T> {
     }
 }
 
-impl<T: Ord + Clone + fmt::Debug> Lattice for Min<T> {
-    fn join(&mut self, other: &Self) -> bool {
-        let grows = self.value < other.value;
-        if grows {
-            self.value.clone_from(&other.value);
-        }
-        grows
-    }
-}
-
-impl<T: Ord + Clone + fmt::Debug> Difference for Min<T> {
-    fn difference(&self, other: &Self) -> Self {
-        if self.value > other.value {
-            self.clone()
-        } else {
-            Self::default()
-        }
-    }
-}
+greatest_wins!(Min<T>, value);
 
 impl<T: fmt::Display> fmt::Display for Min<T> {
     /// Formats the register as `min(7)`, or as `min()` if it is empty.

@@ -3,6 +3,7 @@
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::lattice::shared::apply_delta;
 use crate::lattice::{Difference, Lattice};
 
 /// A version paired with a state, where a higher version replaces the state of a lower one.
@@ -84,12 +85,7 @@ impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
     /// `first` equals the current version, `second` is joined into the current state.
     #[must_use = "the delta is what other replicas join"]
     pub fn restart(&mut self, first: A, second: B) -> Self {
-        let delta = Self::of(first, second);
-        if self.join(&delta) {
-            delta
-        } else {
-            Self::default()
-        }
+        apply_delta(self, Self::of(first, second))
     }
 
     /// Applies `mutate` to the state of the current version, and returns the delta of the pair.

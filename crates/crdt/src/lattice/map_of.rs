@@ -1,12 +1,12 @@
 //! A grow-only map whose values are lattices.
 
 use alloc::collections::{BTreeMap, btree_map};
-use alloc::format;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
 use core::ops::RangeBounds;
 
+use crate::lattice::shared::map_readers;
 use crate::lattice::{Difference, Lattice, product_order};
 use crate::memory_use::{MemoryUse, tree_bytes};
 
@@ -53,22 +53,7 @@ pub struct MapOf<K, L> {
 }
 
 impl<K: Ord, L> MapOf<K, L> {
-    /// Returns the value of `key`, or `None` if the key is absent. A key whose value is bottom
-    /// (empty) counts as absent. Takes O(log n).
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
-    where
-        K: Borrow<Q>,
-    {
-        self.entries.get(key)
-    }
-
-    /// Returns `true` if `key` has a value other than bottom. Takes O(log n).
-    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        self.entries.contains_key(key)
-    }
+    map_readers!();
 
     /// Iterates over the entries whose keys are in `range`, in key order.
     ///
@@ -83,31 +68,6 @@ impl<K: Ord, L> MapOf<K, L> {
         R: RangeBounds<Q>,
     {
         self.entries.range(range)
-    }
-
-    /// Iterates over the entries in key order. Keys with a bottom value are not included.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &L)> + ExactSizeIterator {
-        self.entries.iter()
-    }
-
-    /// Iterates over the keys that have a value other than bottom, in ascending order.
-    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
-        self.entries.keys()
-    }
-
-    /// Iterates over the values other than bottom, in key order.
-    pub fn values(&self) -> impl DoubleEndedIterator<Item = &L> + ExactSizeIterator {
-        self.entries.values()
-    }
-
-    /// Returns the number of keys that have a value other than bottom.
-    pub fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    /// Returns `true` if no key has a value other than bottom.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
     }
 
     /// Estimates the memory that the map uses. Takes O(n).
@@ -258,8 +218,7 @@ impl<'a, K, L> IntoIterator for &'a MapOf<K, L> {
 
 impl<K: fmt::Display, L: fmt::Display> fmt::Display for MapOf<K, L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let entries = self.entries.iter();
-        crate::collections::text::list(f, "{", entries.map(|(k, v)| format!("{k}: {v}")), "}")
+        crate::collections::text::map(f, self.entries.iter())
     }
 }
 

@@ -5,6 +5,7 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::lattice::shared::set_readers;
 use crate::lattice::{Difference, Lattice};
 use crate::memory_use::{MemoryUse, tree_bytes};
 
@@ -50,28 +51,7 @@ pub struct SetUnion<T> {
 }
 
 impl<T: Ord> SetUnion<T> {
-    /// Returns `true` if the set contains `element`. Takes O(log n).
-    pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
-    where
-        T: Borrow<Q>,
-    {
-        self.elements.contains(element)
-    }
-
-    /// Iterates over the elements in ascending order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
-        self.elements.iter()
-    }
-
-    /// Returns the number of elements.
-    pub fn len(&self) -> usize {
-        self.elements.len()
-    }
-
-    /// Returns `true` if the set has no elements.
-    pub fn is_empty(&self) -> bool {
-        self.elements.is_empty()
-    }
+    set_readers!();
 
     /// Estimates the memory that the set uses. Takes O(n).
     ///

@@ -3,6 +3,7 @@
 use core::fmt;
 
 use crate::clock::Timestamp;
+use crate::lattice::shared::{apply_delta, greatest_wins};
 use crate::lattice::{Difference, Lattice};
 use crate::register::lww_order::LwwWrite;
 
@@ -86,14 +87,8 @@ impl<V: Ord + Clone + fmt::Debug> LwwRegister<V> {
     }
 
     fn apply(&mut self, timestamp: Timestamp, value: Option<V>) -> Self {
-        let delta = Self {
-            last: Some(LwwWrite { timestamp, value }),
-        };
-        if self.join(&delta) {
-            delta
-        } else {
-            Self::default()
-        }
+        let last = Some(LwwWrite { timestamp, value });
+        apply_delta(self, Self { last })
     }
 }
 
@@ -103,25 +98,7 @@ impl<V: Ord> Default for LwwRegister<V> {
     }
 }
 
-impl<V: Ord + Clone + fmt::Debug> Lattice for LwwRegister<V> {
-    fn join(&mut self, other: &Self) -> bool {
-        let grows = *self < *other;
-        if grows {
-            self.last.clone_from(&other.last);
-        }
-        grows
-    }
-}
-
-impl<V: Ord + Clone + fmt::Debug> Difference for LwwRegister<V> {
-    fn difference(&self, other: &Self) -> Self {
-        if self > other {
-            self.clone()
-        } else {
-            Self::default()
-        }
-    }
-}
+greatest_wins!(LwwRegister<V>, last);
 
 impl<V: Ord + fmt::Display> fmt::Display for LwwRegister<V> {
     /// Formats a value and its timestamp as `tea@5`, a tombstone as `deleted@6`, and a register

@@ -1,6 +1,5 @@
 //! A map of lattices with constant-time snapshots.
 
-use alloc::format;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
@@ -13,6 +12,7 @@ use im::ordmap::DiffItem;
 use super::is_much_smaller;
 #[cfg(feature = "postcard")]
 use crate::codec::{Enveloped, Shape};
+use crate::lattice::shared::map_readers;
 use crate::lattice::{Difference, Lattice, product_order};
 
 /// A grow-only map of lattices whose clones take constant time and share their entries. A missing
@@ -56,22 +56,7 @@ pub struct PersistentMap<K, L> {
 }
 
 impl<K: Ord, L> PersistentMap<K, L> {
-    /// Returns the value of `key`, or `None` if the key is absent. A key whose value is bottom
-    /// (empty) counts as absent. Takes O(log n).
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
-    where
-        K: Borrow<Q>,
-    {
-        self.entries.get(key)
-    }
-
-    /// Returns `true` if `key` has a value other than bottom. Takes O(log n).
-    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        self.entries.contains_key(key)
-    }
+    map_readers!();
 
     /// Iterates over the entries whose keys are in `range`, in key order.
     pub fn range<Q, R>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &L)>
@@ -81,31 +66,6 @@ impl<K: Ord, L> PersistentMap<K, L> {
         R: RangeBounds<Q>,
     {
         self.entries.range(range)
-    }
-
-    /// Iterates over the entries in key order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &L)> + ExactSizeIterator {
-        self.entries.iter()
-    }
-
-    /// Iterates over the keys in ascending order.
-    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
-        self.entries.keys()
-    }
-
-    /// Iterates over the values in key order.
-    pub fn values(&self) -> impl DoubleEndedIterator<Item = &L> + ExactSizeIterator {
-        self.entries.values()
-    }
-
-    /// Returns the number of keys that have a value other than bottom.
-    pub fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    /// Returns `true` if no key has a value other than bottom.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
     }
 }
 
@@ -312,8 +272,7 @@ impl<K: Ord + fmt::Debug, L: fmt::Debug> fmt::Debug for PersistentMap<K, L> {
 
 impl<K: Ord + fmt::Display, L: fmt::Display> fmt::Display for PersistentMap<K, L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let entries = self.iter().map(|(key, value)| format!("{key}: {value}"));
-        crate::collections::text::list(f, "{", entries, "}")
+        crate::collections::text::map(f, self.entries.iter())
     }
 }
 

@@ -1,0 +1,114 @@
+//! Code that several lattices have in common. The caller of a macro imports the names in it.
+
+use super::Lattice;
+
+/// Joins `delta` into `state`. Returns `delta` if it changed the state, and bottom otherwise.
+pub(crate) fn apply_delta<L: Lattice>(state: &mut L, delta: L) -> L {
+    if state.join(&delta) {
+        delta
+    } else {
+        L::default()
+    }
+}
+
+/// Implements `Lattice` and `Difference` for a struct whose only field is totally ordered.
+macro_rules! greatest_wins {
+    ($name:ident<$value:ident>, $field:ident) => {
+        impl<$value: Ord + Clone + fmt::Debug> Lattice for $name<$value> {
+            fn join(&mut self, other: &Self) -> bool {
+                let grows = self.$field < other.$field;
+                if grows {
+                    self.$field.clone_from(&other.$field);
+                }
+                grows
+            }
+        }
+
+        impl<$value: Ord + Clone + fmt::Debug> Difference for $name<$value> {
+            fn difference(&self, other: &Self) -> Self {
+                if self.$field > other.$field {
+                    self.clone()
+                } else {
+                    Self::default()
+                }
+            }
+        }
+    };
+}
+
+/// Defines the read methods of a map from `K` to `L` that is stored in the field `entries`.
+macro_rules! map_readers {
+    () => {
+        /// Returns the value of `key`, or `None` if the key is absent. A key whose value is bottom
+        /// (empty) counts as absent. Takes O(log n).
+        pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
+        where
+            K: Borrow<Q>,
+        {
+            self.entries.get(key)
+        }
+
+        /// Returns `true` if `key` has a value other than bottom. Takes O(log n).
+        pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+        where
+            K: Borrow<Q>,
+        {
+            self.entries.contains_key(key)
+        }
+
+        /// Iterates over the entries in key order. Keys with a bottom value are not included.
+        pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &L)> + ExactSizeIterator {
+            self.entries.iter()
+        }
+
+        /// Iterates over the keys that have a value other than bottom, in ascending order.
+        pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
+            self.entries.keys()
+        }
+
+        /// Iterates over the values other than bottom, in key order.
+        pub fn values(&self) -> impl DoubleEndedIterator<Item = &L> + ExactSizeIterator {
+            self.entries.values()
+        }
+
+        /// Returns the number of keys that have a value other than bottom.
+        pub fn len(&self) -> usize {
+            self.entries.len()
+        }
+
+        /// Returns `true` if no key has a value other than bottom.
+        pub fn is_empty(&self) -> bool {
+            self.entries.is_empty()
+        }
+    };
+}
+
+/// Defines the read methods of a set of `T` that is stored in the field `elements`.
+macro_rules! set_readers {
+    () => {
+        /// Returns `true` if the set contains `element`. Takes O(log n).
+        pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
+        where
+            T: Borrow<Q>,
+        {
+            self.elements.contains(element)
+        }
+
+        /// Iterates over the elements in ascending order.
+        pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
+            self.elements.iter()
+        }
+
+        /// Returns the number of elements.
+        pub fn len(&self) -> usize {
+            self.elements.len()
+        }
+
+        /// Returns `true` if the set has no elements.
+        pub fn is_empty(&self) -> bool {
+            self.elements.is_empty()
+        }
+    };
+}
+
+pub(crate) use {greatest_wins, map_readers, set_readers};
