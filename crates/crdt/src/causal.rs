@@ -195,7 +195,7 @@ use crate::lattice::{Difference, Lattice};
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 4 and 7.
 #[doc(alias = "causal CRDT")]
 #[doc(alias = "dot kernel")]
-#[derive(Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[must_use = "send this delta to the other replicas"]
 pub struct Causal<S> {
     store: S,
@@ -339,15 +339,6 @@ impl<S: DotStore> PartialOrd for Causal<S> {
 impl<S: fmt::Display> fmt::Display for Causal<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.store, self.context)
-    }
-}
-
-impl<S: fmt::Debug> fmt::Debug for Causal<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Causal")
-            .field("store", &self.store)
-            .field("context", &self.context)
-            .finish()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Private containers that several data types share.
 
+pub(crate) mod chunked;
 pub(crate) mod iterator;
 pub(crate) mod lazy;
 pub(crate) mod small_map;

@@ -213,10 +213,6 @@ impl<V> Writer<V> {
         let blocks = self.blocks.iter_from(first / BLOCK);
         blocks.take_while(move |block| block.number <= last / BLOCK)
     }
-
-    fn block(&self, number: u64) -> Option<&Block<V>> {
-        self.blocks.get(number)
-    }
 }
 
 impl<V> DotBlocks<V> {
@@ -261,7 +257,7 @@ impl<V> DotBlocks<V> {
     /// The value of a live dot at a place.
     pub(crate) fn get_at(&self, (position, counter): Place) -> Option<&V> {
         let (number, bit) = split(counter);
-        let block = self.writers.get(position)?.block(number)?;
+        let block = self.writers.get(position)?.blocks.get(number)?;
         (block.live & bit != 0).then(|| &block.values[block.rank(bit)])
     }
 

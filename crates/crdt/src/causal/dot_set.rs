@@ -59,33 +59,17 @@ impl DotSet {
     pub(crate) fn insert(&mut self, dot: Dot) {
         self.dots.insert(dot, ());
     }
-
-    pub(crate) fn clear(&mut self) {
-        self.dots.clear();
-    }
-
-    pub(crate) fn retain(&mut self, mut keep: impl FnMut(Dot) -> bool) {
-        self.dots.retain(|dot, ()| keep(dot));
-    }
 }
 
 impl Edit<'_, DotSet> {
     /// Replaces the events that this change has observed with one new event.
     pub fn replace(&mut self) {
-        self.clear();
-        let (store, delta, events) = self.parts();
-        let dot = events.mint();
-        store.insert(dot);
-        if events.needs_delta() {
-            delta.insert(dot);
-        }
+        self.project(|it| &mut it.dots).replace(());
     }
 
     /// Removes the events that this change has observed. Concurrent events survive.
     pub fn clear(&mut self) {
-        let (store, delta, events) = self.parts();
-        store.retain(|dot| !events.make_obsolete(dot));
-        delta.clear();
+        self.project(|it| &mut it.dots).clear();
     }
 }
 

@@ -88,15 +88,7 @@ impl Events {
     #[doc(alias = "generate dot")]
     #[inline]
     pub fn mint(&mut self) -> Dot {
-        self.last = self
-            .last
-            .checked_add(1)
-            .expect("dot counter overflowed u64");
-        let dot = Dot::new(self.replica, self.last);
-        let range = dot.into();
-        let is_live = true;
-        self.touched.push(Touched { range, is_live });
-        dot
+        self.mint_run(1)
     }
 
     /// Returns the dot that the next call to [`mint`](Self::mint) will generate, without using it
@@ -110,9 +102,7 @@ impl Events {
     /// Use this when a new event wins over the old one, as in a last-writer-wins register. The
     /// caller must replace the old event in the store.
     pub fn supersede(&mut self, dot: Dot) {
-        let range = dot.into();
-        let is_live = false;
-        self.touched.push(Touched { range, is_live });
+        self.supersede_run(dot.into());
     }
 
     /// Marks the live event `dot` as obsolete if this change has [observed](Self::has_seen) it.
@@ -178,25 +168,30 @@ impl Events {
     /// Generates `count` consecutive dots, at least one, and returns the first.
     #[inline]
     pub(crate) fn mint_run(&mut self, count: u64) -> Dot {
-        let first = self.next_dot();
-        self.last = self
+        let last = self
             .last
             .checked_add(count)
             .expect("dot counter overflowed u64");
+        let first = Dot::new(self.replica, self.last + 1);
+        self.last = last;
         let range = DotRange {
-            last: self.last,
+            last,
             ..first.into()
         };
-        let is_live = true;
-        self.touched.push(Touched { range, is_live });
+        self.touched.push(Touched {
+            range,
+            is_live: true,
+        });
         first
     }
 
     /// Calls [`supersede`](Self::supersede) for a whole range.
     #[inline]
     pub(crate) fn supersede_run(&mut self, range: DotRange) {
-        let is_live = false;
-        self.touched.push(Touched { range, is_live });
+        self.touched.push(Touched {
+            range,
+            is_live: false,
+        });
     }
 
     /// Takes a dot that several replicas can derive for one and the same event. The caller stores
@@ -371,6 +366,15 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// created with [`Edit::new`], which always records the events.
     pub const fn parts(&mut self) -> (&mut S, &mut S, &mut Events) {
         (self.store, self.delta, self.events)
+    }
+
+    /// Returns an `Edit` for the nested store that `select` finds in the store and in the delta.
+    #[inline]
+    pub(crate) fn project<F: DotStore>(
+        &mut self,
+        select: impl Fn(&mut S) -> &mut F,
+    ) -> Edit<'_, F> {
+        Edit::nested(select(self.store), select(self.delta), self.events)
     }
 
     /// Returns `true` if the change is made to a document in the compact format.

@@ -165,9 +165,8 @@ impl Ranges {
         loop {
             let next = match (a.peek(), b.peek()) {
                 (Some(x), Some(y)) if x.first <= y.first => a.next(),
-                (Some(_), None) => a.next(),
                 (_, Some(_)) => b.next(),
-                (None, None) => break,
+                (_, None) => a.next(),
             };
             let Some(&next) = next else { break };
             match all.last_mut() {
@@ -184,32 +183,22 @@ impl Ranges {
     /// Returns the counters that are in this set but not in `other`.
     pub(crate) fn difference(&self, other: &Self) -> Self {
         let mut out = SmallVec::new();
-        let mut i = 0;
-        for &range in &self.0 {
-            let mut first = range.first;
-            i += count_before(&other.0[i..], |r| r.last < first);
-            let mut j = i;
-            let mut open = true;
-            while j < other.0.len() && other.0[j].first <= range.last {
-                if first < other.0[j].first {
-                    out.push(Range {
-                        first,
-                        last: other.0[j].first - 1,
-                    });
-                }
-                if other.0[j].last >= range.last {
-                    open = false;
+        let mut theirs = other.as_slice();
+        'ranges: for mut rest in self.0.iter().copied() {
+            theirs = reaching(theirs, rest.first);
+            for hole in theirs {
+                if hole.first > rest.last {
                     break;
                 }
-                first = other.0[j].last + 1;
-                j += 1;
+                if rest.first < hole.first {
+                    out.push(Range::new(rest.first, hole.first - 1));
+                }
+                if hole.last >= rest.last {
+                    continue 'ranges;
+                }
+                rest.first = hole.last + 1;
             }
-            if open {
-                out.push(Range {
-                    first,
-                    last: range.last,
-                });
-            }
+            out.push(rest);
         }
         Self(out)
     }

@@ -58,9 +58,8 @@ impl Edit<'_, RemoveWins> {
     }
 
     fn clear(&mut self) {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.adds, &mut delta.adds, events).clear();
-        Edit::nested(&mut store.removes, &mut delta.removes, events).clear();
+        self.project(|it| &mut it.adds).clear();
+        self.project(|it| &mut it.removes).clear();
     }
 }
 

@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::hash::{BuildHasher as _, Hash};
+use either::{Either, for_both};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
@@ -24,34 +25,49 @@ const SEED: u64 = 0x5bd1_e995_9d1b_899f;
 #[derive(Debug, Clone)]
 pub(crate) struct ValueIndex {
     /// One representative dot for each value.
-    table: Table,
+    table: Either<HashTable<Narrow>, HashTable<Wide>>,
     /// The additional dots of each value, keyed by its representative dot. In `table` they would
     /// all have the same hash and need a linear search.
     others: BTreeMap<Place, BTreeSet<Place>>,
 }
 
-#[derive(Debug, Clone)]
-enum Table {
-    Narrow(HashTable<u64>),
-    Wide(HashTable<(u32, u64)>),
+/// A table entry while all places [fit](is_narrow) into one.
+type Narrow = u64;
+
+/// A table entry for any place.
+type Wide = (u32, u64);
+
+/// A [`Place`] as a table stores it.
+trait Packed: Copy {
+    fn pack(at: Place) -> Self;
+    fn place(self) -> Place;
 }
 
-fn narrow((position, counter): Place) -> Option<u64> {
-    let fits = position >> (u64::BITS - COUNTER_BITS) == 0 && counter >> COUNTER_BITS == 0;
-    fits.then_some(((position as u64) << COUNTER_BITS) | counter)
+impl Packed for Narrow {
+    #[inline]
+    fn pack((position, counter): Place) -> Self {
+        assert!(is_narrow((position, counter)), "the index was widened");
+        ((position as u64) << COUNTER_BITS) | counter
+    }
+
+    fn place(self) -> Place {
+        let counter = self & ((1 << COUNTER_BITS) - 1);
+        ((self >> COUNTER_BITS) as usize, counter)
+    }
 }
 
-const fn place(narrow: u64) -> Place {
-    let counter = narrow & ((1 << COUNTER_BITS) - 1);
-    ((narrow >> COUNTER_BITS) as usize, counter)
+impl Packed for Wide {
+    fn pack((position, counter): Place) -> Self {
+        (position as u32, counter)
+    }
+
+    fn place(self) -> Place {
+        (self.0 as usize, self.1)
+    }
 }
 
-const fn wide((position, counter): Place) -> (u32, u64) {
-    (position as u32, counter)
-}
-
-const fn place_of_wide((position, counter): (u32, u64)) -> Place {
-    (position as usize, counter)
+const fn is_narrow((position, counter): Place) -> bool {
+    position >> (u64::BITS - COUNTER_BITS) == 0 && counter >> COUNTER_BITS == 0
 }
 
 /// Returns the hasher that every index uses.
@@ -73,17 +89,14 @@ impl ValueIndex {
     /// An empty index with room for `capacity` values.
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            table: Table::Narrow(HashTable::with_capacity(capacity)),
+            table: Either::Left(HashTable::with_capacity(capacity)),
             others: BTreeMap::new(),
         }
     }
 
     /// Estimates the heap memory of the index in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let table = match &self.table {
-            Table::Narrow(table) => table.allocation_size(),
-            Table::Wide(table) => table.allocation_size(),
-        };
+        let table = for_both!(&self.table, table => table.allocation_size());
         let others = self.others.values().map(BTreeSet::len).sum();
         table
             + tree_bytes::<(Place, BTreeSet<Place>)>(self.others.len())
@@ -92,16 +105,7 @@ impl ValueIndex {
 
     /// Returns the location of one dot of the value that has `hash` and satisfies `is_value`.
     pub(crate) fn place(&self, hash: u64, is_value: impl Fn(Place) -> bool) -> Option<Place> {
-        match &self.table {
-            Table::Narrow(table) => {
-                let found = table.find(hash, |e| is_value(place(*e)));
-                found.map(|e| place(*e))
-            }
-            Table::Wide(table) => {
-                let found = table.find(hash, |e| is_value(place_of_wide(*e)));
-                found.map(|e| place_of_wide(*e))
-            }
-        }
+        for_both!(&self.table, table => Some(table.find(hash, |e| is_value(e.place()))?.place()))
     }
 
     /// Returns the locations of all dots of the value that has `hash` and satisfies `is_value`, in
@@ -124,15 +128,9 @@ impl ValueIndex {
     /// Indexes the live dot at `at`. Its value must have the hash `hash` and no other indexed dot.
     pub(crate) fn insert_new<V: Hash>(&mut self, blocks: &DotBlocks<V>, at: Place, hash: u64) {
         self.make_room_for(blocks, at);
-        match &mut self.table {
-            Table::Narrow(table) => {
-                let entry = narrow(at).expect("the index was widened");
-                table.insert_unique(hash, entry, |e| hash_at(blocks, place(*e)));
-            }
-            Table::Wide(table) => {
-                table.insert_unique(hash, wide(at), |e| hash_at(blocks, place_of_wide(*e)));
-            }
-        }
+        for_both!(&mut self.table, table => {
+            table.insert_unique(hash, Packed::pack(at), |e| hash_at(blocks, e.place()));
+        });
     }
 
     /// Indexes the live dot at `at` under `value`. Returns `true` if the value has no other dot.
@@ -145,55 +143,47 @@ impl ValueIndex {
         let hash = hash(value);
         self.make_room_for(blocks, at);
         let same = |at| blocks.get_at(at) == Some(value);
-        let held = match &mut self.table {
-            Table::Narrow(table) => {
-                let entry = narrow(at).expect("the index was widened");
-                let rehash = |e: &u64| hash_at(blocks, place(*e));
-                insert(table, hash, entry, |e| same(place(*e)), rehash).map(place)
+        let held = for_both!(&mut self.table, table => {
+            match table.entry(hash, |e| same(e.place()), |e| hash_at(blocks, e.place())) {
+                Entry::Occupied(held) => held.get().place(),
+                Entry::Vacant(vacant) => {
+                    vacant.insert(Packed::pack(at));
+                    return true;
+                }
             }
-            Table::Wide(table) => {
-                let rehash = |e: &(u32, u64)| hash_at(blocks, place_of_wide(*e));
-                insert(table, hash, wide(at), |e| same(place_of_wide(*e)), rehash)
-                    .map(place_of_wide)
-            }
-        };
-        if let Some(held) = held {
-            self.others.entry(held).or_default().insert(at);
-        }
-        held.is_none()
+        });
+        self.others.entry(held).or_default().insert(at);
+        false
     }
 
     fn make_room_for<V: Hash>(&mut self, blocks: &DotBlocks<V>, at: Place) {
-        let Table::Narrow(table) = &self.table else {
-            return;
-        };
-        if narrow(at).is_some() {
-            return;
+        if let Either::Left(table) = &self.table
+            && !is_narrow(at)
+        {
+            let rehash = |e: &Wide| hash_at(blocks, e.place());
+            let mut larger = HashTable::with_capacity(table.len() + 1);
+            for entry in table {
+                let entry = Wide::pack(entry.place());
+                larger.insert_unique(rehash(&entry), entry, rehash);
+            }
+            self.table = Either::Right(larger);
         }
-        let rehash = |e: &(u32, u64)| hash_at(blocks, place_of_wide(*e));
-        let mut larger = HashTable::with_capacity(table.len() + 1);
-        for entry in table {
-            let entry = wide(place(*entry));
-            larger.insert_unique(rehash(&entry), entry, rehash);
-        }
-        self.table = Table::Wide(larger);
     }
 
     /// Removes the dot at `at`, whose value had the hash `hash`. `is_value` must return `true` for
     /// the live dots with the same value.
     pub(crate) fn remove(&mut self, at: Place, hash: u64, is_value: impl Fn(Place) -> bool) {
-        let others = &mut self.others;
-        let stands = |held| held == at || is_value(held);
-        match &mut self.table {
-            Table::Narrow(table) => {
-                let next = |e| narrow(successor(others, place(e), at)?);
-                remove(table, hash, |e| stands(place(*e)), next);
+        let represents = |held| held == at || is_value(held);
+        for_both!(&mut self.table, table => {
+            let Ok(mut held) = table.find_entry(hash, |e| represents(e.place())) else {
+                return;
+            };
+            if let Some(next) = successor(&mut self.others, held.get().place(), at) {
+                *held.get_mut() = Packed::pack(next);
+            } else {
+                held.remove();
             }
-            Table::Wide(table) => {
-                let next = |e| successor(others, place_of_wide(e), at).map(wide);
-                remove(table, hash, |e| stands(place_of_wide(*e)), next);
-            }
-        }
+        });
     }
 }
 
@@ -217,42 +207,6 @@ fn successor(
     Some(next)
 }
 
-/// Inserts `entry`, or returns the existing entry for the same value.
-fn insert<E: Copy>(
-    table: &mut HashTable<E>,
-    hash: u64,
-    entry: E,
-    same: impl FnMut(&E) -> bool,
-    rehash: impl Fn(&E) -> u64,
-) -> Option<E> {
-    match table.entry(hash, same, rehash) {
-        Entry::Vacant(vacant) => {
-            vacant.insert(entry);
-            None
-        }
-        Entry::Occupied(held) => Some(*held.get()),
-    }
-}
-
-/// Replaces the entry that `stands` matches with the result of `next`. Removes the entry if `next`
-/// returns `None`.
-fn remove<E: Copy>(
-    table: &mut HashTable<E>,
-    hash: u64,
-    stands: impl FnMut(&E) -> bool,
-    next: impl FnOnce(E) -> Option<E>,
-) {
-    let Ok(mut held) = table.find_entry(hash, stands) else {
-        return;
-    };
-    match next(*held.get()) {
-        Some(next) => *held.get_mut() = next,
-        None => {
-            held.remove();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -261,10 +215,10 @@ mod tests {
     fn a_place_is_narrow_as_long_as_its_bits_hold_it() {
         let last = (usize::from(u16::MAX), (1 << COUNTER_BITS) - 1);
         for at in [(0, 1), (3, 70_000), last] {
-            assert_eq!(narrow(at).map(place), Some(at));
+            assert_eq!(Narrow::pack(at).place(), at);
         }
         for at in [(last.0 + 1, 1), (0, last.1 + 1)] {
-            assert_eq!(narrow(at), None);
+            assert!(!is_narrow(at));
         }
     }
 

@@ -132,7 +132,7 @@ impl HybridClock {
     /// the future.
     pub fn observe(&mut self, seen: Timestamp, now_unix_ms: u64) -> Result<(), ClockError> {
         self.check(seen, now_unix_ms)?;
-        self.last = self.last.max(seen.0 >> SLOT_BITS);
+        self.resume(seen);
         Ok(())
     }
 

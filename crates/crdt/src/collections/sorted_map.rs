@@ -14,10 +14,11 @@ use core::borrow::Borrow;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::iter::Flatten;
-use core::ops::{Bound, RangeBounds};
+use core::ops::RangeBounds;
 use core::slice;
 use smallvec::SmallVec;
 
+use crate::collections::chunked::{self, impl_by_entries};
 use crate::memory_use::spilled_bytes;
 
 /// The maximum number of entries in a chunk. It is large enough to keep the list of chunks short,
@@ -46,6 +47,7 @@ pub(crate) struct SortedMap<K, V, const MAX: usize = CHUNK> {
 /// A map of one chunk, as most deltas are, needs no list of chunks on the heap.
 type Chunks<K, V> = SmallVec<[Chunk<K, V>; 1]>;
 
+#[derive(Clone)]
 pub(crate) struct Chunk<K, V> {
     first: K,
     entries: Arc<Vec<(K, V)>>,
@@ -68,15 +70,6 @@ impl<K: Clone, V> Chunk<K, V> {
         Self {
             first: entries[0].0.clone(),
             entries: Arc::new(entries),
-        }
-    }
-}
-
-impl<K: Clone, V> Clone for Chunk<K, V> {
-    fn clone(&self) -> Self {
-        Self {
-            first: self.first.clone(),
-            entries: Arc::clone(&self.entries),
         }
     }
 }
@@ -153,40 +146,9 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
         Q: Ord + ?Sized,
         R: RangeBounds<Q>,
     {
-        let start = match bounds.start_bound() {
-            Bound::Unbounded => (0, 0),
-            Bound::Included(key) => self.find(key).unwrap_or_else(|place| place),
-            Bound::Excluded(key) => self.behind(key),
-        };
-        let end = match bounds.end_bound() {
-            Bound::Unbounded => (self.chunks.len(), 0),
-            Bound::Included(key) => self.behind(key),
-            Bound::Excluded(key) => self.find(key).unwrap_or_else(|place| place),
-        };
-        let last = self.chunks.len().min(end.0 + 1).max(start.0);
-        let chunks = self.chunks[start.0..last].iter().enumerate();
-        chunks.flat_map(move |(i, chunk)| {
-            let i = start.0 + i;
-            let from = if i == start.0 { start.1 } else { 0 };
-            let to = if i == end.0 {
-                end.1
-            } else {
-                chunk.entries.len()
-            };
-            let entries = chunk.entries.get(from..to).unwrap_or_default();
-            entries.iter().map(|(k, v)| (k, v))
-        })
-    }
-
-    /// Returns the location that follows all entries with keys up to and including `key`.
-    fn behind<Q: Ord + ?Sized>(&self, key: &Q) -> Place
-    where
-        K: Borrow<Q>,
-    {
-        match self.find(key) {
-            Ok((chunk, at)) => (chunk, at + 1),
-            Err(place) => place,
-        }
+        let bounds = chunked::bounds(&bounds, self.chunks.len(), |key: &Q| self.find(key));
+        let entries = chunked::between(self.chunks.as_slice(), bounds, |it| it.entries.as_slice());
+        entries.map(|(key, value)| (key, value))
     }
 
     /// Returns the location of `key`, or as an error the location at which to insert it.
@@ -257,10 +219,7 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
     /// Puts an entry, and returns the value that it replaces; O(log n).
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.find(&key) {
-            Ok((chunk, at)) => {
-                let entry = &mut Arc::make_mut(&mut self.chunks[chunk].entries)[at];
-                Some(core::mem::replace(&mut entry.1, value))
-            }
+            Ok(place) => Some(core::mem::replace(self.value_mut(place), value)),
             Err(place) => {
                 self.insert_at(place, key, value);
                 None
@@ -361,16 +320,10 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         if self.iter().all(|(k, v)| keep(k, v)) {
             return 0;
         }
-        let kept = core::mem::take(self);
-        let entries = kept.into_entries().filter(|(k, v)| keep(k, v));
-        *self = Self::from_ascending(entries);
+        let chunks = core::mem::take(self).chunks.into_iter();
+        let entries = chunks.flat_map(|chunk| Arc::unwrap_or_clone(chunk.entries));
+        *self = Self::from_ascending(entries.filter(|(k, v)| keep(k, v)));
         before - self.len
-    }
-
-    /// The entries in key order, by value; those of shared chunks are cloned.
-    fn into_entries(self) -> impl Iterator<Item = (K, V)> {
-        let chunks = self.chunks.into_iter();
-        chunks.flat_map(|chunk| Arc::unwrap_or_clone(chunk.entries))
     }
 }
 
@@ -384,26 +337,7 @@ impl<K, V, const MAX: usize> Default for SortedMap<K, V, MAX> {
 }
 
 /// Compares entries, because equal maps can have different chunk boundaries.
-impl<K: PartialEq, V: PartialEq, const MAX: usize> PartialEq for SortedMap<K, V, MAX> {
-    fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.iter().eq(other.iter())
-    }
-}
-
-impl<K: Eq, V: Eq, const MAX: usize> Eq for SortedMap<K, V, MAX> {}
-
-impl<K: Hash, V: Hash, const MAX: usize> Hash for SortedMap<K, V, MAX> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.len.hash(state);
-        self.iter().for_each(|entry| entry.hash(state));
-    }
-}
-
-impl<K: fmt::Debug, V: fmt::Debug, const MAX: usize> fmt::Debug for SortedMap<K, V, MAX> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter()).finish()
-    }
-}
+impl_by_entries!(SortedMap);
 
 #[cfg(feature = "serde")]
 mod wire {

@@ -159,9 +159,8 @@ impl Edit<'_, Counter> {
         sum
     }
 
-    const fn totals(&mut self) -> Edit<'_, DotFun<Total>> {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.totals, &mut delta.totals, events)
+    fn totals(&mut self) -> Edit<'_, DotFun<Total>> {
+        self.project(|it| &mut it.totals)
     }
 }
 

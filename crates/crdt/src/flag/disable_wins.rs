@@ -62,17 +62,12 @@ impl Edit<'_, DisableWinsFlag> {
     /// Enables the flag. The flag stays disabled if there is a concurrent disable, one that this
     /// change has not observed.
     pub fn enable(&mut self) {
-        self.inner().add();
+        self.project(|it| &mut it.marks).add();
     }
 
     /// Disables the flag. The disable also overrides all concurrent enables.
     pub fn disable(&mut self) {
-        self.inner().remove();
-    }
-
-    const fn inner(&mut self) -> Edit<'_, RemoveWins> {
-        let (flag, delta, events) = self.parts();
-        Edit::nested(&mut flag.marks, &mut delta.marks, events)
+        self.project(|it| &mut it.marks).remove();
     }
 }
 

@@ -60,18 +60,13 @@ impl Edit<'_, EnableWinsFlag> {
     /// This records a new enable even if the flag is already enabled, so that the flag survives a
     /// concurrent disable.
     pub fn enable(&mut self) {
-        self.inner().replace();
+        self.project(|it| &mut it.enables).replace();
     }
 
     /// Disables the flag by removing the enables that this change has observed. A concurrent enable
     /// keeps the flag enabled.
     pub fn disable(&mut self) {
-        self.inner().clear();
-    }
-
-    const fn inner(&mut self) -> Edit<'_, DotSet> {
-        let (flag, delta, events) = self.parts();
-        Edit::nested(&mut flag.enables, &mut delta.enables, events)
+        self.project(|it| &mut it.enables).clear();
     }
 }
 

@@ -79,7 +79,7 @@ impl<K: Clone + Eq> KeyIndex<K> {
     pub(crate) fn insert(&mut self, range: DotRange, key: K) {
         self.insertions_left = self.insertions_left.saturating_sub(1);
         self.remove(range);
-        let first = Dot::new(range.replica, range.first);
+        let first = first(range);
         let before = self.runs.range_mut(..first).next_back();
         if let Some((start, (last, held))) = before
             && start.replica == range.replica

@@ -4,7 +4,6 @@ mod ops;
 #[cfg(feature = "serde")]
 mod wire;
 
-use alloc::format;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
@@ -310,11 +309,7 @@ where
     /// Formats the map as, for example, `{apple: red@5, pear: deleted@6}`. A suffix such as
     /// `purged@4` follows if tombstones have been purged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let entries = self
-            .entries
-            .iter()
-            .map(|(k, write)| format!("{k}: {write}"));
-        crate::collections::text::list(f, "{", entries, "}")?;
+        crate::collections::text::map(f, self.writes())?;
         self.purged_up_to
             .map_or(Ok(()), |time| write!(f, " purged{time}"))
     }

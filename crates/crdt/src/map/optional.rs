@@ -104,9 +104,8 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
         generation
     }
 
-    pub(crate) const fn generations(&mut self) -> Edit<'_, Generations<T>> {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.store, &mut delta.store, events)
+    pub(crate) fn generations(&mut self) -> Edit<'_, Generations<T>> {
+        self.project(|it| &mut it.store)
     }
 }
 

@@ -141,9 +141,8 @@ impl<K: Ord + Clone + Debug + Hash, T: Crdt> Edit<'_, RecordMap<K, T>> {
         }
     }
 
-    pub(super) const fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.entries, &mut delta.entries, events)
+    pub(super) fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
+        self.project(|it| &mut it.entries)
     }
 }
 

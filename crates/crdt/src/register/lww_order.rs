@@ -39,19 +39,13 @@ pub(crate) struct LwwWrite<V> {
     pub(crate) value: Option<V>,
 }
 
-impl<V: Ord> LwwWrite<V> {
-    fn order(&self, other: &Self) -> Ordering {
-        write_order(
-            (self.timestamp, self.value.as_ref()),
-            (other.timestamp, other.value.as_ref()),
-        )
-    }
-}
-
 /// The greater write wins.
 impl<V: Ord> PartialOrd for LwwWrite<V> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.order(other))
+        Some(write_order(
+            (self.timestamp, self.value.as_ref()),
+            (other.timestamp, other.value.as_ref()),
+        ))
     }
 }
 

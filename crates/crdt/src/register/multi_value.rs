@@ -5,7 +5,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use smallvec::SmallVec;
 
-use crate::causal::{CounterOverflow, Dot, ReplicaId, VersionVector};
+use crate::causal::{CounterOverflow, ReplicaId, VersionVector};
 use crate::lattice::{Difference, Lattice};
 
 /// One version in an [`MvRegister`]: a value and the vector clock of the write that produced it.
@@ -154,9 +154,7 @@ impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
     #[must_use = "send this delta to the other replicas"]
     pub fn write(&mut self, replica: ReplicaId, value: V) -> Result<Self, CounterOverflow> {
         let mut clock = self.clock();
-        let counter = clock.counter(replica).checked_add(1);
-        let counter = counter.ok_or(CounterOverflow { replica })?;
-        clock.raise(Dot::new(replica, counter));
+        clock.try_increment(replica)?;
         Ok(self.write_at(clock, value))
     }
 

@@ -74,17 +74,12 @@ impl<V> MvCell<V> {
 impl<V: Clone + Ord + Debug + Hash> Edit<'_, MvCell<V>> {
     /// Writes `value`, replacing the siblings that the author of the change has seen.
     pub fn set(&mut self, value: V) {
-        self.inner().replace(value);
+        self.project(|it| &mut it.siblings).replace(value);
     }
 
     /// Removes the siblings that the author of the change has seen.
     pub fn unset(&mut self) {
-        self.inner().clear();
-    }
-
-    const fn inner(&mut self) -> Edit<'_, DotFun<V>> {
-        let (cell, delta, events) = self.parts();
-        Edit::nested(&mut cell.siblings, &mut delta.siblings, events)
+        self.project(|it| &mut it.siblings).clear();
     }
 }
 

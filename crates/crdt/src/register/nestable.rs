@@ -159,18 +159,14 @@ impl<T: Clone + Ord + Debug + Hash> Edit<'_, Register<T>> {
         let replaced = writes.filter(|(dot, _)| events.has_seen(*dot));
         let later = replaced.map(|(_, (time, _))| Timestamp(time.0.saturating_add(1)));
         let time = later.fold(time, Ord::max);
-        self.writes().replace((time, value.into_value()));
+        self.project(|it| &mut it.writes)
+            .replace((time, value.into_value()));
     }
 
     /// Removes the writes that this change has observed. Concurrent writes survive.
     #[doc(alias = "unset")]
     pub fn clear(&mut self) {
-        self.writes().clear();
-    }
-
-    const fn writes(&mut self) -> Edit<'_, DotFun<(Timestamp, T)>> {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.writes, &mut delta.writes, events)
+        self.project(|it| &mut it.writes).clear();
     }
 }
 

@@ -155,18 +155,13 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, Siblings<V>> {
         if unseen.count() >= limit {
             return Err(TooManySiblings { limit });
         }
-        self.inner().replace(value);
+        self.project(|it| &mut it.values).replace(value);
         Ok(())
     }
 
     /// Removes the siblings that this change has observed. Concurrently written values survive.
     pub fn remove(&mut self) {
-        self.inner().clear();
-    }
-
-    const fn inner(&mut self) -> Edit<'_, DotFun<V>> {
-        let (siblings, delta, events) = self.parts();
-        Edit::nested(&mut siblings.values, &mut delta.values, events)
+        self.project(|it| &mut it.values).clear();
     }
 }
 

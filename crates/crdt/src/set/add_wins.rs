@@ -173,12 +173,11 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
             }
         }
         let dot = events.mint();
-        let hash = wanted.hash();
         let digest = digest_of_range(dot.into());
         let at = set.adds.insert(dot, element.clone());
         set.live_digest = set.live_digest.wrapping_add(digest);
         if is_new {
-            lookup.note_new(&set.adds, at, hash);
+            lookup.note_new(&set.adds, at, wanted.hash);
         } else {
             lookup.note_added(&set.adds, at);
         }
@@ -217,7 +216,7 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
     /// added elements stay in the set.
     pub fn clear(&mut self) {
         let (set, delta, events) = self.parts();
-        for dot in set.adds.iter().map(|(dot, _)| dot).collect::<Vec<_>>() {
+        for dot in set.dots().collect::<Vec<_>>() {
             if events.make_obsolete(dot) {
                 set.drop_add(dot);
                 delta.drop_add(dot);
@@ -311,15 +310,24 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
         let mut lookup = self.lookup.get_mut();
         let mut changed = false;
         let at_once = lookup.is_some();
-        let mut note = |adds: &DotBlocks<E>, change| {
+        let mut note = |adds: &DotBlocks<E>, change: DotChange<E>| {
             changed = true;
-            digest = digest_after(digest, adds, &change, is_disjoint);
-            match (&mut lookup, change) {
-                (None, _) => {}
-                (Some(lookup), DotChange::Added { at }) => lookup.note_added(adds, at),
-                (Some(lookup), DotChange::Removed { at, value }) => {
-                    let wanted = lookup.wanted(&value);
-                    lookup.note_removed(adds, at, &wanted);
+            match change {
+                DotChange::Added { at } => {
+                    // The digest already includes all events of a disjoint set.
+                    if !is_disjoint {
+                        digest = digest.wrapping_add(digest_of_range(adds.dot(at).into()));
+                    }
+                    if let Some(lookup) = &mut lookup {
+                        lookup.note_added(adds, at);
+                    }
+                }
+                DotChange::Removed { at, value } => {
+                    digest = digest.wrapping_sub(digest_of_range(adds.dot(at).into()));
+                    if let Some(lookup) = &mut lookup {
+                        let wanted = lookup.wanted(&value);
+                        lookup.note_removed(adds, at, &wanted);
+                    }
                 }
             }
         };
@@ -357,21 +365,6 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
     fn heap_bytes(&self) -> usize {
         let lookup = self.lookup.get().map_or(0, Lookup::heap_bytes);
         self.adds.heap_bytes() + lookup
-    }
-}
-
-/// Returns the digest of the live dots after `change`. If `added_counted` is set, `before` already
-/// includes the added dots.
-fn digest_after<E>(
-    before: u128,
-    adds: &DotBlocks<E>,
-    change: &DotChange<E>,
-    added_counted: bool,
-) -> u128 {
-    match *change {
-        DotChange::Added { .. } if added_counted => before,
-        DotChange::Added { at } => before.wrapping_add(digest_of_range(adds.dot(at).into())),
-        DotChange::Removed { at, .. } => before.wrapping_sub(digest_of_range(adds.dot(at).into())),
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Lookup {
 #[derive(Debug)]
 pub(crate) struct Wanted<'q, Q: ?Sized> {
     element: &'q Q,
-    hash: u64,
+    pub(super) hash: u64,
 }
 
 impl Lookup {
@@ -40,15 +40,10 @@ impl Lookup {
         size_of::<Self>() + of_index
     }
 
-    /// Returns `true` if a set with this many adds needs no hash index.
-    pub(crate) const fn is_small(adds: usize) -> bool {
-        adds <= INDEX_FROM
-    }
-
     /// Builds the lookup for `adds`.
     pub(crate) fn of<E: Hash + Eq>(adds: &DotBlocks<E>) -> Self {
         let mut lookup = Self {
-            index: (!Self::is_small(adds.len())).then(|| Box::new(ValueIndex::new(adds.len()))),
+            index: (adds.len() > INDEX_FROM).then(|| Box::new(ValueIndex::new(adds.len()))),
             distinct: 0,
         };
         for (at, element) in adds.places() {
@@ -110,7 +105,7 @@ impl Lookup {
         let element = adds.get_at(at).expect("the add is live");
         let is_new = match &mut self.index {
             Some(index) => index.insert(adds, at, element),
-            None if !Self::is_small(adds.len()) => {
+            None if adds.len() > INDEX_FROM => {
                 *self = Self::of(adds);
                 return;
             }
@@ -146,12 +141,6 @@ impl Lookup {
         // If no element had two adds, this one has none left.
         let is_gone = self.distinct == adds.len() + 1 || !self.contains(adds, wanted);
         self.distinct -= usize::from(is_gone);
-    }
-}
-
-impl<Q: ?Sized> Wanted<'_, Q> {
-    pub(crate) const fn hash(&self) -> u64 {
-        self.hash
     }
 }
 

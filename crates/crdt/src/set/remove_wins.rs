@@ -143,7 +143,8 @@ impl<E: Ord + Clone + Debug + Hash> Edit<'_, RemoveWinsSet<E>> {
     /// Adds `element`. The element stays absent if it is also removed concurrently, that is, by a
     /// remove that this add has not observed.
     pub fn add(&mut self, element: E) {
-        self.inner().update(element, |marks| marks.add());
+        self.project(|it| &mut it.elements)
+            .update(element, |marks| marks.add());
     }
 
     /// Adds each of `elements` to the set.
@@ -157,7 +158,8 @@ impl<E: Ord + Clone + Debug + Hash> Edit<'_, RemoveWinsSet<E>> {
     ///
     /// The remove is recorded even if the element is absent, so that it overrides concurrent adds.
     pub fn remove(&mut self, element: E) {
-        self.inner().update(element, |marks| marks.remove());
+        self.project(|it| &mut it.elements)
+            .update(element, |marks| marks.remove());
     }
 
     /// Removes every element that this change observes as present.
@@ -174,11 +176,6 @@ impl<E: Ord + Clone + Debug + Hash> Edit<'_, RemoveWinsSet<E>> {
         for element in present {
             self.remove(element);
         }
-    }
-
-    const fn inner(&mut self) -> Edit<'_, DotMap<E, RemoveWins>> {
-        let (set, delta, events) = self.parts();
-        Edit::nested(&mut set.elements, &mut delta.elements, events)
     }
 }
 

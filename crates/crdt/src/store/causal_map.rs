@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 use crate::causal::{CausalContext, Cell, Change, Dot};
 use crate::causal::{DotConflict, DotRange, DotStore, Knows, ReplicaId};
 use crate::clock::Timestamp;
+use crate::codec::InvalidBytes;
 use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
 use crate::store::change::Joined;
@@ -87,7 +88,8 @@ use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
 /// *DottedDB*, SRDS 2017; Novik et al., *Peer-to-Peer Replication in WinFS*, 2006.
 #[derive(Clone)]
 pub struct CausalMap<K, C> {
-    entries: Entries<K, C>,
+    /// Other modules must not change a cell here, because `visible` depends on the cells.
+    pub(super) entries: Entries<K, C>,
     knowledge: Knowledge<K>,
     /// Number of entries that a reader sees.
     visible: usize,
@@ -246,8 +248,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         let mut joined = Joined::default();
         self.join_cell(key, listing.cell(), listing, true, see);
         // An event affects only one key, so this key's events can enter the base context.
-        let live = || listing.cell().dot_ranges();
-        let count = live().fold(0, |sum: u64, run| {
+        let count = listing.cell().dot_ranges().fold(0, |sum: u64, run| {
             sum.saturating_add(run.last - run.first + 1)
         });
         let live = (count <= MAX_NAMED).then(|| listing.cell().dots());
@@ -331,11 +332,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
                 cell,
             });
         };
-        if may_be_held {
-            self.entries.alter(key, join, is_kept);
-        } else {
-            self.entries.fill(key, join, is_kept);
-        }
+        self.entries.alter(key, may_be_held, join, is_kept);
     }
 
     /// Adds the live events of the writers selected by `is_one` to the base context. Returns the
@@ -346,13 +343,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         let mut live = Vec::new();
         for (interval, beyond) in self.knowledge.exceptions() {
             if beyond.ranges().any(|run| is_one(run.replica)) {
-                let cells = self.within(&interval);
-                let runs =
-                    cells.flat_map(|(key, cell)| cell.dot_ranges().map(move |run| (run, key)));
-                live.extend(
-                    runs.filter(|(run, _)| is_one(run.replica))
-                        .map(|(run, key)| (run, key.clone())),
-                );
+                for (key, cell) in self.within(&interval) {
+                    let runs = cell.dot_ranges().filter(|run| is_one(run.replica));
+                    live.extend(runs.map(|run| (run, key.clone())));
+                }
             }
         }
         let events: CausalContext = live.iter().map(|(run, _)| *run).collect();
@@ -360,12 +354,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         if !self.knowledge.join_base(&news) || news.event_count() > MAX_NAMED {
             return Vec::new();
         }
-        let named = live.into_iter().flat_map(|(run, key)| {
-            let of_run: CausalContext = core::iter::once(run).collect();
-            let dots: Vec<Dot> = of_run.intersection(&news).dots().collect();
-            dots.into_iter().map(move |dot| (dot, key.clone()))
-        });
-        named.collect()
+        let mut named = Vec::new();
+        for (run, key) in live {
+            let of_run = CausalContext::from_iter([run]).intersection(&news);
+            named.extend(of_run.dots().map(|dot| (dot, key.clone())));
+        }
+        named
     }
 
     /// Joins `other` after checking that the two maps do not use one dot for different writes.
@@ -399,21 +393,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
             *visible = *visible + usize::from(cell.is_visible()) - usize::from(was_visible);
             result
         };
-        self.entries.alter(key, change, is_kept)
-    }
-
-    pub(crate) fn reallocate(&mut self, key: &K, copy: impl FnOnce(&K, &C) -> (K, C)) {
-        self.entries.reallocate(key, copy);
-    }
-
-    /// Hashes keys with this seed from now on.
-    pub(crate) fn set_hash_seed(&mut self, seed: u64) {
-        self.entries.set_seed(seed);
-    }
-
-    /// Sets the function that maps each key to bytes that sort like the key.
-    pub(crate) fn order_by_bytes(&mut self, bytes: fn(&K) -> &[u8]) {
-        self.entries.set_bytes(bytes);
+        self.entries.alter(key, true, change, is_kept)
     }
 
     /// Adds an event to the base context.
@@ -462,21 +442,21 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
     }
 
     /// Checks that all cells are valid and non-empty, that I1 holds, and that no dot is live twice.
-    pub(crate) fn validate(&self) -> Result<(), crate::codec::InvalidBytes> {
+    pub(crate) fn validate(&self) -> Result<(), InvalidBytes> {
         for (key, cell) in self.entries.iter() {
             cell.validate()?;
             if cell.is_bottom() {
-                return Err(crate::codec::InvalidBytes::Empty("a cell"));
+                return Err(InvalidBytes::Empty("a cell"));
             }
             let known = self.knowledge.of_key(key);
             if !known.unknown_of(&cell.dot_ranges().collect()).is_empty() {
-                return Err(crate::codec::InvalidBytes::LiveDotUnknown);
+                return Err(InvalidBytes::LiveDotUnknown);
             }
         }
         let live = self.entries().flat_map(|(_, cell)| cell.dot_ranges());
         match CausalContext::of_disjoint(live) {
             Some(_) => Ok(()),
-            None => Err(crate::codec::InvalidBytes::DotTwice),
+            None => Err(InvalidBytes::DotTwice),
         }
     }
 }

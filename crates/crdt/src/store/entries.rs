@@ -13,7 +13,8 @@ use core::ops::RangeBounds;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use order::{AsBytes, Order, Places, Position, RUN};
+use crate::collections::chunked::{Position, impl_by_entries};
+use order::{AsBytes, Order, Places, RUN};
 use slab::Slab;
 
 /// Seed of the hash until another is [set](Entries::set_seed).
@@ -161,10 +162,12 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> Entries<K, C, MAX> {
     }
 
     /// Changes the cell of `key` in place. An absent key starts with the default cell. The entry is
-    /// removed if `is_kept` returns `false` afterwards.
+    /// removed if `is_kept` returns `false` afterwards. If `may_be_held` is `false`, the key must
+    /// be absent and is not looked up.
     pub(super) fn alter<T>(
         &mut self,
         key: &K,
+        may_be_held: bool,
         change: impl FnOnce(&mut C) -> T,
         is_kept: impl FnOnce(&C) -> bool,
     ) -> T
@@ -172,41 +175,14 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> Entries<K, C, MAX> {
         C: Default,
     {
         let hash = self.hash(key);
-        let Some(place) = self.place(key, hash) else {
-            return self.fill_hashed(key, hash, change, is_kept);
-        };
-        let cell = self.slab.get_mut(place);
-        let result = change(cell);
-        if !is_kept(cell) {
-            self.remove_at(place, hash);
+        if may_be_held && let Some(place) = self.place(key, hash) {
+            let cell = self.slab.get_mut(place);
+            let result = change(cell);
+            if !is_kept(cell) {
+                self.remove_at(place, hash);
+            }
+            return result;
         }
-        result
-    }
-
-    /// Applies `change` to a default cell, and inserts the cell if `is_kept` returns `true`. `key`
-    /// must be absent.
-    pub(super) fn fill<T>(
-        &mut self,
-        key: &K,
-        change: impl FnOnce(&mut C) -> T,
-        is_kept: impl FnOnce(&C) -> bool,
-    ) -> T
-    where
-        C: Default,
-    {
-        self.fill_hashed(key, self.hash(key), change, is_kept)
-    }
-
-    fn fill_hashed<T>(
-        &mut self,
-        key: &K,
-        hash: u32,
-        change: impl FnOnce(&mut C) -> T,
-        is_kept: impl FnOnce(&C) -> bool,
-    ) -> T
-    where
-        C: Default,
-    {
         let mut cell = C::default();
         let result = change(&mut cell);
         if is_kept(&cell) {
@@ -336,23 +312,4 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> FromIterator<(K, C)>
 }
 
 /// Compares the entries, regardless of their slots in the slab.
-impl<K: PartialEq, C: PartialEq, const MAX: usize> PartialEq for Entries<K, C, MAX> {
-    fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.iter().eq(other.iter())
-    }
-}
-
-impl<K: Eq, C: Eq, const MAX: usize> Eq for Entries<K, C, MAX> {}
-
-impl<K: Hash, C: Hash, const MAX: usize> Hash for Entries<K, C, MAX> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.len.hash(state);
-        self.iter().for_each(|entry| entry.hash(state));
-    }
-}
-
-impl<K: fmt::Debug, C: fmt::Debug, const MAX: usize> fmt::Debug for Entries<K, C, MAX> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter()).finish()
-    }
-}
+impl_by_entries!(Entries);

@@ -226,23 +226,22 @@ impl<V: Clone + Ord + core::fmt::Debug + core::hash::Hash> Edit<'_, LwwCell<V>> 
     ///
     /// Returns `false` and changes nothing if the current entry wins over the new write.
     pub fn write(&mut self, timestamp: Timestamp, value: Option<V>) -> bool {
-        let dot_wins = |held: &LwwEntry<V>, dot: Dot| {
-            let new = (timestamp, value.as_ref());
-            let writes = write_order((held.timestamp, held.value.as_ref()), new);
-            writes.then_with(|| dot.cmp(&held.dot)).is_gt()
-        };
         let (cell, delta, events) = self.parts();
         // The new write's dot is the final tie-breaker. Generate it only if the write wins.
-        let next = events.next_dot();
-        if cell.live.as_ref().is_some_and(|held| dot_wins(held, next)) {
-            return false;
-        }
+        let new = LwwEntry {
+            dot: events.next_dot(),
+            timestamp,
+            value,
+        };
         if let Some(held) = &cell.live {
+            if held.wins_over(&new) {
+                return false;
+            }
             // The winner replaces the loser even if this change has not observed the loser.
             events.supersede(held.dot);
         }
-        let dot = events.mint();
-        *cell = LwwCell::entry(dot, timestamp, value);
+        events.mint();
+        cell.live = Some(new);
         delta.clone_from(cell);
         true
     }

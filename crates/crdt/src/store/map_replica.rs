@@ -182,7 +182,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Use a random seed if untrusted clients choose the keys. Otherwise they can choose colliding
     /// keys that make lookups slow. The seed affects only lookup time.
     pub fn set_hash_seed(&mut self, seed: u64) {
-        self.map.set_hash_seed(seed);
+        self.map.entries.set_seed(seed);
     }
 
     /// Speeds up the insertion of new keys by providing a byte representation that sorts like the
@@ -202,7 +202,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// replica.order_by_bytes(String::as_bytes);
     /// ```
     pub fn order_by_bytes(&mut self, bytes: fn(&K) -> &[u8]) {
-        self.map.order_by_bytes(bytes);
+        self.map.entries.set_bytes(bytes);
     }
 
     /// Replaces the stored key and cell of `key` with the equal ones that `copy` returns. Does
@@ -214,7 +214,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// # Panics
     /// If the copy differs from the entry. The replica is unchanged.
     pub fn reallocate(&mut self, key: &K, copy: impl FnOnce(&K, &C) -> (K, C)) {
-        self.map.reallocate(key, copy);
+        self.map.entries.reallocate(key, copy);
     }
 
     /// Returns the underlying map.

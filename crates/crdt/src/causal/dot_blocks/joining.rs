@@ -4,8 +4,21 @@ use core::ops::Range;
 use either::Either;
 use smallvec::SmallVec;
 
-use super::{BLOCK, Block, DotBlocks, DotChange, bits};
+use super::{BLOCK, Block, DotBlocks, DotChange, Writer, bits};
 use crate::causal::Knows;
+
+impl<V> Block<V> {
+    /// Returns the live bits that `other` lacks and `mask` selects. `mask` gets the first counter
+    /// of the block, and is called only if `other` lacks a bit.
+    #[inline]
+    fn absent_from(&self, other: Option<&Writer<V>>, mask: impl FnOnce(u64) -> u64) -> u64 {
+        let shared = other.and_then(|writer| writer.blocks.get(self.number));
+        match self.live & !shared.map_or(0, |block| block.live) {
+            0 => 0,
+            only_here => only_here & mask(self.number * BLOCK),
+        }
+    }
+}
 
 impl<V> DotBlocks<V> {
     /// Iterates over the values that joining `other`, whose causal context is `theirs`, would
@@ -24,13 +37,7 @@ impl<V> DotBlocks<V> {
             let mut before = None;
             let blocks = blocks.filter(move |b| before.replace(b.number) != Some(b.number));
             blocks.flat_map(move |block| {
-                let kept = held
-                    .and_then(|w| w.block(block.number))
-                    .map_or(0, |b| b.live);
-                let gone = match block.live & !kept {
-                    0 => 0,
-                    only_here => only_here & theirs.mask(writer.replica, block.number * BLOCK),
-                };
+                let gone = block.absent_from(held, |first| theirs.mask(writer.replica, first));
                 bits(gone).map(|bit| &block.values[block.rank(1 << bit)])
             })
         })
@@ -46,13 +53,7 @@ impl<V> DotBlocks<V> {
         self.writers.iter().flat_map(move |writer| {
             let held = other.position(writer.replica).map(|p| &other.writers[p]);
             writer.blocks.iter().flat_map(move |block| {
-                let live = held
-                    .and_then(|w| w.block(block.number))
-                    .map_or(0, |b| b.live);
-                let new = match block.live & !live {
-                    0 => 0,
-                    only_here => only_here & !known.mask(writer.replica, block.number * BLOCK),
-                };
+                let new = block.absent_from(held, |first| !known.mask(writer.replica, first));
                 bits(new).map(|bit| &block.values[block.rank(1 << bit)])
             })
         })
@@ -116,11 +117,7 @@ impl<V> DotBlocks<V> {
                         break;
                     };
                     let number = block.number;
-                    let kept = held.and_then(|w| w.block(number)).map_or(0, |b| b.live);
-                    let gone = match block.live & !kept {
-                        0 => 0,
-                        only_here => only_here & theirs.mask(replica, number * BLOCK),
-                    };
+                    let gone = block.absent_from(held, |first| theirs.mask(replica, first));
                     let together = if at_once {
                         gone & gone.wrapping_neg()
                     } else {
@@ -177,11 +174,7 @@ impl<V> DotBlocks<V> {
     {
         let writer = &mut self.writers[position];
         let first = theirs.number * BLOCK;
-        let live = writer.block(theirs.number).map_or(0, |block| block.live);
-        let new = match theirs.live & !live {
-            0 => 0,
-            only_there => only_there & !mine.mask(writer.replica, first),
-        };
+        let new = theirs.absent_from(Some(&*writer), |first| !mine.mask(writer.replica, first));
         if at_once {
             for bit in bits(new) {
                 let block = self.writers[position].blocks.get_or_insert(theirs.number);
@@ -196,7 +189,7 @@ impl<V> DotBlocks<V> {
             return;
         }
         let block = writer.blocks.get_or_insert(theirs.number);
-        match live {
+        match block.live {
             0 => {
                 block.live = new;
                 block.values = theirs.copies(new);

@@ -11,7 +11,6 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;
 use serde::de::{Error as _, SeqAccess, Visitor};
-use serde::ser::SerializeTuple as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The fewest values that are encoded as a run. A run has two bytes of overhead, and a single value
@@ -29,18 +28,10 @@ enum Entry<V> {
 
 impl<V: Serialize> Serialize for Entry<V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut pair = serializer.serialize_tuple(2)?;
         match self {
-            Self::One(gap, value) => {
-                pair.serialize_element(&Number(*gap))?;
-                pair.serialize_element(value)?;
-            }
-            Self::Run(values) => {
-                pair.serialize_element(&0_u64)?;
-                pair.serialize_element(values)?;
-            }
+            Self::One(gap, value) => (Number(*gap), value).serialize(serializer),
+            Self::Run(values) => (0_u64, values).serialize(serializer),
         }
-        pair.end()
     }
 }
 

@@ -5,11 +5,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::iter::Flatten;
-use core::ops::{Bound, RangeBounds};
+use core::ops::RangeBounds;
 use core::slice;
 
 use super::keys::Keys;
 use super::slab::Slab;
+use crate::collections::chunked::{self, Position};
 
 /// The maximum number of places in a run. An insertion moves half a run on average.
 pub(super) const RUN: usize = 256;
@@ -54,9 +55,6 @@ impl<'a, K> IntoIterator for &'a Run<K> {
         self.keys.places().iter()
     }
 }
-
-/// A run, and an index in it.
-pub(super) type Position = (usize, usize);
 
 impl<K, const MAX: usize> Default for Order<K, MAX> {
     fn default() -> Self {
@@ -144,22 +142,7 @@ impl<K, const MAX: usize> Order<K, MAX> {
         Q: Ord + ?Sized,
         R: RangeBounds<Q>,
     {
-        let at = |key| self.find(slab, key).unwrap_or_else(|position| position);
-        let behind = |key| match self.find(slab, key) {
-            Ok((run, at)) => (run, at + 1),
-            Err(position) => position,
-        };
-        let start = match bounds.start_bound() {
-            Bound::Unbounded => (0, 0),
-            Bound::Included(key) => at(key),
-            Bound::Excluded(key) => behind(key),
-        };
-        let end = match bounds.end_bound() {
-            Bound::Unbounded => (self.runs.len(), 0),
-            Bound::Included(key) => behind(key),
-            Bound::Excluded(key) => at(key),
-        };
-        (start, end)
+        chunked::bounds(bounds, self.runs.len(), |key: &Q| self.find(slab, key))
     }
 
     /// All places, in key order.
@@ -170,18 +153,9 @@ impl<K, const MAX: usize> Order<K, MAX> {
     /// The places from one position up to another, in key order; none if they are reversed.
     pub(super) fn between(
         &self,
-        (start, end): (Position, Position),
+        bounds: (Position, Position),
     ) -> impl DoubleEndedIterator<Item = u32> + use<'_, K, MAX> {
-        let last = self.runs.len().min(end.0 + 1).max(start.0);
-        let runs = self.runs[start.0..last].iter().enumerate();
-        runs.flat_map(move |(i, run)| {
-            let i = start.0 + i;
-            let from = if i == start.0 { start.1 } else { 0 };
-            let places = run.keys.places();
-            let to = if i == end.0 { end.1 } else { places.len() };
-            let places = places.get(from..to).unwrap_or_default();
-            places.iter().copied()
-        })
+        chunked::between(self.runs.as_slice(), bounds, |run| run.keys.places()).copied()
     }
 }
 

@@ -61,7 +61,7 @@ const fn is_kept(cell: &u8) -> bool {
 fn apply(step: &Step, entries: &mut Small, model: &mut Model) {
     match *step {
         Step::Alter(k, v) => {
-            let before = entries.alter(&key(k), |cell| core::mem::replace(cell, v), is_kept);
+            let before = entries.alter(&key(k), true, |cell| core::mem::replace(cell, v), is_kept);
             let held = match v {
                 0 => model.remove(&key(k)),
                 v => model.insert(key(k), v),
@@ -81,7 +81,7 @@ fn apply(step: &Step, entries: &mut Small, model: &mut Model) {
             keys.sort_by_key(|k| key(*k));
             for k in keys {
                 if let Entry::Vacant(place) = model.entry(key(k)) {
-                    entries.fill(&key(k), |cell| *cell = 9, is_kept);
+                    entries.alter(&key(k), false, |cell| *cell = 9, is_kept);
                     place.insert(9);
                 }
             }

@@ -141,13 +141,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
                 let cell = held.cloned().unwrap_or_default();
                 let covered = dots.clone();
                 self.list(key.clone(), cell, covered, |known| {
-                    Arc::new(if all_named {
+                    if all_named {
                         let live = held.into_iter().flat_map(|cell| cell.dot_ranges());
                         let dots = dots.iter().copied().map(DotRange::from);
                         self.claim_beyond(known, shared(), dots.chain(live))
                     } else {
                         self.events_of(known)
-                    })
+                    }
                 })
             })
             .collect();

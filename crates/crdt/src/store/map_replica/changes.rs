@@ -261,7 +261,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             before.tombstone,
             cell.tombstone(),
         );
-        self.list(key, cell, dots, |known| Arc::new(self.events_of(known)))
+        self.list(key, cell, dots, |known| self.events_of(known))
     }
 
     /// Joins a delta from another replica, and returns a description of the changes.

@@ -13,7 +13,7 @@ use crate::store::map_replica::MapReplica;
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Returns a delta with the current state of `key`, for read repair and write-back.
     pub fn list_key(&self, key: K) -> Listing<K, C> {
-        self.listing(key, [], |known| Arc::new(self.events_of(known)))
+        self.listing(key, [])
     }
 
     /// Returns a delta with the current state of `key` and its full causal context.
@@ -23,7 +23,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// in addition to the current value.
     pub fn list_known(&self, key: K) -> Listing<K, C> {
         let cell = self.map.get(&key).cloned().unwrap_or_default();
-        let claim = self.claim(self.events_of_key(&key).into(), &cell, &[]);
+        let claim = self.claim(self.events_of_key(&key), &cell, &[]);
         let listing = KeyListing::new(key, cell, claim, []);
         Listing::Key(listing.expect("a listing of a valid map is valid"))
     }
@@ -39,28 +39,23 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     pub fn list_written(&self, key: K, dot: Dot) -> Option<Listing<K, C>> {
         let is_of_key = self.log.key(dot).is_none_or(|named| *named == key);
         let is_held = is_of_key && self.knowledge().of_key(&key).knows(dot);
-        is_held.then(|| self.listing(key, [dot], |known| Arc::new(self.events_of(known))))
+        is_held.then(|| self.listing(key, [dot]))
     }
 
-    /// Builds the delta for `key`. Calls `claim` only if the cell needs a causal context to be
-    /// merged.
-    fn listing(
-        &self,
-        key: K,
-        covered: impl IntoIterator<Item = Dot>,
-        claim: impl FnOnce(Known<'_>) -> Arc<CausalContext>,
-    ) -> Listing<K, C> {
+    /// Builds the delta for `key`, with its full causal context if the cell needs one.
+    fn listing(&self, key: K, covered: impl IntoIterator<Item = Dot>) -> Listing<K, C> {
         let cell = self.map.get(&key).cloned().unwrap_or_default();
-        self.list(key, cell, covered, claim)
+        self.list(key, cell, covered, |known| self.events_of(known))
     }
 
-    /// Builds the delta for `key` from its current `cell`.
+    /// Builds the delta for `key` from its current `cell`. Calls `claim` only if the cell needs a
+    /// causal context to be merged.
     pub(super) fn list(
         &self,
         key: K,
         cell: C,
         covered: impl IntoIterator<Item = Dot>,
-        claim: impl FnOnce(Known<'_>) -> Arc<CausalContext>,
+        claim: impl FnOnce(Known<'_>) -> CausalContext,
     ) -> Listing<K, C> {
         let covered: SmallVec<[Dot; 1]> = covered.into_iter().collect();
         let claim = if C::PROVES_ITSELF && !cell.is_bottom() {
@@ -74,12 +69,11 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 
     /// Returns the causal context to send with `cell`. If any writer is closed, this adds the live
     /// and covered dots, because a peer's record of the surviving events may wrongly omit them.
-    fn claim(&self, mut known: Arc<CausalContext>, cell: &C, covered: &[Dot]) -> Claim {
+    fn claim(&self, mut known: CausalContext, cell: &C, covered: &[Dot]) -> Claim {
         if !self.closed.is_empty() {
-            let known = Arc::make_mut(&mut known);
             known.extend(cell.dot_ranges());
             known.extend(covered.iter().copied());
         }
-        Claim::Context(known)
+        Claim::Context(Arc::new(known))
     }
 }
