@@ -245,7 +245,7 @@ impl<'a> Search<'a> {
         let mut invocation = vec![0; steps.len()];
         let mut completion = vec![None; steps.len()];
         for (place, (_, is_completion, step)) in (1..).zip(&events) {
-            if is_completion {
+            if *is_completion {
                 completion[*step] = Some(place);
             } else {
                 invocation[*step] = place;
@@ -278,11 +278,13 @@ impl<'a> Search<'a> {
         while open > 0 {
             let (step, is_completion) = self.events[place];
             if !is_completion {
-                let after = self.steps[step].applied_to(value);
-                if let Some(after) = after.filter(|v| looked_at.insert((taken.with(step), *v))) {
+                if let Some(after) = self.steps[step].applied_to(value)
+                    && looked_at.insert((taken.with(step), after))
+                {
                     if looked_at.len() > max_configurations {
-                        let configurations = looked_at.len();
-                        return Err(Failure::TooHard { configurations });
+                        return Err(Failure::TooHard {
+                            configurations: looked_at.len(),
+                        });
                     }
                     order.push((step, value));
                     taken.toggle(step);

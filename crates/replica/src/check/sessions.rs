@@ -297,9 +297,10 @@ impl<'a> Checker<'a> {
                 continue;
             };
             if let Some(first) = seen.insert((entry.timestamp, entry.dot), *id) {
-                let first = self.witness(first);
-                let second = self.witness(*id);
-                self.found.push(Violation::SameVersion { first, second });
+                self.found.push(Violation::SameVersion {
+                    first: self.witness(first),
+                    second: self.witness(*id),
+                });
             }
         }
     }
@@ -343,7 +344,7 @@ impl<'a> Checker<'a> {
         };
         let Some(entry) = entry_of(read) else {
             if value.is_none() && version.is_none() {
-                self.absent_read(id, read)
+                self.absent_read(id, read);
             } else {
                 // A value without its version says no more than that somebody wrote it.
                 self.sources_or_violation(id, read, None);
@@ -461,13 +462,10 @@ impl<'a> Checker<'a> {
             .map(|(source, known)| (*source, known.shown_by))
             .collect();
         for (source, shown_by) in broken {
-            let guarantee = source.binds(operation);
-            let earlier = self.witness(shown_by);
-            let later = self.witness(id);
             self.found.push(Violation::Broken {
-                guarantee,
-                earlier,
-                later,
+                guarantee: source.binds(operation),
+                earlier: self.witness(shown_by),
+                later: self.witness(id),
             });
         }
     }

@@ -210,11 +210,14 @@ impl<'a> Key<'a> {
     fn check_dots(&mut self) {
         let mut seen: BTreeMap<Dot, &Written<'_>> = BTreeMap::new();
         for write in &self.writes {
-            let first = write.dot.and_then(|dot| seen.insert(dot, write));
-            self.found.extend(first.map(|first| Violation::SameDot {
-                first: first.witness(),
-                second: write.witness(),
-            }));
+            if let Some(dot) = write.dot
+                && let Some(first) = seen.insert(dot, write)
+            {
+                self.found.push(Violation::SameDot {
+                    first: first.witness(),
+                    second: write.witness(),
+                });
+            }
         }
     }
 
@@ -231,16 +234,19 @@ impl<'a> Key<'a> {
             let fits = |write: &Written<'_>| {
                 write.value == Some(&sibling.value) && write.operation.invoked <= view.completed
             };
-            let own = |write: &&mut Written<'_>| write.dot == Some(sibling.dot);
-            let is_written = match self.writes.iter_mut().find(own) {
-                Some(write) => fits(write),
-                None => {
-                    let mut nameless = self.writes.iter_mut().filter(|write| write.dot.is_none());
-                    let write = nameless.find(|write| fits(write));
-                    write.map(|write| write.dot = Some(sibling.dot)).is_some()
-                }
-            };
-            if !is_written {
+            if !self
+                .writes
+                .iter()
+                .any(|write| write.dot == Some(sibling.dot))
+                && let Some(write) = self
+                    .writes
+                    .iter_mut()
+                    .find(|it| it.dot.is_none() && fits(it))
+            {
+                write.dot = Some(sibling.dot);
+            }
+            let own = self.writes.iter().find(|it| it.dot == Some(sibling.dot));
+            if !own.is_some_and(fits) {
                 self.found.push(Violation::NeverWritten {
                     shown_in: view.observation(),
                     sibling: sibling.clone(),

@@ -549,9 +549,10 @@ impl<P: Policy> Clone for Cluster<P> {
 
 impl<P: Policy> Clone for NodeHandle<P> {
     fn clone(&self) -> Self {
-        let inner = Arc::clone(&self.inner);
-        let node = self.node;
-        Self { inner, node }
+        Self {
+            inner: Arc::clone(&self.inner),
+            node: self.node,
+        }
     }
 }
 

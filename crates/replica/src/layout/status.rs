@@ -67,12 +67,10 @@ impl fmt::Display for LayoutStatus {
             self.version, self.settled
         )?;
         if self.is_changing {
-            let copying = self.copying;
-            let switched = self.switched;
-            let percent = self.percent;
             write!(
                 f,
-                ", {copying} copying, {switched} switched ({percent} % done)"
+                ", {} copying, {} switched ({} % done)",
+                self.copying, self.switched, self.percent
             )?;
         }
         Ok(())

@@ -78,8 +78,10 @@ impl<P: Policy> GossipStore<P> {
     /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if `fanout` is 0.
     pub fn with_policy(nodes: u32, fanout: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {
-            let peers = Vec::new();
-            config.gossip = Some(Gossip { fanout, peers });
+            config.gossip = Some(Gossip {
+                fanout,
+                peers: Vec::new(),
+            });
             config.sync_interval_ms = ROUND_MS;
         });
         Ok(Self::try_from(builder.build_for()?)?)

@@ -22,7 +22,9 @@ use crate::driver::{Cluster, ClusterError, NodeHandle, RecoverError, WaitTimeout
 /// use std::time::Duration;
 ///
 /// let store = MajorityStore::new(3)?;
-/// let (a, b, c) = (store.node(1), store.node(2), store.node(3));
+/// let a = store.node(1);
+/// let b = store.node(2);
+/// let c = store.node(3);
 /// std::thread::scope(|threads| {
 ///     threads.spawn(|| a.insert("key1", "value1"));
 ///     threads.spawn(|| b.insert("key1", "value2"));
@@ -182,9 +184,8 @@ impl MajorityNode {
     /// Fails if no majority replies, this node is not serving, or the key or value is too large.
     /// The [`MajorityError`] reports whether the write may still take effect.
     pub fn insert(&self, key: &str, value: &str) -> Result<(), MajorityError> {
-        let key = bytes_of(key);
-        let value = bytes_of(value);
-        self.execute(Command::put(key, value)).map(|_| ())
+        self.execute(Command::put(bytes_of(key), bytes_of(value)))
+            .map(|_| ())
     }
 
     /// Deletes `key`, and blocks until a majority has stored the delete. The key need not exist.
@@ -193,8 +194,7 @@ impl MajorityNode {
     /// Fails if no majority replies, this node is not serving, or the key is too large. The
     /// [`MajorityError`] reports whether the delete may still take effect.
     pub fn delete(&self, key: &str) -> Result<(), MajorityError> {
-        let key = bytes_of(key);
-        self.execute(Command::delete(key)).map(|_| ())
+        self.execute(Command::delete(bytes_of(key))).map(|_| ())
     }
 
     /// Reads `key` from a majority of the nodes. Returns `None` if the key is absent or deleted.
@@ -202,8 +202,7 @@ impl MajorityNode {
     /// # Errors
     /// Fails if no majority replies, this node is not serving, or the value is not valid UTF-8.
     pub fn get(&self, key: &str) -> Result<Option<String>, MajorityError> {
-        let key = bytes_of(key);
-        let outcome = self.execute(Command::get(key))?;
+        let outcome = self.execute(Command::get(bytes_of(key)))?;
         let text = outcome.value().map(|value| std::str::from_utf8(value));
         match text.transpose() {
             Ok(text) => Ok(text.map(str::to_owned)),

@@ -92,7 +92,8 @@ pub struct Page {
 /// ```
 /// use replica::siblings::Node;
 ///
-/// let (a, b) = (Node::try_new(0, 2)?, Node::try_new(1, 2)?);
+/// let a = Node::try_new(0, 2)?;
+/// let b = Node::try_new(1, 2)?;
 /// a.put("cart".into(), b"tea".to_vec())?;
 /// b.put("cart".into(), b"coffee".to_vec())?;
 /// for message in a.take_messages() {
@@ -453,8 +454,10 @@ impl<C: Codec<Update>> Node<C> {
                 return Ok(Page { messages, last_key });
             }
         }
-        let last_key = None;
-        Ok(Page { messages, last_key })
+        Ok(Page {
+            messages,
+            last_key: None,
+        })
     }
 
     /// Returns this node's vector clock. Entry `i` is the highest write counter of node `i` that

@@ -146,7 +146,8 @@ impl TryFrom<Cluster> for TimestampedStore {
     /// let builder = Cluster::builder(5).configure(|config| {
     ///     config.clock = ClockKind::Caller;
     ///     config.replication_factor = 3;
-    ///     (config.write_quorum, config.read_quorum) = (2, 2);
+    ///     config.write_quorum = 2;
+    ///     config.read_quorum = 2;
     ///     config.request_timeout_ms = 2_000;
     /// });
     /// let latency = Duration::from_millis(1)..=Duration::from_millis(3);

@@ -131,8 +131,9 @@ impl<'a> Orders<'a> {
                 options.clear();
             }
             if looked_at.len() > max_configurations {
-                let configurations = looked_at.len();
-                return Err(Failure::TooHard { configurations });
+                return Err(Failure::TooHard {
+                    configurations: looked_at.len(),
+                });
             }
             if let Some(block) = options.first() {
                 let other = options.get(1).filter(|_| is_choice);

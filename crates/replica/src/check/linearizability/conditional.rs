@@ -196,8 +196,8 @@ impl<'a> Search<'a> {
         let mut most = 0;
         for (step, _) in self.unknown.iter().filter(|(step, _)| is_open(step)) {
             if let Call::Increment { by, .. } = self.operations[*step].1.call {
-                least = least + i128::from(by.min(0));
-                most = most + i128::from(by.max(0));
+                least += i128::from(by.min(0));
+                most += i128::from(by.max(0));
             }
         }
         let Some(number) = number_of(value).filter(|_| least < most && value.is_some()) else {

@@ -57,9 +57,8 @@ impl<C> Queue<C> {
         if let Some(first) = self.travelling.first_entry()
             && first.key().0 <= now
         {
-            let has_travelled = true;
             return Some(Delivery {
-                has_travelled,
+                has_travelled: true,
                 ..first.remove()
             });
         }

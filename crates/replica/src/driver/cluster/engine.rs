@@ -96,9 +96,8 @@ impl<P: Policy> Engine<P> {
             }
         }
         for cell in engine.cells() {
-            let random = engine.random();
-            let now = engine.now();
-            let partition = Partition::bootstrap(cell.config.clone(), random, now)?;
+            let partition =
+                Partition::bootstrap(cell.config.clone(), engine.random(), engine.now())?;
             cell.enter().start(partition);
         }
         Ok(engine)
@@ -298,7 +297,7 @@ impl<P: Policy> Engine<P> {
             if work.awaited == Some((cell.node, cell.config.partition, request)) {
                 work.answer = Some(answer);
             } else {
-                cell.waiting.answer(request, answer)
+                cell.waiting.answer(request, answer);
             }
         }
     }
@@ -336,18 +335,17 @@ impl<P: Policy> Engine<P> {
             // An overdue timer must not keep the background thread spinning.
             let after = Duration::from_millis(due_ms.max(now_ms + 1));
             let at = self.start.plus(after);
-            let partition = cell.config.partition;
-            self.background.set_alarm(at, cell.node, partition);
+            self.background
+                .set_alarm(at, cell.node, cell.config.partition);
         }
     }
 
     /// Returns the time. Call this under a node's lock, so that its time never decreases.
     pub(super) fn now(&self) -> Now {
         let elapsed_ms = self.start.elapsed().as_millis() as u64;
-        let unix_ms = self.start_unix_ms.load(Ordering::Relaxed) + elapsed_ms;
         Now {
             elapsed_ms,
-            unix_ms,
+            unix_ms: self.start_unix_ms.load(Ordering::Relaxed) + elapsed_ms,
         }
     }
 

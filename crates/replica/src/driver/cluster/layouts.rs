@@ -73,7 +73,8 @@ impl<P: Policy> Cluster<P> {
     /// Returns the progress of the running layout change, and the nodes that the change waits for.
     pub fn layout_status(&self) -> LayoutStatus {
         let engine = &self.inner.engine;
-        let (topology, layout) = (lock(&engine.topology), engine.layout());
+        let topology = lock(&engine.topology);
+        let layout = engine.layout();
         layout.status(&engine.reports(&topology, &layout))
     }
 
@@ -121,7 +122,8 @@ impl<P: Policy> Engine<P> {
         if self.config.gossip.is_some() {
             return Err(ApplyError::Fixed);
         }
-        let (mut topology, layout) = (lock(&self.topology), self.layout());
+        let mut topology = lock(&self.topology);
+        let layout = self.layout();
         let planned_from = plan.planned_from();
         let current = layout.version();
         let is_current = planned_from == current;
@@ -146,7 +148,8 @@ impl<P: Policy> Engine<P> {
         if !self.has_changed() || !self.layout().is_changing() {
             return false;
         }
-        let (mut topology, layout) = (lock(&self.topology), self.layout());
+        let mut topology = lock(&self.topology);
+        let layout = self.layout();
         for machine in self.machines() {
             self.copy(&mut topology, machine, &layout);
         }
@@ -194,7 +197,10 @@ impl<P: Policy> Engine<P> {
         let mut state = cell.enter();
         let mut work = Work::default();
         let now = self.now();
-        if let Some(former) = state.partition.take_if(|p| !p.follow(placing, now)) {
+        if let Some(partition) = &mut state.partition
+            && !partition.follow(placing, now)
+            && let Some(former) = state.partition.take()
+        {
             self.queue_outputs(cell, 0, former.give_up_seat().outputs, &mut work);
         }
         if state.partition.is_none() && !state.has_failed {

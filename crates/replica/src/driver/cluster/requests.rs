@@ -57,10 +57,9 @@ impl<P: Policy> Engine<P> {
         request: &Request<P::Write>,
     ) -> Answer<P::Cell> {
         self.check_up(node)?;
-        let may_take_effect = false;
         let mut refused = RequestError::Unreachable {
             partition,
-            may_take_effect,
+            may_take_effect: false,
         };
         let owners = self.layout().owners(partition);
         let is_cut = |owner| self.links.is_cut(node, owner) || self.links.is_cut(owner, node);

@@ -124,11 +124,9 @@ impl Waiting {
         }
         let missed = std::mem::take(&mut self.missed);
         if missed > 0 {
-            let node = queue.node;
-            let limit = queue.limit;
             return Some(Err(SubscriptionError::Lagged {
-                node,
-                limit,
+                node: queue.node,
+                limit: queue.limit,
                 missed,
             }));
         }

@@ -52,10 +52,11 @@ impl<P: Policy> Engine<P> {
         let mut states = cells.iter().map(|cell| self.look(cell, Partition::state));
         let is_recovering =
             !has_failed && states.any(|s| matches!(s, Some(State::Recovering | State::Returning)));
-        match (has_failed, is_recovering) {
-            (false, false) => return Err(RecoverError::NotFailed(node)),
-            (false, true) if !accepts_loss => return Err(RecoverError::Recovering(node)),
-            _ => {}
+        if !has_failed && !is_recovering {
+            return Err(RecoverError::NotFailed(node));
+        }
+        if is_recovering && !accepts_loss {
+            return Err(RecoverError::Recovering(node));
         }
         if !accepts_loss && self.config.gossip.is_none() {
             self.check_sources(machine)?;
@@ -104,9 +105,9 @@ impl<P: Policy> Engine<P> {
         for cell in machine.cells() {
             let has_failed = cell.look().has_failed;
             if has_failed {
-                self.bring_back(cell)
+                self.bring_back(cell);
             } else {
-                self.tell_of_all(cell)
+                self.tell_of_all(cell);
             }
         }
         self.reset_stand_in(machine, true);

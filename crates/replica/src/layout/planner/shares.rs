@@ -25,11 +25,12 @@ pub(super) struct Supply {
 pub(super) fn goals(nodes: &[Candidate], supply: &Supply) -> Vec<usize> {
     let shares = apportion(nodes, supply, |_, _| 0);
     apportion(nodes, supply, |node, seats| {
-        match nodes[node].is_rebalanced {
-            true if seats < shares[node] => 0,
-            false if seats < nodes[node].load => 1,
-            false => 2,
-            true => 3,
+        if nodes[node].is_rebalanced {
+            if seats < shares[node] { 0 } else { 3 }
+        } else if seats < nodes[node].load {
+            1
+        } else {
+            2
         }
     })
 }

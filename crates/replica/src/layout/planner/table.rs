@@ -107,10 +107,19 @@ impl Table {
         for partition in partitions.clone() {
             self.trim(partition, evicts);
         }
-        let vacancies = partitions.clone().map(|p| self.fill(p)).sum();
+        let mut vacancies = 0;
+        for partition in partitions.clone() {
+            vacancies += self.fill(partition);
+        }
         self.augment(false);
         // One seat per partition and round, so that few partitions change several replicas.
-        while partitions.clone().filter(|p| self.hand_over(*p)).count() > 0 {}
+        let mut has_moved = true;
+        while has_moved {
+            has_moved = false;
+            for partition in partitions.clone() {
+                has_moved |= self.hand_over(partition);
+            }
+        }
         self.augment(true);
         let ids = |row: &Vec<usize>| row.iter().map(|node| self.ids[*node]).collect();
         (self.rows.iter().map(ids).collect(), vacancies)
@@ -193,19 +202,22 @@ impl Table {
         let mut givers = self.rows[partition].clone();
         givers.retain(|node| self.surplus[*node] > 0);
         givers.sort_by_key(|node| self.need(*node));
-        let step = givers.into_iter().rev().find_map(|from| {
+        for from in givers.into_iter().rev() {
             let needy = self.by_need.iter().take_while(|(surplus, ..)| *surplus < 0);
             let to = needy.map(|(.., node)| *node).find(|to| {
                 (self.nodes[from].is_rebalanced || self.nodes[*to].is_rebalanced)
                     && self.fits(partition, Some(from), *to)
-            })?;
-            Some(Handover {
-                partition,
-                from,
-                to,
-            })
-        });
-        step.map(|step| self.apply(step)).is_some()
+            });
+            if let Some(to) = to {
+                self.apply(Handover {
+                    partition,
+                    from,
+                    to,
+                });
+                return true;
+            }
+        }
+        false
     }
 
     /// Passes seats along paths from nodes above their goal to nodes below, while there are any.

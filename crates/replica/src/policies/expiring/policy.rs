@@ -181,7 +181,8 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
         let mut changed = false;
         let mut is_abandoned = false;
         let ttl = edit.ttl(now);
-        let replies = write.steps.iter().map(|step| {
+        let mut replies = Vec::with_capacity(write.steps.len());
+        for step in &write.steps {
             let mut has_effect = false;
             match step {
                 Step::Apply(write) => {
@@ -193,12 +194,15 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
                     });
                 }
                 Step::Key(step) => has_effect = step.apply(edit, now),
-                Step::Ttl => return Reply::Ttl(edit.ttl(now)),
+                Step::Ttl => {
+                    replies.push(Reply::Ttl(edit.ttl(now)));
+                    continue;
+                }
             }
             changed |= has_effect;
-            Reply::Changed(has_effect)
-        });
-        execution.reply = replies::encode(&replies.collect::<Vec<_>>());
+            replies.push(Reply::Changed(has_effect));
+        }
+        execution.reply = replies::encode(&replies);
         if is_abandoned {
             execution.reply = write.reply_without_effect(ttl);
         }

@@ -150,15 +150,18 @@ impl Step {
 
     /// Creates a step that changes the deadline of an existing value.
     pub const fn expire(expiry: Expiry) -> Self {
-        let condition = DeadlineCondition::Always;
-        Self::SetDeadline { expiry, condition }
+        Self::SetDeadline {
+            expiry,
+            condition: DeadlineCondition::Always,
+        }
     }
 
     /// Creates a step that removes the deadline. It applies only if the value has one.
     pub const fn persist() -> Self {
-        let expiry = Expiry::Never;
-        let condition = DeadlineCondition::Present;
-        Self::SetDeadline { expiry, condition }
+        Self::SetDeadline {
+            expiry: Expiry::Never,
+            condition: DeadlineCondition::Present,
+        }
     }
 
     /// Creates a step that adds `by` to an integer. An absent key counts as 0.

@@ -34,9 +34,10 @@ pub enum RegisterWrite {
 impl RegisterWrite {
     /// Creates a plain put, which removes any deadline.
     pub fn put(value: impl Into<Bytes>) -> Self {
-        let value = value.into();
-        let timestamp = None;
-        Self::Put { value, timestamp }
+        Self::Put {
+            value: value.into(),
+            timestamp: None,
+        }
     }
 
     /// Creates a plain delete.

@@ -84,11 +84,13 @@ impl Policy for Table {
         // Consecutive writes of entries share one stamp, and consecutive reads share one view.
         for steps in write.steps().chunk_by(|a, b| kind(a) == kind(b)) {
             match steps[0] {
-                Step::Key(_) => replies.extend(steps.iter().map(|step| {
-                    let has_effect = matches!(step, Step::Key(step) if step.apply(edit, now));
-                    changed |= has_effect;
-                    Reply::Changed(has_effect)
-                })),
+                Step::Key(_) => {
+                    for step in steps {
+                        let has_effect = matches!(step, Step::Key(step) if step.apply(edit, now));
+                        changed |= has_effect;
+                        replies.push(Reply::Changed(has_effect));
+                    }
+                }
                 ref step if step.is_read() => read(edit, steps, now, &mut budget, &mut replies),
                 _ => {
                     changed |= Expiring::write(edit, now, |map| {

@@ -16,9 +16,10 @@ pub struct KeyRange {
 impl KeyRange {
     /// Creates a range from a Rust range such as `a..b`, `a..` or `..`.
     pub fn new(range: impl RangeBounds<Bytes>) -> Self {
-        let start = range.start_bound().cloned();
-        let end = range.end_bound().cloned();
-        Self { start, end }
+        Self {
+            start: range.start_bound().cloned(),
+            end: range.end_bound().cloned(),
+        }
     }
 
     /// Creates the range of the keys that start with `prefix`.
@@ -114,14 +115,12 @@ impl Scan {
 
     /// Continues the scan at `next`, the [cursor](Page::next) of its previous page.
     pub fn resume(mut self, next: Bytes) -> Self {
-        if RangeBounds::<[u8]>::contains(&self.range.bounds(), &next[..]) {
-            if self.is_reverse {
-                self.range.end = Bound::Included(next);
-            } else {
-                self.range.start = Bound::Included(next);
-            }
-        } else {
+        if !RangeBounds::<[u8]>::contains(&self.range.bounds(), &next[..]) {
             self.range = KeyRange::new(next.clone()..next);
+        } else if self.is_reverse {
+            self.range.end = Bound::Included(next);
+        } else {
+            self.range.start = Bound::Included(next);
         }
         self
     }
