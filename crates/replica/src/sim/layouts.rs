@@ -244,7 +244,9 @@ fn ambush<P: Simulated>(
         _ => Vec::new(),
     };
     player.take(Step::Run { ms });
-    fault.into_iter().for_each(|step| player.take(step));
+    for step in fault {
+        player.take(step);
+    }
     for number in 0..3 {
         request(player, faults, machines, number);
         player.take(Step::Run { ms });

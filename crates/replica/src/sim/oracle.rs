@@ -296,11 +296,10 @@ impl<P: Policy> Oracle<P> for CausalOracle {
             let is_live = |dot: Dot| cell.is_some_and(|cell| cell.is_live(dot));
             let before = events.keys().copied();
             let obsolete = before.filter(|e| known.knows(*e) && !is_live(*e)).collect();
-            let is_live = is_live(dot);
             events.insert(
                 dot,
                 Minting {
-                    is_live,
+                    is_live: is_live(dot),
                     obsolete,
                     last,
                 },
@@ -364,9 +363,7 @@ fn is_doubtful<P: Policy>(partition: &Partition<P>, key: &Bytes, dot: Dot) -> bo
 /// Checks I3 between two owners, and what I2 adds to it: equal knowledge, exceptions included, means
 /// equal visible entries.
 pub(super) fn check_pair<P: Policy>(a: &Partition<P>, b: &Partition<P>) -> Result<(), String> {
-    let left = a.replica().knowledge();
-    let right = b.replica().knowledge();
-    if left != right {
+    if a.replica().knowledge() != b.replica().knowledge() {
         return Ok(());
     }
     if !a.replica().map().visible().eq(b.replica().map().visible()) {

@@ -124,9 +124,7 @@ impl<P: Simulated> Player<P> {
         setting: &str,
         steps: impl FnOnce(&mut Self),
     ) -> (Report, Schedule) {
-        let seed = self.schedule.seed;
-        let system = self.schedule.system;
-        let report = Report::of_run(seed, system, setting, || {
+        let report = Report::of_run(self.schedule.seed, self.schedule.system, setting, || {
             steps(&mut self);
             self.finish(setting)
         });

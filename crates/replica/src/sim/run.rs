@@ -86,9 +86,11 @@ pub(super) fn play<P: Simulated>(
         Steps::Random(faults, actions) => {
             player.play(&format!("{setting}, {faults:?}"), |player| {
                 if player.schedule().needs_upgrade() {
-                    act_and_upgrade(player, &faults, actions)
+                    act_and_upgrade(player, &faults, actions);
                 } else {
-                    (0..actions).for_each(|action| act(player, &faults, action))
+                    for action in 0..actions {
+                        act(player, &faults, action);
+                    }
                 }
                 player.take(Step::Calm);
                 while let Some(node) = player.down().first() {
@@ -165,10 +167,12 @@ fn isolate_lease<P: Simulated>(player: &mut Player<P>, action: usize) {
     let part = Step::Part { one, other };
     let mut steps = vec![Step::Heal, write(isolated, Some(LEASE)), wait.clone(), part];
     if deletes {
-        steps.extend([write(node, None), write(isolated, Some(b"any"))])
+        steps.extend([write(node, None), write(isolated, Some(b"any"))]);
     } else {
-        steps.push(write(node, Some(EXTENSION)))
+        steps.push(write(node, Some(EXTENSION)));
     }
     steps.extend([wait, Step::Run { ms }, Step::Heal]);
-    steps.into_iter().for_each(|step| player.take(step));
+    for step in steps {
+        player.take(step);
+    }
 }

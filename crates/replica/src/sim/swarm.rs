@@ -140,9 +140,10 @@ pub(super) fn configure(config: &mut Config, campaign: &Campaign, seed: u64) {
             *config = config.clone().with_owners(3);
         }
         System::Gossip => {
-            let fanout = campaign.fanout;
-            let peers = Vec::new();
-            config.gossip = Some(Gossip { fanout, peers });
+            config.gossip = Some(Gossip {
+                fanout: campaign.fanout,
+                peers: Vec::new(),
+            });
             // Without a log, every difference between peers needs a full state transfer.
             config.max_log_events = config.max_log_events.max(20);
             if nodes > player::SMALL {
@@ -208,10 +209,11 @@ fn draw_step<P: Simulated>(
             Step::WriteOne { node, key, value }
         }
         35..44 => write(node, key, None),
-        44..45 => {
-            let value = None;
-            Step::WriteOne { node, key, value }
-        }
+        44..45 => Step::WriteOne {
+            node,
+            key,
+            value: None,
+        },
         45..65 => Step::Read { node, key },
         65..72 if faults.partitions && is_large && rng.random_bool(0.7) => {
             let count = rng.random_range(1..=player::SMALL as usize);
@@ -232,15 +234,11 @@ fn draw_step<P: Simulated>(
             let ms = rng.random_range(-10_000..10_000);
             Step::Skew { node, ms }
         }
-        90..93 if faults.hints => {
-            let other = *nodes.choose(rng).unwrap_or(&NodeId(1));
-            let reachable = rng.random_bool(0.6);
-            Step::Hint {
-                node,
-                other,
-                reachable,
-            }
-        }
+        90..93 if faults.hints => Step::Hint {
+            node,
+            other: *nodes.choose(rng).unwrap_or(&NodeId(1)),
+            reachable: rng.random_bool(0.6),
+        },
         93..95 if faults.disks => {
             let fault = match rng.random_range(0..3) {
                 0 => CommitFault::Gone,
@@ -397,10 +395,11 @@ fn mishap<P: Simulated>(
         // The only disk that has a write is lost, and later restored.
         0 | 1 if faults.disks => {
             let value = rng.random_bool(0.7).then(|| value(rng, action));
-            let one = vec![node];
-            let other = nodes;
             vec![
-                Step::Part { one, other },
+                Step::Part {
+                    one: vec![node],
+                    other: nodes,
+                },
                 Step::WriteOne { node, key, value },
                 Step::Image(node),
                 Step::Fail(node),
@@ -456,17 +455,9 @@ fn value(rng: &mut ChaCha8Rng, action: usize) -> Bytes {
 /// Cuts the network into two random sides, or only one way between two nodes.
 fn cut(rng: &mut ChaCha8Rng, nodes: &[NodeId]) -> Step {
     let one_way = rng.random_bool(0.3);
-    let mut one = Vec::new();
-    let mut other = Vec::new();
-    for node in nodes {
-        if rng.random_bool(0.5) {
-            one.push(*node)
-        } else {
-            other.push(*node)
-        }
-    }
-    match (one_way, one.first().copied(), other.first().copied()) {
-        (true, Some(from), Some(to)) => Step::Cut { from, to },
+    let (one, other): (Vec<NodeId>, _) = nodes.iter().partition(|_| rng.random_bool(0.5));
+    match (one.first(), other.first()) {
+        (Some(&from), Some(&to)) if one_way => Step::Cut { from, to },
         _ => Step::Part { one, other },
     }
 }
@@ -476,10 +467,12 @@ pub(super) fn bring_back<P: Simulated>(player: &mut Player<P>, faults: &Faults, 
     let may_lose = player.may_come_back_empty(node);
     let rng = player.simulation.rng();
     let keeps_disk = faults.durable && !(may_lose && rng.random_bool(0.3));
-    let step = match keeps_disk {
-        true => Step::Restart(node),
-        false if faults.disks && rng.random_bool(0.5) => Step::LoseTail(node),
-        false => Step::Recover(node),
+    let step = if keeps_disk {
+        Step::Restart(node)
+    } else if faults.disks && rng.random_bool(0.5) {
+        Step::LoseTail(node)
+    } else {
+        Step::Recover(node)
     };
     player.take(step);
 }

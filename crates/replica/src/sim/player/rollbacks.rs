@@ -100,8 +100,7 @@ impl<P: Simulated> Player<P> {
                 let Some(older) = older.partition(partition) else {
                     return false;
                 };
-                let (Some(id), first) = (own.incarnation(), older.replica().own_counter() + 1)
-                else {
+                let Some(id) = own.incarnation() else {
                     return false;
                 };
                 let quorums = self
@@ -116,7 +115,7 @@ impl<P: Simulated> Player<P> {
                     let knows = others.filter(|(_, p)| p.replica().knowledge().base().knows(event));
                     knows.count() >= others_needed.max(1)
                 };
-                let mut since = first..=own.replica().own_counter();
+                let mut since = older.replica().own_counter() + 1..=own.replica().own_counter();
                 older.incarnation() == Some(id) && since.any(is_shown)
             })
     }

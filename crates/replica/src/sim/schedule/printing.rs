@@ -75,8 +75,7 @@ fn network_lines(network: &Network) -> Vec<String> {
     macro_rules! numbers {
         ($($name:ident),*) => {
             $(if network.$name != usual.$name {
-                let (name, value) = (stringify!($name), network.$name);
-                lines.push(format!("schedule.network.{name} = {value:?};"));
+                lines.push(format!("schedule.network.{} = {:?};", stringify!($name), network.$name));
             })*
         };
     }

@@ -33,12 +33,12 @@ impl<P: Simulated> Simulation<P> {
             // A paused node runs its timers when it resumes.
             Some(Queued::Wake(node)) if self.is_paused(node) => {}
             Some(Queued::Wake(node)) => {
-                let due = self.nodes.get_mut(&node).and_then(|n| {
-                    let is_current = n.wakes_at == Some(at_ms);
-                    n.wakes_at = n.wakes_at.filter(|_| !is_current);
-                    n.node.as_ref().and_then(Node::deadline)
-                });
-                match due {
+                if let Some(machine) = self.nodes.get_mut(&node)
+                    && machine.wakes_at == Some(at_ms)
+                {
+                    machine.wakes_at = None;
+                }
+                match self.node(node).and_then(Node::deadline) {
                     Some(due) if due <= self.now_ms => {
                         self.input(node, |node, now| node.handle_timeout(now));
                     }
@@ -91,9 +91,9 @@ impl<P: Simulated> Simulation<P> {
         }
         self.note_layout(id, is_durable);
         if self.config.checks_every_step {
-            self.check_step(id)
+            self.check_step(id);
         } else {
-            self.note_minted(id)
+            self.note_minted(id);
         }
         for output in ready.outputs {
             match output {

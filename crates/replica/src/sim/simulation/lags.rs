@@ -82,14 +82,12 @@ impl Lags {
                 timestamp,
                 ..
             } => {
-                let event = *event;
-                let timestamp = *timestamp;
                 self.acknowledged
                     .entry(asked.key)
                     .or_default()
                     .push(Acknowledged {
-                        event,
-                        timestamp,
+                        event: *event,
+                        timestamp: *timestamp,
                         at_ms,
                     });
             }

@@ -62,9 +62,8 @@ impl Layouts {
             counts.layout_partition_switches += u64::from(switches && !is_of_keys);
             counts.switches_with_requests += u64::from(switches && busy.contains(&partition));
             counts.switches_with_faults += u64::from(switches && has_faults);
-            let from = old.set.quorums();
-            let to = new.set.quorums();
-            counts.quorum_changes += u64::from(is_of_keys && from != to);
+            counts.quorum_changes +=
+                u64::from(is_of_keys && old.set.quorums() != new.set.quorums());
             let has_stopped = old.stage() == Stage::Copying && new.is_settled() && !switches;
             counts.copies_cancelled += u64::from(has_stopped);
             counts.settled_without_dead += u64::from(new.session_epoch > old.session_epoch);

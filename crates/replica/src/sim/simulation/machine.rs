@@ -77,8 +77,11 @@ impl<P: Simulated> SimNode<P> {
     /// Commits the batches of one input, and returns whether all are durable. After a failure,
     /// replaces the outputs with the node's errors.
     pub(super) fn commit_all(&mut self, ready: &mut NodeReady<P>) -> bool {
-        let adopts = self.has_new_layout();
-        let committed = self.next_adoption.take_if(|_| adopts).unwrap_or(u8::MAX);
+        let committed = if self.has_new_layout() {
+            self.next_adoption.take().unwrap_or(u8::MAX)
+        } else {
+            u8::MAX
+        };
         let mut is_durable = true;
         let mut skips_rest = false;
         for (at, (partition, batch)) in ready.persist.iter().enumerate() {
@@ -139,17 +142,17 @@ impl<P: Simulated> Simulation<P> {
     #[doc(alias = "crash")]
     pub fn fail(&mut self, node: NodeId) {
         // The queued inputs of a paused node are lost.
-        drop(self.end_pause(node));
-        let failed = self.nodes.get_mut(&node).and_then(|n| {
-            n.next_fault = None;
-            n.next_adoption = None;
-            n.has_failed = false;
-            n.node.take()
-        });
+        self.end_pause(node);
+        if let Some(machine) = self.nodes.get_mut(&node) {
+            machine.next_fault = None;
+            machine.next_adoption = None;
+            machine.has_failed = false;
+            let failed = machine.node.take();
+            self.past.extend(failed.iter().flat_map(counters_of));
+        }
         if let Some(layouts) = &mut self.layouts {
             layouts.note_crash(node);
         }
-        self.past.extend(failed.iter().flat_map(counters_of));
         let lost = self.asked.iter().filter(|(_, asked)| asked.node == node);
         let lost: Vec<RequestId> = lost.map(|(id, _)| *id).collect();
         for request in lost {

@@ -38,13 +38,14 @@ impl<P: Simulated> Simulation<P> {
     /// messages and requests wait in a bounded queue. The call has no effect on a node that is
     /// down.
     pub fn pause(&mut self, node: NodeId) {
-        let since_ms = self.now_ms;
         if let Some(sim_node) = self.nodes.get_mut(&node)
             && sim_node.node.is_some()
             && sim_node.pause.is_none()
         {
-            let held = Vec::new();
-            sim_node.pause = Some(Pause { since_ms, held });
+            sim_node.pause = Some(Pause {
+                since_ms: self.now_ms,
+                held: Vec::new(),
+            });
         }
     }
 

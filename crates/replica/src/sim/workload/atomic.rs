@@ -34,8 +34,10 @@ impl Atomic {
             0 => Level::Quorum,
             _ => Level::Linearizable,
         };
-        let written = 0;
-        Self { written, put_level }
+        Self {
+            written: 0,
+            put_level,
+        }
     }
 }
 
@@ -92,9 +94,10 @@ impl Model for Atomic {
             Call::Read { value, .. } => *value = result.value,
             // The value that a failed comparison returns says more than the failure.
             Call::CompareAndSet { .. } if !result.applied && result.value.is_some() => {
-                let value = result.value;
-                let version = None;
-                *call = Call::Read { value, version };
+                *call = Call::Read {
+                    value: result.value,
+                    version: None,
+                };
             }
             Call::CompareAndSet { applied, .. } => *applied = result.applied,
             Call::Increment { sum, .. } => *sum = result.integer.unwrap_or(-1),
@@ -120,7 +123,9 @@ impl Model for Atomic {
             let is_put = matches!(record.action, Call::Write { .. });
             if is_put && record.level == Level::Quorum && record.may_take_effect {
                 operation.completed = None;
-                (0..MAX_REISSUES).for_each(|_| _ = history.push(operation.clone()));
+                for _ in 0..MAX_REISSUES {
+                    history.push(operation.clone());
+                }
             }
         }
         let found = check_within(&history, MAX_CONFIGURATIONS).err();

@@ -292,7 +292,11 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
         let rng = simulation.rng();
         let uses_session =
             M::USES_SESSIONS && !is_trial && !self.idle.is_empty() && rng.random_bool(0.5);
-        let session = uses_session.then(|| self.idle.remove(0));
+        let session = if uses_session {
+            Some(self.idle.remove(0))
+        } else {
+            None
+        };
         held.truncate(rng.random_range(1..=held.len().max(1)));
         let mut draw = Draw {
             rng,
@@ -351,8 +355,10 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
     fn note_converged(&mut self, simulation: &mut Simulation<M::Policy>) {
         self.wait_for_replies(simulation);
         let node = first_node(simulation);
-        let level = Level::All;
-        let kind = Kind::Trial { client: 0, level };
+        let kind = Kind::Trial {
+            client: 0,
+            level: Level::All,
+        };
         for key in self.keys() {
             self.start(simulation, Task::new(node, key, Operation::Get, kind));
         }
@@ -395,11 +401,11 @@ fn first_node<P: Simulated>(simulation: &Simulation<P>) -> NodeId {
 
 impl<A: Debug> fmt::Display for Record<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let action = &self.action;
-        let key = &self.key;
-        let node = self.node;
-        let level = self.level;
-        write!(f, "{action:?} of {key:?} through {node} at level {level:?}")?;
+        write!(
+            f,
+            "{:?} of {:?} through {} at level {:?}",
+            self.action, self.key, self.node, self.level
+        )?;
         if let Some(session) = self.session {
             write!(f, " in session {session}")?;
         }

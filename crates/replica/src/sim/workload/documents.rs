@@ -81,10 +81,13 @@ impl<A: Application> Workload<Chunks> for Documents<A> {
     }
 
     fn start(&mut self, cluster: &mut Cluster, task: Task) {
-        let node = task.node;
-        let key = task.key;
-        let operation = task.operation;
-        if let Kind::Trial { .. } = task.kind {
+        let Task {
+            node,
+            key,
+            operation,
+            kind,
+        } = task;
+        if let Kind::Trial { .. } = kind {
             let kind = match operation {
                 Operation::Get => Request::Read,
                 _ => Request::Write,
@@ -276,7 +279,8 @@ impl<A: Application> Documents<A> {
 
     /// Reads the document through a new cache on every node, while the devices stand still.
     fn read_without_devices(&mut self, cluster: &mut Cluster) {
-        let others = (mem::take(&mut self.users), mem::take(&mut self.hosts));
+        let users = mem::take(&mut self.users);
+        let hosts = mem::take(&mut self.hosts);
         let failures = self.ledger.failures.len();
         self.follow_processes(cluster);
         for host in self.hosts.values_mut() {
@@ -286,7 +290,8 @@ impl<A: Application> Documents<A> {
         let failed = &self.ledger.failures[failures..];
         let reads = failed.iter().filter(|it| it.starts_with("Read"));
         self.ledger.violations.extend(reads.cloned());
-        (self.users, self.hosts) = others;
+        self.users = users;
+        self.hosts = hosts;
     }
 
     fn is_idle(&self) -> bool {

@@ -39,10 +39,12 @@ impl Workload<Lww> for Majority {
                 return self.requests.send(simulation, &task, request, operation);
             }
         };
-        match level {
-            Level::One if task.is_read() => _ = simulation.ask(node, Request::new(command, level)),
-            Level::One => simulation.write_one(node, command),
-            _ => _ = simulation.request_at(node, command, level),
+        if level != Level::One {
+            simulation.request_at(node, command, level);
+        } else if task.is_read() {
+            simulation.ask(node, Request::new(command, level));
+        } else {
+            simulation.write_one(node, command);
         }
     }
 

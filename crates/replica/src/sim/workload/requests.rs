@@ -205,14 +205,15 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
 
     /// Abandons the writes that have failed this often, and returns their records.
     pub(super) fn give_up(&mut self, failures: usize) -> Vec<T> {
-        let waiting = self.writes.values_mut();
-        let waiting = waiting.filter(|n| !n.is_answered && !n.is_given_up && n.open.is_empty());
-        let hopeless = waiting.filter(|named| named.failures >= failures);
-        let given_up = hopeless.map(|named| {
-            named.is_given_up = true;
-            named.kept.clone()
-        });
-        given_up.collect()
+        let mut given_up = Vec::new();
+        for named in self.writes.values_mut() {
+            let is_waiting = !named.is_answered && !named.is_given_up && named.open.is_empty();
+            if is_waiting && named.failures >= failures {
+                named.is_given_up = true;
+                given_up.push(named.kept.clone());
+            }
+        }
+        given_up
     }
 
     /// Returns the named writes that have not succeeded, and whether each may have taken effect.
@@ -281,11 +282,13 @@ fn judge<P: Simulated>(
 }
 
 pub(super) const fn has_taken_effect<C>(outcome: &Outcome<C>) -> bool {
-    let mut has_won = false;
-    if let Outcome::Written { took_effect, .. } = outcome {
-        has_won = *took_effect;
-    }
-    has_won
+    matches!(
+        outcome,
+        Outcome::Written {
+            took_effect: true,
+            ..
+        }
+    )
 }
 
 fn time_of<P: Simulated>(
@@ -322,12 +325,10 @@ impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
         };
         self.tally.retries += u64::from(named.attempts > 0);
         named.attempts += 1;
-        let at_ms = simulation.now_ms();
-        let partition = named.partition;
         self.asks.push(Ask {
-            at_ms,
+            at_ms: simulation.now_ms(),
             name,
-            partition,
+            partition: named.partition,
         });
         let ticket = simulation.ask(node, request);
         named.open.push((ticket, named.attempts, node));
@@ -374,7 +375,7 @@ impl<P: Simulated, T: Clone> Names<P> for Requests<P, T> {
             } else {
                 found.push(format!(
                     "write {name} was carried out more than once: {minted:?}"
-                ))
+                ));
             }
         }
         found

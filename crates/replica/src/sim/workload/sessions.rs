@@ -53,9 +53,10 @@ impl Sessions {
     /// Adds clients with new sessions until there are at least `count`.
     fn add_clients(&mut self, simulation: &Simulation, count: usize) {
         while self.sessions.len() < count {
-            let session = Session::new(simulation.config().placement(), self.guarantees);
-            let is_busy = false;
-            self.sessions.push(Client { session, is_busy });
+            self.sessions.push(Client {
+                session: Session::new(simulation.config().placement(), self.guarantees),
+                is_busy: false,
+            });
         }
     }
 
@@ -88,14 +89,16 @@ impl Sessions {
 
     /// Draws the level of an operation.
     fn level(&self, simulation: &mut Simulation, is_read: bool) -> Level {
-        match self.mixes {
-            true => match simulation.rng().random_range(0..100) {
+        if self.mixes {
+            match simulation.rng().random_range(0..100) {
                 0..25 => Level::Quorum,
                 25..40 => Level::All,
                 _ => Level::One,
-            },
-            false if is_read && simulation.rng().random_bool(0.3) => Level::Quorum,
-            false => Level::One,
+            }
+        } else if is_read && simulation.rng().random_bool(0.3) {
+            Level::Quorum
+        } else {
+            Level::One
         }
     }
 }

@@ -156,9 +156,10 @@ pub(in crate::sim) struct ExpiringSets {
 
 impl ExpiringSets {
     pub(in crate::sim) fn new(seed: u64) -> Self {
-        let added = Added::default();
-        let counts = seed % 4 == 1;
-        Self { added, counts }
+        Self {
+            added: Added::default(),
+            counts: seed % 4 == 1,
+        }
     }
 }
 

@@ -40,8 +40,9 @@ impl Siblings {
         let key = task.key.clone();
         let write = task.value();
         if task.is_read() {
-            let siblings = Vec::new();
-            let call = Call::ReadSiblings { siblings };
+            let call = Call::ReadSiblings {
+                siblings: Vec::new(),
+            };
             return (Request::new(Command::get(key), level), call);
         }
         // Some puts have no causal context. The others have that of the latest read.
@@ -74,10 +75,13 @@ impl Siblings {
     /// Records a successful reply. `is_own` is whether its dot is that of the write.
     fn answered(&mut self, invoked: Invoked, outcome: Outcome<MvCell<Bytes>>, is_own: bool) {
         let moment = self.recorder.tick();
-        let id = invoked.id;
-        let key = invoked.key;
-        let level = invoked.level;
-        let mut call = invoked.call;
+        let Invoked {
+            id,
+            key,
+            level,
+            mut call,
+            ..
+        } = invoked;
         match (outcome, &mut call) {
             (Outcome::Read { cell, seen, .. }, Call::ReadSiblings { siblings }) => {
                 *siblings = siblings_of(&cell);
@@ -112,10 +116,9 @@ impl Siblings {
             for (node, cell) in simulation.held(key) {
                 let mut siblings = siblings_of(&cell);
                 siblings.sort();
-                let key = key.clone();
                 self.recorder.history.push_final(FinalState {
                     node,
-                    key,
+                    key: key.clone(),
                     siblings,
                 });
             }

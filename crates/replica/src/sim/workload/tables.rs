@@ -105,10 +105,10 @@ impl Model for Tables {
         for (batch, count) in pages.counts {
             assert!(count <= OWN_PREFIXES.len(), "pages repeat batch {batch}");
             if count == OWN_PREFIXES.len() {
-                found.whole.insert(batch)
+                found.whole.insert(batch);
             } else {
-                found.partial.insert(batch)
-            };
+                found.partial.insert(batch);
+            }
         }
         None
     }

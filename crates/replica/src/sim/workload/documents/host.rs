@@ -163,9 +163,9 @@ impl Host {
         }
         for mut connection in mem::take(&mut self.connections) {
             if self.read(&mut connection, cluster) {
-                self.connections.push(connection)
+                self.connections.push(connection);
             } else {
-                self.cache.leave(connection.member)
+                self.cache.leave(connection.member);
             }
         }
         self.take_reply(cluster, mail, ledger);

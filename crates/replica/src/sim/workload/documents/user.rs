@@ -403,8 +403,9 @@ impl<A: Application> User<A> {
         let handle = self.open.handle();
         let open = handle.0.borrow();
         if open.revision() != self.seen.1 {
-            let required = self.required.take_if(|_| open.status().is_online);
-            self.seen.0.extend(required.into_iter().flatten());
+            if open.status().is_online {
+                self.seen.0.extend(self.required.take().unwrap_or_default());
+            }
             let seen = ledger.check(&self.name(), &self.open.contents(), &self.seen.0);
             self.seen = (seen, open.revision());
         }
