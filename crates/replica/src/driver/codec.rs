@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_encoded_is_decoded_and_nothing_else() {
+    fn codecs_decode_their_own_output_and_reject_other_bytes() {
         round_trip::<Postcard>();
         round_trip::<Json>();
     }

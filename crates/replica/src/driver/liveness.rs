@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_never_heard_from_or_is_forgotten_is_available() {
+    fn unknown_or_forgotten_node_is_available() {
         let (mut detector, last_ms) = after([500; 10]);
         assert!(detector.is_available(NodeId(3), u64::MAX));
         assert_eq!(detector.phi(NodeId(3), 0), None);

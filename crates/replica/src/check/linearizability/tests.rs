@@ -232,7 +232,7 @@ fn corrupted_histories_of_a_register_are_caught() {
 }
 
 #[test]
-fn what_touches_in_time_is_concurrent() {
+fn operations_that_touch_in_time_are_concurrent() {
     let write = ("=a", 5, Some(9));
     assert!(is_linearizable(&[("?a", 1, Some(5)), write]));
     assert!(!is_linearizable(&[("?a", 1, Some(4)), write]));

@@ -181,7 +181,7 @@ fn equal_times_compare_as_the_store_does() {
 }
 
 #[test]
-fn who_sees_a_write_sees_what_its_writer_had_seen() {
+fn session_that_reads_a_write_must_see_its_dependencies() {
     let story = || {
         let written = Story::default()
             .writes(1, "x", "old", (1, 1))
@@ -274,7 +274,7 @@ fn absent_is_right_where_a_delete_may_explain_it() {
 }
 
 #[test]
-fn what_a_session_has_seen_deleted_does_not_come_back() {
+fn value_that_a_session_saw_deleted_must_not_return() {
     let seen = || Story::default().writes(1, "x", "a", (1, 1));
     let deleted = |story: Story| story.writes(3, "x", "-", (2, 3));
     let read = || deleted(seen().reads(2, "x", "a", (1, 1))).reads_nothing(2, "x");
@@ -342,7 +342,7 @@ fn writes_of_unknown_outcome_and_writes_minted_again_may_be_read() {
 }
 
 #[test]
-fn what_comes_from_nowhere_is_found() {
+fn read_without_a_matching_write_is_reported() {
     let story = || Story::default().writes(1, "x", "a", (1, 1));
     let from_nowhere = [
         story().reads(2, "x", "b", (1, 1)),
@@ -389,7 +389,7 @@ fn what_comes_from_nowhere_is_found() {
 }
 
 #[test]
-fn what_overlaps_in_time_binds_nobody() {
+fn overlapping_operations_do_not_constrain_each_other() {
     let mut history = Story::default().writes(1, "x", "a", (1, 1)).history;
     let write = Call::Write {
         value: text("b"),

@@ -172,7 +172,7 @@ fn writes_of_unknown_outcome_may_be_there_or_not() {
 }
 
 #[test]
-fn what_overlaps_a_read_may_be_in_it_or_not() {
+fn write_that_overlaps_a_read_may_be_seen_or_missed() {
     let mut history = Story::default().writes("a", 1, &[]).history;
     let write = Story::write("b", 2, &[1]);
     let writing = history.invoke(SessionId(1), None, "k", write.clone(), 10);
@@ -187,7 +187,7 @@ fn what_overlaps_a_read_may_be_in_it_or_not() {
 }
 
 #[test]
-fn what_comes_from_nowhere_is_found() {
+fn sibling_without_a_write_of_its_own_is_reported() {
     let from_nowhere = [
         concurrent().reads(&[("a", 1), ("b", 2), ("c", 3)]),
         Story::default().writes("a", 1, &[]).reads(&[("c", 1)]),
@@ -230,7 +230,7 @@ fn a_write_without_a_known_event_is_replaced_only_by_who_may_have_seen_it() {
 }
 
 #[test]
-fn of_two_writes_of_one_value_either_may_be_the_one_that_is_read() {
+fn read_of_a_value_written_twice_may_match_either_write() {
     let same = || {
         Story::default()
             .writes_unknown("a", &[])

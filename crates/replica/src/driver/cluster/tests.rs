@@ -231,7 +231,7 @@ fn the_answer_to_a_waiter_that_has_given_up_is_dropped() {
 }
 
 #[test]
-fn what_cannot_be_started_is_an_error() {
+fn cluster_with_an_invalid_configuration_fails_to_start() {
     let few = Cluster::new(0).map(|_| ());
     assert!(matches!(few, Err(ClusterError::Config(_))));
     let many = Cluster::new(u32::MAX).map(|_| ());

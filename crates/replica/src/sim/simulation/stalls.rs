@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_waited_for_a_paused_node_that_fails_is_lost() {
+    fn paused_node_that_fails_loses_its_queued_inputs() {
         let mut simulation = cluster();
         simulation.pause(NODE);
         let asked = put(&mut simulation, NODE);

@@ -187,7 +187,7 @@ impl Codec<Update> for Picky {
 }
 
 #[test]
-fn what_the_format_cannot_express_is_an_error_and_not_lost() {
+fn update_that_the_codec_cannot_encode_is_an_error() {
     let node: Node<Picky> = Node::new(0, 3);
     let refused = node.put("k".into(), b"unspeakable".to_vec());
     assert!(matches!(refused, Err(UpdateError::Codec(_))));
