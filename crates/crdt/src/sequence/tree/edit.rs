@@ -107,8 +107,8 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
             // The new placement wins, so it also replaces those that the change has not observed.
             let (store, delta, events) = register.parts();
             store.dots().for_each(|dot| events.supersede(dot));
-            store.clear();
-            delta.clear();
+            *store = Default::default();
+            *delta = Default::default();
             register.add(placement);
         });
         if is_new {
