@@ -193,8 +193,7 @@ use crate::lattice::{Difference, Lattice};
 /// individually, use [`MapReplica`](crate::MapReplica).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 4 and 7.
-#[doc(alias = "causal CRDT")]
-#[doc(alias = "dot kernel")]
+#[doc(alias("causal CRDT", "dot kernel"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[must_use = "send this delta to the other replicas"]
 pub struct Causal<S> {

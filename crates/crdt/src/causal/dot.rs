@@ -12,8 +12,11 @@ use core::fmt;
 /// a larger ID than an earlier one.
 #[doc(alias("actor ID", "site ID", "incarnation"))]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct ReplicaId(
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );

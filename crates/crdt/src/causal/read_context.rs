@@ -40,8 +40,11 @@ use crate::causal::{CausalContext, ObjectId};
 /// ```
 #[doc(alias = "causal token")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(bound(serialize = "", deserialize = "")))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(bound(serialize = "", deserialize = ""))
+)]
 #[must_use = "pass this context to the write that follows the read"]
 pub struct ReadContext<S> {
     pub(super) object: ObjectId,

@@ -19,8 +19,11 @@ use crate::lattice::{Difference, Lattice};
 ///
 /// A [`CausalReplica`] uses the ID to reject a [`ReadContext`] that was read from another object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct ObjectId(
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );
@@ -408,8 +411,7 @@ impl<S: DotStore> CausalReplica<S> {
     /// # Errors
     /// [`NotStable`] if the object has no members, a member has not reported yet, or this replica
     /// has not received all changes that a member reported. The replica is unchanged.
-    #[doc(alias = "garbage collect")]
-    #[doc(alias = "gc")]
+    #[doc(alias("garbage collect", "gc"))]
     pub fn purge(&mut self, stability: &Stability) -> Result<Causal<S>, NotStable> {
         let stable = stability.certificate(self.object, &self.state.digest())?;
         let context = self.state.store.purge(&stable);

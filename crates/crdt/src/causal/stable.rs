@@ -127,8 +127,7 @@ impl Report {
 /// purge while some member has not seen one of the adds, or while a removal of one of the adds has
 /// not reached P. Such an add could later become visible without the remove marker that overrides
 /// it.
-#[doc(alias = "causal stability")]
-#[doc(alias = "garbage collection")]
+#[doc(alias("causal stability", "garbage collection"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Stability {
     reports: BTreeMap<(ObjectId, ReplicaId), Digest>,

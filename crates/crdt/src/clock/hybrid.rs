@@ -54,8 +54,11 @@ const SLOT_BITS: u32 = 10;
 /// Source: Kulkarni et al., *Logical Physical Clocks*, 2014.
 #[doc(alias("HLC", "hybrid logical clock"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(try_from = "Wire"))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(try_from = "Wire")
+)]
 pub struct HybridClock {
     /// The largest timestamp issued or observed, without its slot bits.
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))]

@@ -8,8 +8,11 @@ use core::fmt;
 /// [`HybridClock`](crate::HybridClock) packs milliseconds, a logical counter and a node slot into
 /// it. Do not mix the two kinds in one store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct Timestamp(
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );

@@ -336,7 +336,7 @@ impl<K, V, const MAX: usize> Default for SortedMap<K, V, MAX> {
     }
 }
 
-/// Compares entries, because equal maps can have different chunk boundaries.
+// Compares entries, because equal maps can have different chunk boundaries.
 impl_by_entries!(SortedMap);
 
 #[cfg(feature = "serde")]

@@ -40,11 +40,13 @@ use crate::lattice::{Difference, Lattice};
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.1.1.
-#[doc(alias = "G-Counter")]
-#[doc(alias = "grow-only counter")]
+#[doc(alias("G-Counter", "grow-only counter"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct GCounter {
     counts: VersionVector,
 }

@@ -40,9 +40,7 @@ use crate::lattice::{Difference, Lattice, product_order};
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.1.3.
-#[doc(alias = "PNCounter")]
-#[doc(alias = "PN-Counter")]
-#[doc(alias = "positive-negative counter")]
+#[doc(alias("PNCounter", "PN-Counter", "positive-negative counter"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PnCounter {

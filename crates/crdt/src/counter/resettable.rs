@@ -67,8 +67,7 @@ use run::{Run, Runs, overlaps};
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7. The
 /// reset semantics are from Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated
 /// Counter*, PaPoC 2022; this type implements them by tracking increments individually.
-#[doc(alias = "observed-reset counter")]
-#[doc(alias = "embedded counter")]
+#[doc(alias("observed-reset counter", "embedded counter"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ResettableCounter {
     runs: Runs,
@@ -161,8 +160,7 @@ impl Edit<'_, ResettableCounter> {
     /// Adds `amount`, which may be negative, to the counter.
     ///
     /// Adding zero changes nothing and generates no dot.
-    #[doc(alias = "increment")]
-    #[doc(alias = "decrement")]
+    #[doc(alias("increment", "decrement"))]
     pub fn add(&mut self, amount: i64) {
         if amount == 0 {
             return;

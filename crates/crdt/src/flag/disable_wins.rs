@@ -42,11 +42,13 @@ use crate::causal::{Edit, RemoveWins};
 /// accumulate. [`EnableWinsFlag`](crate::EnableWinsFlag) leaves no tombstones.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3.
-#[doc(alias = "DWFlag")]
-#[doc(alias = "DW-Flag")]
+#[doc(alias("DWFlag", "DW-Flag"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct DisableWinsFlag {
     pub(crate) marks: RemoveWins,
 }

@@ -37,11 +37,13 @@ use crate::causal::{DotSet, Edit};
 /// it on, use [`DisableWinsFlag`](crate::DisableWinsFlag).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3.
-#[doc(alias = "EWFlag")]
-#[doc(alias = "EW-Flag")]
+#[doc(alias("EWFlag", "EW-Flag"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct EnableWinsFlag {
     pub(crate) enables: DotSet,
 }

@@ -39,10 +39,10 @@ use crate::lattice::{Difference, Lattice};
 /// ordered set is a join-semilattice).
 #[doc(alias = "max register")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent),
     serde(bound(
         serialize = "T: serde::Serialize",
         deserialize = "T: serde::Deserialize<'de>"
@@ -121,10 +121,10 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
 /// Source: see [`Max`]; this type uses the reversed order.
 #[doc(alias = "min register")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent),
     serde(bound(
         serialize = "T: serde::Serialize",
         deserialize = "T: serde::Deserialize<'de>"

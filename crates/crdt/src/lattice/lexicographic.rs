@@ -47,10 +47,10 @@ use crate::lattice::{Difference, Lattice};
 /// [`MvRegister`]: crate::MvRegister
 #[doc(alias = "lexicographic product")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent),
     serde(bound(
         serialize = "A: serde::Serialize, B: serde::Serialize",
         deserialize = "A: serde::Deserialize<'de>, B: serde::Deserialize<'de>"

@@ -44,8 +44,7 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// Types*, 2011, section 3.3.1.
 #[doc(alias("G-Set", "grow-only set"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct SetUnion<T> {
     elements: BTreeSet<T>,
 }

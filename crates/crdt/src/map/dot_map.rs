@@ -30,9 +30,7 @@ use crate::map::key_index::KeyIndex;
 /// An observed-remove map (OR-Map) whose values are other CRDTs.
 ///
 /// This is an alias of [`DotMap`], which documents the semantics and the methods.
-#[doc(alias = "ORMap")]
-#[doc(alias = "OR-Map")]
-#[doc(alias = "observed-remove map")]
+#[doc(alias("ORMap", "OR-Map", "observed-remove map"))]
 pub type OrMap<K, S> = DotMap<K, S>;
 
 /// An observed-remove map from keys to causal CRDTs, which can themselves be maps.
@@ -84,8 +82,7 @@ pub type OrMap<K, S> = DotMap<K, S>;
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 7.1 and
 /// 7.6.
-#[doc(alias = "OR-Map")]
-#[doc(alias = "observed-remove map")]
+#[doc(alias("OR-Map", "observed-remove map"))]
 pub struct DotMap<K, S> {
     entries: SortedMap<K, S>,
     live_digest: u128,

@@ -47,9 +47,7 @@ use crate::register::lww_order::LwwWrite;
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.1.
-#[doc(alias = "LWWRegister")]
-#[doc(alias = "LWW-Register")]
-#[doc(alias = "last-writer-wins register")]
+#[doc(alias("LWWRegister", "LWW-Register", "last-writer-wins register"))]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
 pub struct LwwRegister<V: Ord> {
     last: Option<LwwWrite<V>>,

@@ -24,9 +24,9 @@ pub(crate) fn write_order<V: Ord>(
 
 /// A write without a dot. Two writes with equal timestamps and values are indistinguishable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
     serde(bound(
         serialize = "V: serde::Serialize",
         deserialize = "V: serde::Deserialize<'de>"

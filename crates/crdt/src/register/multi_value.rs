@@ -92,12 +92,9 @@ impl<V: Ord> Version<V> {
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.2; DeCandia et al., *Dynamo*, 2007, section 4.4.
-#[doc(alias = "MVRegister")]
-#[doc(alias = "MV-Register")]
-#[doc(alias = "multi-value register")]
+#[doc(alias("MVRegister", "MV-Register", "multi-value register"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct MvRegister<V> {
     versions: SmallVec<[Version<V>; 1]>,
 }

@@ -42,8 +42,11 @@ use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 /// Causality Tracking for Eventually Consistent Stores*, 2014.
 #[doc(alias("multi-value register", "MVReg"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct MvCell<V> {
     pub(crate) siblings: DotFun<V>,
 }

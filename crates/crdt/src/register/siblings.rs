@@ -55,11 +55,13 @@ use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_st
 /// Source: Almeida, Baquero, Gonçalves, Preguiça, Fonte, *Scalable and Accurate Causality Tracking
 /// for Eventually Consistent Stores*, DAIS 2014. Puts with a context are from DeCandia et al.,
 /// *Dynamo*, 2007, section 4.4.
-#[doc(alias = "DVVSet")]
-#[doc(alias = "dotted version vector set")]
+#[doc(alias("DVVSet", "dotted version vector set"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
 pub struct Siblings<V> {
     pub(crate) values: DotFun<V>,
 }

@@ -67,11 +67,7 @@ use crate::set::lookup::Lookup;
 /// Source: Bieniusa et al., *An Optimized Conflict-free Replicated Set*, 2012. The semantics are
 /// from Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.5.
-#[doc(alias = "ORSet")]
-#[doc(alias = "OR-Set")]
-#[doc(alias = "AWSet")]
-#[doc(alias = "ORSWOT")]
-#[doc(alias = "observed-remove set")]
+#[doc(alias("ORSet", "OR-Set", "AWSet", "ORSWOT", "observed-remove set"))]
 pub struct AddWinsSet<E> {
     /// The element of each live add.
     adds: DotBlocks<E>,

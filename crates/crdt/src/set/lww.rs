@@ -51,14 +51,12 @@ use crate::store::Horizon;
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.3.
-#[doc(alias = "LWWSet")]
-#[doc(alias = "LWW-Set")]
-#[doc(alias = "LWW-Element-Set")]
+#[doc(alias("LWWSet", "LWW-Set", "LWW-Element-Set"))]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent),
     serde(bound(deserialize = "T: Ord + Clone + serde::Deserialize<'de>"))
 )]
 pub struct LwwSet<T: Ord + Clone> {

@@ -55,14 +55,12 @@ use crate::map::dot_map::DotMapIter;
 /// accumulate. [`AddWinsSet`](crate::AddWinsSet) leaves no tombstones.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.4.
-#[doc(alias = "RWSet")]
-#[doc(alias = "RW-Set")]
-#[doc(alias = "RWORSet")]
+#[doc(alias("RWSet", "RW-Set", "RWORSet"))]
 #[derive(Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Deserialize),
+    serde(transparent),
     serde(bound(deserialize = "E: Ord + Clone + Debug + Hash + serde::Deserialize<'de>"))
 )]
 pub struct RemoveWinsSet<E> {

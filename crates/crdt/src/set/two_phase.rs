@@ -46,8 +46,7 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.2. Unlike this type, the paper allows removing only elements that are
 /// in the set.
-#[doc(alias = "2PSet")]
-#[doc(alias = "2P-Set")]
+#[doc(alias("2PSet", "2P-Set"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct TwoPhaseSet<T> {

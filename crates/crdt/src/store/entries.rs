@@ -311,5 +311,5 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> FromIterator<(K, C)>
     }
 }
 
-/// Compares the entries, regardless of their slots in the slab.
+// Compares the entries, regardless of their slots in the slab.
 impl_by_entries!(Entries);

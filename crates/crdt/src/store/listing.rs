@@ -75,9 +75,9 @@ pub struct IntervalListing<K, C> {
 /// of a full state transfer.
 #[doc(alias = "delta")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
     serde(bound(
         serialize = "K: serde::Serialize, C: serde::Serialize",
         deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"

@@ -106,8 +106,7 @@ impl<V: Ord> LwwEntry<V> {
 /// Types*, 2011, section 3.2.2, extended with a total order on events.
 #[doc(alias = "last-writer-wins")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-#[cfg_attr(feature = "serde", serde(transparent))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct LwwCell<V> {
     live: Option<LwwEntry<V>>,
 }

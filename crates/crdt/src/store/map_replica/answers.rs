@@ -35,9 +35,9 @@ pub struct Budget {
 ///
 /// [`MapReplica::delta_since`] creates it.
 #[derive(Debug, Clone)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
     serde(bound(
         serialize = "K: serde::Serialize, C: serde::Serialize",
         deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"
@@ -77,9 +77,9 @@ impl<'de> serde::Deserialize<'de> for Truncated {
 /// One chunk of a full state transfer.
 #[doc(alias = "state transfer")]
 #[derive(Debug, Clone)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
     serde(bound(
         serialize = "K: serde::Serialize, C: serde::Serialize",
         deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"

@@ -17,9 +17,9 @@ use crate::store::map_replica::checks::LiveBefore;
 
 /// The result of a local write: its dot and the delta to replicate.
 #[derive(Debug, Clone)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
     serde(bound(
         serialize = "K: serde::Serialize, C: serde::Serialize",
         deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"
