@@ -10,6 +10,13 @@
 /// Inside an `impl` block, it writes one group of members: `lookups to field` or `joins to field`
 /// for `DotStore`, and `cell to field` for `Cell`.
 ///
+/// Only this crate uses the other forms:
+///
+/// - `copies of field` and `standard traits of Type` serve a type that keeps an index beside its
+///   store, and that `Self::new` makes from the store. The second form needs a field `store`.
+/// - `decoded cell` replaces `cell to field` if decoding checks every invariant.
+/// - `locate to field` implements the method of `Crdt`.
+///
 /// The field must keep all concurrent events and have no timestamped tombstone. The macro does not
 /// forward `FORGETS_LOSERS`, which would depend on itself in a recursive type.
 #[doc(hidden)]
@@ -103,6 +110,57 @@ macro_rules! __forward_store {
 
         fn reissued(&self, offset: u64) -> Self {
             Self { $field: self.$field.reissued(offset) }
+        }
+    };
+    (copies of $field:tt) => {
+        fn unknown_to(&self, known: &impl $crate::causal::Knows) -> Self {
+            Self::new(self.$field.unknown_to(known))
+        }
+
+        fn reissued(&self, offset: u64) -> Self {
+            Self::new(self.$field.reissued(offset))
+        }
+
+        fn conflict(&self, other: &Self) -> Option<$crate::causal::Dot> {
+            self.$field.conflict(&other.$field)
+        }
+    };
+    (standard traits of $name:ident) => {
+        impl<T> Default for $name<T> {
+            fn default() -> Self {
+                Self::new(Default::default())
+            }
+        }
+
+        impl<T: PartialEq> PartialEq for $name<T> {
+            fn eq(&self, other: &Self) -> bool {
+                self.store == other.store
+            }
+        }
+
+        impl<T: Eq> Eq for $name<T> {}
+
+        impl<T: core::hash::Hash> core::hash::Hash for $name<T> {
+            fn hash<H: core::hash::Hasher>(&self, state: &mut H) {
+                self.store.hash(state);
+            }
+        }
+    };
+    (locate to $field:tt) => {
+        fn locate(&self, dots: &$crate::causal::CausalContext, paths: &mut $crate::causal::Paths) {
+            self.$field.locate(dots, paths);
+        }
+    };
+    (decoded cell) => {
+        const PROVES_ITSELF: bool = false;
+
+        fn tombstone(&self) -> Option<$crate::clock::Timestamp> {
+            None
+        }
+
+        /// Always succeeds, because decoding checks every invariant.
+        fn validate(&self) -> Result<(), $crate::causal::InvalidBytes> {
+            Ok(())
         }
     };
     (cell to $field:tt) => {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use self::node::{Held, Object};
 use self::route::Route;
 use super::Pointer;
-use crate::causal::{CausalContext, Clear, Crdt, Paths, forward_store};
+use crate::causal::{Clear, Crdt, forward_store};
 use crate::codec::envelope::RECORD_JSON;
 use crate::codec::envelope::depth::Limit;
 use crate::codec::wire::has_tables;
@@ -122,9 +122,7 @@ forward_store!([] RecordJson, root, |this| this.root.is_visible());
 impl Clear for RecordJson {}
 
 impl Crdt for RecordJson {
-    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        self.root.locate(dots, paths);
-    }
+    forward_store!(locate to root);
 }
 
 impl Shape for RecordJson {

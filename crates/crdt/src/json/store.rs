@@ -8,8 +8,6 @@ use super::node::Node;
 use crate::causal::search::live_ranges;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore};
 use crate::causal::{Edit, Knows, NewJoin, Paths, Search, Stable, forward_store, live_digest};
-use crate::clock::Timestamp;
-use crate::codec::InvalidBytes;
 use crate::traits::undo::{Inverse, Undo, inverse_of};
 
 /// A store that takes one word while it is empty, and that may contain its own type.
@@ -124,19 +122,10 @@ impl<S: DotStore> DotStore for Boxed<S> {
 }
 
 impl<S: Crdt> Cell for Boxed<S> {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(decoded cell);
 
     fn is_visible(&self) -> bool {
         self.get().is_some_and(S::is_visible)
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    /// Always succeeds, because decoding a JSON value checks every invariant.
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        Ok(())
     }
 }
 
@@ -183,19 +172,10 @@ forward_store!([] Json, root, |this| !this.is_bottom());
 forward_store!([] Node, parts);
 
 impl Cell for Node {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(decoded cell);
 
     fn is_visible(&self) -> bool {
         !self.is_bottom()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    /// Always succeeds, because decoding checks every invariant.
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        Ok(())
     }
 }
 
@@ -217,7 +197,5 @@ impl Crdt for Node {
 }
 
 impl Crdt for Json {
-    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        self.root.locate(dots, paths);
-    }
+    forward_store!(locate to root);
 }

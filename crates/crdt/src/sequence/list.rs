@@ -11,7 +11,6 @@ mod view;
 
 use alloc::vec::Vec;
 use core::fmt;
-use core::hash::{Hash, Hasher};
 use either::Either;
 
 use self::index::Index;
@@ -329,26 +328,7 @@ impl<T: Generate> Generate for List<T> {
     }
 }
 
-impl<T> Default for List<T> {
-    fn default() -> Self {
-        Self::new(Default::default())
-    }
-}
-
-impl<T: PartialEq> PartialEq for List<T> {
-    /// Compares the events. Two lists that read the same can have different events.
-    fn eq(&self, other: &Self) -> bool {
-        self.store == other.store
-    }
-}
-
-impl<T: Eq> Eq for List<T> {}
-
-impl<T: Hash> Hash for List<T> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.store.hash(state);
-    }
-}
+forward_store!(standard traits of List);
 
 impl<T: fmt::Debug> fmt::Debug for List<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,7 +4,7 @@ use core::fmt;
 use core::ops::Deref;
 
 use super::{List, PositionError};
-use crate::causal::{CausalContext, Clear, Crdt, Edit, Paths, forward_store};
+use crate::causal::{Clear, Crdt, Edit, forward_store};
 use crate::sequence::list::iter::ListIter;
 use crate::traits::{Choices, Generate};
 
@@ -104,9 +104,7 @@ forward_store!([T: Crdt] RecordList<T>, list, |this| !this.is_empty());
 impl<T: Crdt> Clear for RecordList<T> {}
 
 impl<T: Crdt> Crdt for RecordList<T> {
-    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        self.list.locate(dots, paths);
-    }
+    forward_store!(locate to list);
 }
 
 impl<T: Generate> Generate for RecordList<T> {

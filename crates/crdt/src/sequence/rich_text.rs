@@ -31,7 +31,7 @@ use self::spans::Spans;
 use super::{PositionError, Text};
 use crate::causal::search::has_any;
 use crate::causal::{
-    CausalContext, Cell, Clear, Crdt, Dot, DotStore, Knows, NewJoin, Paths, Search, forward_store,
+    CausalContext, Cell, Clear, Crdt, DotStore, Knows, NewJoin, Paths, Search, forward_store,
 };
 use crate::codec::envelope::RICH_TEXT;
 use crate::codec::{Enveloped, InvalidBytes, Shape, shape_of};
@@ -163,6 +163,7 @@ impl RichText {
 
 impl DotStore for RichText {
     forward_store!(lookups to parts);
+    forward_store!(copies of parts);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let is_text_changed = self.join_text(mine, other, theirs);
@@ -179,18 +180,6 @@ impl DotStore for RichText {
         }
     }
 
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self::new(self.parts.unknown_to(known))
-    }
-
-    fn reissued(&self, offset: u64) -> Self {
-        Self::new(self.parts.reissued(offset))
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.parts.conflict(&other.parts)
-    }
-
     fn mark_count(&self) -> usize {
         self.parts.mark_count()
     }
@@ -201,7 +190,7 @@ impl DotStore for RichText {
 }
 
 impl Cell for RichText {
-    forward_store!(cell to parts);
+    forward_store!(decoded cell);
 
     fn is_visible(&self) -> bool {
         !self.is_empty()

@@ -28,9 +28,7 @@ use super::run::{BLOCK, split_chars};
 use super::runs::Runs;
 use super::{Bias, Cursor, PositionError, Unit};
 use crate::causal::search::has_any;
-use crate::causal::{Cell, Clear, Crdt, Edit, Paths, live_digest};
-use crate::clock::Timestamp;
-use crate::codec::InvalidBytes;
+use crate::causal::{Cell, Clear, Crdt, Edit, Paths, forward_store, live_digest};
 use crate::collections::lazy::Lazy;
 use crate::traits::{Choices, Generate, Sample as _};
 
@@ -352,19 +350,10 @@ impl Edit<'_, Text> {
 }
 
 impl Cell for Text {
-    const PROVES_ITSELF: bool = false;
+    forward_store!(decoded cell);
 
     fn is_visible(&self) -> bool {
         !self.is_empty()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    /// Always succeeds, because decoding checks every invariant.
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        Ok(())
     }
 }
 

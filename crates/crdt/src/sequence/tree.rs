@@ -25,7 +25,6 @@ mod view;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
-use core::hash::{Hash, Hasher};
 
 use self::index::{Index, Placement};
 use super::{PositionError, Text};
@@ -215,6 +214,7 @@ impl<T> Tree<T> {
 
 impl<T: Crdt> DotStore for Tree<T> {
     forward_store!(lookups to store);
+    forward_store!(copies of store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let ((slots, registers), nodes) = &mut self.store;
@@ -247,18 +247,6 @@ impl<T: Crdt> DotStore for Tree<T> {
             self.index.forget();
         }
         changed
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self::new(self.store.unknown_to(known))
-    }
-
-    fn reissued(&self, offset: u64) -> Self {
-        Self::new(self.store.reissued(offset))
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.store.conflict(&other.store)
     }
 
     fn purge(&mut self, stable: &Stable) -> CausalContext {
@@ -302,26 +290,7 @@ impl<T: Crdt> Crdt for Tree<T> {
     }
 }
 
-impl<T> Default for Tree<T> {
-    fn default() -> Self {
-        Self::new(Default::default())
-    }
-}
-
-impl<T: PartialEq> PartialEq for Tree<T> {
-    /// Compares the events. Two trees that read the same can have different events.
-    fn eq(&self, other: &Self) -> bool {
-        self.store == other.store
-    }
-}
-
-impl<T: Eq> Eq for Tree<T> {}
-
-impl<T: Hash> Hash for Tree<T> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.store.hash(state);
-    }
-}
+forward_store!(standard traits of Tree);
 
 impl<T: fmt::Debug> fmt::Debug for Tree<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

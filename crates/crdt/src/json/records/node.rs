@@ -126,9 +126,7 @@ forward_store!([] Object, entries, |this| this.iter().next().is_some());
 forward_store!([] Node, parts, |this| this.held().is_some());
 
 impl Crdt for Object {
-    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        self.entries.locate(dots, paths);
-    }
+    forward_store!(locate to entries);
 }
 
 impl Crdt for Node {

@@ -10,9 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::mark::Mark;
 use crate::causal::dot_list::DeltaDots;
 use crate::causal::dot_store::{digest_of_range, look_for};
-use crate::causal::{CausalContext, Cell, Dot, DotFun, DotStore, Knows};
-use crate::clock::Timestamp;
-use crate::codec::InvalidBytes;
+use crate::causal::{CausalContext, Dot, DotFun, DotStore, Knows};
 use crate::codec::wire::{History, has_tables};
 use crate::memory_use::tree_bytes;
 use crate::sequence::Text;
@@ -147,22 +145,6 @@ impl DotStore for Marks {
 
     fn live_digest(&self) -> Option<u128> {
         Some(self.digest)
-    }
-}
-
-impl Cell for Marks {
-    const PROVES_ITSELF: bool = false;
-
-    fn is_visible(&self) -> bool {
-        !self.is_bottom()
-    }
-
-    fn tombstone(&self) -> Option<Timestamp> {
-        None
-    }
-
-    fn validate(&self) -> Result<(), InvalidBytes> {
-        Ok(())
     }
 }
 
