@@ -1,4 +1,8 @@
-//! The causal map: its entries, its causal context, and the joining of deltas.
+//! The causal map: its entries and its causal context.
+
+pub(super) mod joining;
+#[cfg(feature = "serde")]
+mod wire;
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -9,9 +13,8 @@ use core::hash::{Hash, Hasher};
 use core::ops::{Bound, RangeBounds};
 use smallvec::SmallVec;
 
-use crate::causal::{CausalContext, Cell, Change, Dot};
+use crate::causal::{CausalContext, Cell, Dot};
 use crate::causal::{DotConflict, DotRange, DotStore, Knows, ReplicaId};
-use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
@@ -19,7 +22,7 @@ use crate::store::change::Joined;
 use crate::store::cut::Interval;
 use crate::store::entries::{self, Entries};
 use crate::store::knowledge::Knowledge;
-use crate::store::listing::{Claim, IntervalListing, KeyListing, Listing};
+use crate::store::listing::Listing;
 
 /// A replicated map whose keys share one causal context, so that a removed key needs no permanent
 /// metadata.
@@ -93,24 +96,6 @@ pub struct CausalMap<K, C> {
     knowledge: Knowledge<K>,
     /// Number of entries that a reader sees.
     visible: usize,
-}
-
-/// The result of a join for one key.
-pub(crate) struct Seen<'a, K, C> {
-    pub(crate) key: &'a K,
-    /// How the cell changed, or `None` if it did not.
-    pub(crate) change: Option<Change>,
-    /// The timestamp of the key's tombstone before the join, if it had one.
-    pub(crate) tombstone: Option<Timestamp>,
-    /// The cell after the join. It is empty if the key has no entry.
-    pub(crate) cell: &'a C,
-}
-
-impl<K: Clone, C> Seen<'_, K, C> {
-    /// Returns the key and its change, or `None` if the cell is unchanged.
-    pub(crate) fn changed(&self) -> Option<(K, Change)> {
-        Some((self.key.clone(), self.change?))
-    }
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
@@ -224,115 +209,6 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         let mut changed = SmallVec::new();
         let joined = self.join_and_see(listing, |seen| changed.extend(seen.changed()));
         Joined { changed, ..joined }
-    }
-
-    /// Joins a delta, and calls `see` for each listed key and each local key that a range delta
-    /// omits. The `changed` field of the result stays empty.
-    pub(crate) fn join_and_see(
-        &mut self,
-        listing: &Listing<K, C>,
-        see: impl FnMut(Seen<'_, K, C>),
-    ) -> Joined<K> {
-        match listing {
-            Listing::Key(listing) => self.join_key(listing, see),
-            Listing::Interval(listing) => self.join_interval(listing, see),
-        }
-    }
-
-    fn join_key(
-        &mut self,
-        listing: &KeyListing<K, C>,
-        see: impl FnMut(Seen<'_, K, C>),
-    ) -> Joined<K> {
-        let key = listing.key();
-        let mut joined = Joined::default();
-        self.join_cell(key, listing.cell(), listing, true, see);
-        // An event affects only one key, so this key's events can enter the base context.
-        let count = listing.cell().dot_ranges().fold(0, |sum: u64, run| {
-            sum.saturating_add(run.last - run.first + 1)
-        });
-        let live = (count <= MAX_NAMED).then(|| listing.cell().dots());
-        let of_key = listing.covered().iter().copied();
-        let dots = of_key.chain(live.into_iter().flatten());
-        self.knowledge
-            .insert_all(dots, |dot| joined.based.push((dot, key.clone())));
-        joined.knowledge_grew = !joined.based.is_empty();
-        if let Claim::Context(known) = listing.claim() {
-            joined.knowledge_grew |= self.knowledge.join_within(&Interval::of_key(key), known);
-        }
-        joined
-    }
-
-    fn join_interval(
-        &mut self,
-        listing: &IntervalListing<K, C>,
-        mut see: impl FnMut(Seen<'_, K, C>),
-    ) -> Joined<K> {
-        let mut joined = Joined::default();
-        let (is_held, held_only) = self.compare_keys(listing);
-        let absent = C::default();
-        let listed = listing.cells().iter().map(|(key, cell)| (key, cell));
-        let unlisted = held_only.iter().map(|key| (key, &absent));
-        let is_held = is_held.into_iter().chain(held_only.iter().map(|_| true));
-        for ((key, cell), is_held) in listed.chain(unlisted).zip(is_held) {
-            let known = &**listing.known();
-            self.join_cell(key, cell, known, is_held, &mut see);
-        }
-        joined.knowledge_grew = self
-            .knowledge
-            .join_within(listing.interval(), listing.known());
-        joined
-    }
-
-    /// Returns whether this map has each listed key, and the local keys in the range that are not
-    /// listed. One pass over both avoids lookups of absent keys.
-    fn compare_keys(&self, listing: &IntervalListing<K, C>) -> (Vec<bool>, Vec<K>) {
-        let mut held = self
-            .within(listing.interval())
-            .map(|(key, _)| key)
-            .peekable();
-        let mut held_only = Vec::new();
-        let mut is_held = Vec::with_capacity(listing.cells().len());
-        for (key, _) in listing.cells() {
-            while let Some(before) = held.next_if(|held| *held < key) {
-                held_only.push(before.clone());
-            }
-            is_held.push(held.next_if_eq(&key).is_some());
-        }
-        held_only.extend(held.cloned());
-        (is_held, held_only)
-    }
-
-    /// Joins one cell, given the sender's causal context `known` for the key. The caller must
-    /// update the map's context. If `may_be_held` is `false`, the key must be absent and is not
-    /// looked up.
-    fn join_cell(
-        &mut self,
-        key: &K,
-        theirs: &C,
-        known: &impl Knows,
-        may_be_held: bool,
-        mut see: impl FnMut(Seen<'_, K, C>),
-    ) {
-        let mine = self.knowledge.of_key(key);
-        let visible = &mut self.visible;
-        let join = |cell: &mut C| {
-            let before = cell.sibling_count();
-            let tombstone = cell.tombstone();
-            let mut change = None;
-            if cell.join(&mine, theirs, known) {
-                let now = cell.sibling_count();
-                *visible = *visible + usize::from(now > 0) - usize::from(before > 0);
-                change = Some(Change::between(before, now));
-            }
-            see(Seen {
-                key,
-                change,
-                tombstone,
-                cell,
-            });
-        };
-        self.entries.alter(key, may_be_held, join, is_kept);
     }
 
     /// Adds the live events of the writers selected by `is_one` to the base context. Returns the
@@ -608,6 +484,8 @@ impl<K: Ord + Clone + Debug, C: Debug> Debug for CausalMap<K, C> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::causal::Change;
+    use crate::clock::Timestamp;
     use crate::{
         CausalReplica, LwwCell, LwwEntry, MapReplica, ObjectId, ReplicaId, ResettableCounter,
     };
@@ -738,51 +616,5 @@ mod tests {
         let knowledge = &held.knowledge;
         let expected = format!("CausalMap {{ entries: {entries:?}, knowledge: {knowledge:?} }}");
         assert_eq!(format!("{held:?}"), expected);
-    }
-}
-
-#[cfg(feature = "serde")]
-mod wire {
-    use super::CausalMap;
-    use crate::store::knowledge::Knowledge;
-    use crate::{Cell, InvalidBytes};
-    use alloc::vec::Vec;
-    use core::fmt::Debug;
-    use core::hash::Hash;
-    use serde::de::Error as _;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    #[derive(Deserialize)]
-    #[serde(bound(deserialize = "K: Ord + Clone + Deserialize<'de>, C: Deserialize<'de>"))]
-    struct Wire<K, C> {
-        entries: Vec<(K, C)>,
-        knowledge: Knowledge<K>,
-    }
-
-    impl<K: Ord + Clone + Serialize, C: Clone + Serialize> Serialize for CausalMap<K, C> {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            use serde::ser::SerializeStruct as _;
-            let entries: Vec<(&K, &C)> = self.entries.iter().collect();
-            let mut map = serializer.serialize_struct("CausalMap", 2)?;
-            map.serialize_field("entries", &entries)?;
-            map.serialize_field("knowledge", &self.knowledge)?;
-            map.end()
-        }
-    }
-
-    impl<'de, K, C> Deserialize<'de> for CausalMap<K, C>
-    where
-        K: Ord + Clone + Debug + Hash + Deserialize<'de>,
-        C: Cell + Deserialize<'de>,
-    {
-        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let wire = Wire::<K, C>::deserialize(deserializer)?;
-            if wire.entries.windows(2).any(|w| w[0].0 >= w[1].0) {
-                return Err(D::Error::custom(InvalidBytes::Unsorted("keys of a map")));
-            }
-            let map = Self::restore(wire.entries, wire.knowledge);
-            map.validate().map_err(D::Error::custom)?;
-            Ok(map)
-        }
     }
 }

@@ -9,7 +9,8 @@ use smallvec::SmallVec;
 
 use crate::causal::{CausalContext, Cell, Change, Dot, Edit, Events, IdentityReused};
 use crate::clock::Timestamp;
-use crate::store::causal_map::{MAX_NAMED, Seen};
+use crate::store::causal_map::MAX_NAMED;
+use crate::store::causal_map::joining::Seen;
 use crate::store::change::Joined;
 use crate::store::listing::{Claim, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;

@@ -1,0 +1,45 @@
+//! Serialises and validates causal maps.
+
+use super::CausalMap;
+use crate::causal::Cell;
+use crate::codec::InvalidBytes;
+use crate::store::knowledge::Knowledge;
+use alloc::vec::Vec;
+use core::fmt::Debug;
+use core::hash::Hash;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+#[derive(Deserialize)]
+#[serde(bound(deserialize = "K: Ord + Clone + Deserialize<'de>, C: Deserialize<'de>"))]
+struct Wire<K, C> {
+    entries: Vec<(K, C)>,
+    knowledge: Knowledge<K>,
+}
+
+impl<K: Ord + Clone + Serialize, C: Clone + Serialize> Serialize for CausalMap<K, C> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        use serde::ser::SerializeStruct as _;
+        let entries: Vec<(&K, &C)> = self.entries.iter().collect();
+        let mut map = serializer.serialize_struct("CausalMap", 2)?;
+        map.serialize_field("entries", &entries)?;
+        map.serialize_field("knowledge", &self.knowledge)?;
+        map.end()
+    }
+}
+
+impl<'de, K, C> Deserialize<'de> for CausalMap<K, C>
+where
+    K: Ord + Clone + Debug + Hash + Deserialize<'de>,
+    C: Cell + Deserialize<'de>,
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let wire = Wire::<K, C>::deserialize(deserializer)?;
+        if wire.entries.windows(2).any(|w| w[0].0 >= w[1].0) {
+            return Err(D::Error::custom(InvalidBytes::Unsorted("keys of a map")));
+        }
+        let map = Self::restore(wire.entries, wire.knowledge);
+        map.validate().map_err(D::Error::custom)?;
+        Ok(map)
+    }
+}
