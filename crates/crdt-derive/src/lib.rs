@@ -171,8 +171,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// with fixed keys).
 #[proc_macro_derive(Crdt, attributes(crdt))]
 pub fn derive_crdt(input: TokenStream) -> TokenStream {
-    let derived = causal::derive(&parse_macro_input!(input as DeriveInput));
-    derived.unwrap_or_else(Error::into_compile_error).into()
+    expand(input, causal::derive)
 }
 
 /// Makes a struct the product of its fields' lattices, in which each field joins on its own.
@@ -220,8 +219,7 @@ pub fn derive_crdt(input: TokenStream) -> TokenStream {
 /// 2017, section 4 (products).
 #[proc_macro_derive(Lattice, attributes(crdt))]
 pub fn derive_lattice(input: TokenStream) -> TokenStream {
-    let derived = product::derive(&parse_macro_input!(input as DeriveInput));
-    derived.unwrap_or_else(Error::into_compile_error).into()
+    expand(input, product::derive)
 }
 
 /// Lets the checks in `crdt::laws` generate values of a struct or an enum, such as the operations
@@ -245,8 +243,7 @@ pub fn derive_lattice(input: TokenStream) -> TokenStream {
 /// ```
 #[proc_macro_derive(Sample, attributes(crdt))]
 pub fn derive_sample(input: TokenStream) -> TokenStream {
-    let derived = sample::derive(&parse_macro_input!(input as DeriveInput), &quote::quote!());
-    derived.unwrap_or_else(Error::into_compile_error).into()
+    expand(input, |syntax| sample::derive(syntax, &quote::quote!()))
 }
 
 /// Derives the traits that a plain enum or struct needs to be stored in a `Register`, an `MvCell`
@@ -316,6 +313,13 @@ pub fn derive_sample(input: TokenStream) -> TokenStream {
 /// value. Examples are `Some(None)`, and an untagged variant that looks like an earlier one.
 #[proc_macro_derive(Value, attributes(crdt, serde))]
 pub fn derive_value(input: TokenStream) -> TokenStream {
-    let derived = value::derive(&parse_macro_input!(input as DeriveInput));
+    expand(input, value::derive)
+}
+
+fn expand(
+    input: TokenStream,
+    derive: fn(&DeriveInput) -> syn::Result<proc_macro2::TokenStream>,
+) -> TokenStream {
+    let derived = derive(&parse_macro_input!(input as DeriveInput));
     derived.unwrap_or_else(Error::into_compile_error).into()
 }

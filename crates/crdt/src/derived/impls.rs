@@ -10,162 +10,166 @@
 //! - `fields`: the index, stored name, `Field` and type of each field, by stored name.
 
 /// Implements the standard traits, `DotStore`, `Cell` and `Crdt`.
+///
+/// The form `each [generics] [Type where bounds] impl Trait { .. } ..` gives several
+/// implementations one header. The other macros use it too.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_store {
+    (each $generics:tt $this:tt $(impl $Trait:path { $($items:tt)* })*) => {
+        $($crate::__impl_store!(one $generics $this $Trait { $($items)* });)*
+    };
+    (one [$($generics:tt)*] [$($this:tt)*] $Trait:path { $($items:tt)* }) => {
+        #[automatically_derived]
+        impl<$($generics)*> $Trait for $($this)* { $($items)* }
+    };
     ([$($generics:tt)*] $Self:ty, [$($bounds:tt)*] $name:literal) => {
         const _: () = {
             use $crate::causal as __causal;
             use $crate::derived::store as __store;
 
-            #[automatically_derived]
-            impl<$($generics)*> ::core::clone::Clone for $Self where $($bounds)* {
-                fn clone(&self) -> Self {
-                    __store::clone(self)
-                }
-            }
+            $crate::__impl_store! {
+                each [$($generics)*] [$Self where $($bounds)*]
 
-            #[automatically_derived]
-            impl<$($generics)*> ::core::fmt::Debug for $Self where $($bounds)* {
-                fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
-                    __store::fmt(self, $name, f)
-                }
-            }
-
-            #[automatically_derived]
-            impl<$($generics)*> ::core::default::Default for $Self where $($bounds)* {
-                fn default() -> Self {
-                    __store::default()
-                }
-            }
-
-            #[automatically_derived]
-            impl<$($generics)*> ::core::cmp::PartialEq for $Self where $($bounds)* {
-                fn eq(&self, other: &Self) -> bool {
-                    __store::eq(self, other)
-                }
-            }
-
-            #[automatically_derived]
-            impl<$($generics)*> ::core::cmp::Eq for $Self where $($bounds)* {}
-
-            #[automatically_derived]
-            impl<$($generics)*> ::core::hash::Hash for $Self where $($bounds)* {
-                fn hash<__H: ::core::hash::Hasher>(&self, state: &mut __H) {
-                    __store::hash(self, state);
-                }
-            }
-
-            #[automatically_derived]
-            impl<$($generics)*> __causal::DotStore for $Self where $($bounds)* {
-                fn is_bottom(&self) -> bool {
-                    __store::is_bottom(self)
+                impl ::core::clone::Clone {
+                    fn clone(&self) -> Self {
+                        __store::clone(self)
+                    }
                 }
 
-                fn dots(&self) -> impl ::core::iter::Iterator<Item = __causal::Dot> + '_ {
-                    __store::dots(self)
+                impl ::core::fmt::Debug {
+                    fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                        __store::fmt(self, $name, f)
+                    }
                 }
 
-                fn dot_ranges(
-                    &self,
-                ) -> impl ::core::iter::Iterator<Item = __causal::DotRange> + '_ {
-                    __store::dot_ranges(self)
+                impl ::core::default::Default {
+                    fn default() -> Self {
+                        __store::default()
+                    }
                 }
 
-                fn is_live(&self, dot: __causal::Dot) -> bool {
-                    __store::is_live(self, dot)
+                impl ::core::cmp::PartialEq {
+                    fn eq(&self, other: &Self) -> bool {
+                        __store::eq(self, other)
+                    }
                 }
 
-                fn live_of(&self, events: &__causal::CausalContext) -> __causal::CausalContext {
-                    __store::live_of(self, events)
+                impl ::core::cmp::Eq {}
+
+                impl ::core::hash::Hash {
+                    fn hash<__H: ::core::hash::Hasher>(&self, state: &mut __H) {
+                        __store::hash(self, state);
+                    }
                 }
 
-                fn search_dots(
-                    &self,
-                    among: ::core::option::Option<&__causal::CausalContext>,
-                    search: &mut __causal::Search,
-                ) {
-                    __store::search_dots(self, among, search);
+                impl __causal::DotStore {
+                    fn is_bottom(&self) -> bool {
+                        __store::is_bottom(self)
+                    }
+
+                    fn dots(&self) -> impl ::core::iter::Iterator<Item = __causal::Dot> + '_ {
+                        __store::dots(self)
+                    }
+
+                    fn dot_ranges(
+                        &self,
+                    ) -> impl ::core::iter::Iterator<Item = __causal::DotRange> + '_ {
+                        __store::dot_ranges(self)
+                    }
+
+                    fn is_live(&self, dot: __causal::Dot) -> bool {
+                        __store::is_live(self, dot)
+                    }
+
+                    fn live_of(&self, events: &__causal::CausalContext) -> __causal::CausalContext {
+                        __store::live_of(self, events)
+                    }
+
+                    fn search_dots(
+                        &self,
+                        among: ::core::option::Option<&__causal::CausalContext>,
+                        search: &mut __causal::Search,
+                    ) {
+                        __store::search_dots(self, among, search);
+                    }
+
+                    fn join(
+                        &mut self,
+                        mine: &impl __causal::Knows,
+                        other: &Self,
+                        theirs: &impl __causal::Knows,
+                    ) -> bool {
+                        __store::join(self, mine, other, theirs)
+                    }
+
+                    fn join_new(&mut self, other: &Self, join: &__causal::NewJoin<'_>, removed: &mut __causal::Search) {
+                        __store::join_new(self, other, join, removed);
+                    }
+
+                    fn unknown_to(&self, known: &impl __causal::Knows) -> Self {
+                        __store::unknown_to(self, known)
+                    }
+
+                    fn reissued(&self, offset: u64) -> Self {
+                        __store::reissued(self, offset)
+                    }
+
+                    fn losers_in(&self, other: &Self) -> __causal::CausalContext {
+                        __store::losers_in(self, other)
+                    }
+
+                    fn conflict(&self, other: &Self) -> ::core::option::Option<__causal::Dot> {
+                        __store::conflict(self, other)
+                    }
+
+                    fn purge(&mut self, stable: &__causal::Stable) -> __causal::CausalContext {
+                        __store::purge(self, stable)
+                    }
+
+                    fn mark_count(&self) -> usize {
+                        __store::mark_count(self)
+                    }
+
+                    fn heap_bytes(&self) -> usize {
+                        __store::heap_bytes(self)
+                    }
+
+                    fn live_digest(&self) -> ::core::option::Option<u128> {
+                        __store::live_digest(self)
+                    }
                 }
 
-                fn join(
-                    &mut self,
-                    mine: &impl __causal::Knows,
-                    other: &Self,
-                    theirs: &impl __causal::Knows,
-                ) -> bool {
-                    __store::join(self, mine, other, theirs)
+                impl __causal::Cell {
+                    const PROVES_ITSELF: bool = false;
+
+                    fn is_visible(&self) -> bool {
+                        __store::is_visible(self)
+                    }
+
+                    fn sibling_count(&self) -> usize {
+                        __store::sibling_count(self)
+                    }
+
+                    fn tombstone(&self) -> ::core::option::Option<$crate::clock::Timestamp> {
+                        ::core::option::Option::None
+                    }
+
+                    fn validate(&self) -> ::core::result::Result<(), $crate::encoding::InvalidBytes> {
+                        __store::validate(self)
+                    }
                 }
 
-                fn join_new(&mut self, other: &Self, join: &__causal::NewJoin<'_>, removed: &mut __causal::Search) {
-                    __store::join_new(self, other, join, removed);
-                }
+                impl __causal::Clear {}
 
-                fn unknown_to(&self, known: &impl __causal::Knows) -> Self {
-                    __store::unknown_to(self, known)
-                }
-
-                fn reissued(&self, offset: u64) -> Self {
-                    __store::reissued(self, offset)
-                }
-
-                fn losers_in(&self, other: &Self) -> __causal::CausalContext {
-                    __store::losers_in(self, other)
-                }
-
-                fn conflict(&self, other: &Self) -> ::core::option::Option<__causal::Dot> {
-                    __store::conflict(self, other)
-                }
-
-                fn purge(&mut self, stable: &__causal::Stable) -> __causal::CausalContext {
-                    __store::purge(self, stable)
-                }
-
-                fn mark_count(&self) -> usize {
-                    __store::mark_count(self)
-                }
-
-                fn heap_bytes(&self) -> usize {
-                    __store::heap_bytes(self)
-                }
-
-                fn live_digest(&self) -> ::core::option::Option<u128> {
-                    __store::live_digest(self)
-                }
-            }
-
-            #[automatically_derived]
-            impl<$($generics)*> __causal::Cell for $Self where $($bounds)* {
-                const PROVES_ITSELF: bool = false;
-
-                fn is_visible(&self) -> bool {
-                    __store::is_visible(self)
-                }
-
-                fn sibling_count(&self) -> usize {
-                    __store::sibling_count(self)
-                }
-
-                fn tombstone(&self) -> ::core::option::Option<$crate::clock::Timestamp> {
-                    ::core::option::Option::None
-                }
-
-                fn validate(&self) -> ::core::result::Result<(), $crate::encoding::InvalidBytes> {
-                    __store::validate(self)
-                }
-            }
-
-            #[automatically_derived]
-            impl<$($generics)*> __causal::Clear for $Self where $($bounds)* {}
-
-            #[automatically_derived]
-            impl<$($generics)*> __causal::Crdt for $Self where $($bounds)* {
-                fn locate(
-                    &self,
-                    dots: &__causal::CausalContext,
-                    paths: &mut $crate::document::Paths,
-                ) {
-                    __store::locate(self, dots, paths);
+                impl __causal::Crdt {
+                    fn locate(
+                        &self,
+                        dots: &__causal::CausalContext,
+                        paths: &mut $crate::document::Paths,
+                    ) {
+                        __store::locate(self, dots, paths);
+                    }
                 }
             }
         };
@@ -225,70 +229,62 @@ macro_rules! __impl_serde {
                 ),*];
             }
 
-            #[automatically_derived]
-            impl<$($generics)*> __wire::WriteFields for $Self
-            where
-                $($bounds)*
-                $(for<'__a> $store: __wire::Serialize,)*
-                $(for<'__a> $key: __wire::Serialize,)*
-            {
-                fn write_field<__M: __wire::SerializeMap>(
-                    &self,
-                    index: usize,
-                    _map: &mut __M,
-                ) -> ::core::result::Result<(), __M::Error> {
-                    match index {
-                        $($index => __wire::$write(($field.get)(self), _map),)*
-                        _ => ::core::result::Result::Ok(()),
+            $crate::__impl_store! {
+                each [$($generics)*] [
+                    $Self where $($bounds)*
+                    $(for<'__a> $store: __wire::Serialize,)*
+                    $(for<'__a> $key: __wire::Serialize,)*
+                ]
+
+                impl __wire::WriteFields {
+                    fn write_field<__M: __wire::SerializeMap>(
+                        &self,
+                        index: usize,
+                        _map: &mut __M,
+                    ) -> ::core::result::Result<(), __M::Error> {
+                        match index {
+                            $($index => __wire::$write(($field.get)(self), _map),)*
+                            _ => ::core::result::Result::Ok(()),
+                        }
+                    }
+                }
+
+                impl __wire::Serialize {
+                    fn serialize<__S: __wire::Serializer>(
+                        &self,
+                        serializer: __S,
+                    ) -> ::core::result::Result<__S::Ok, __S::Error> {
+                        __wire::serialize(self, serializer)
                     }
                 }
             }
 
-            #[automatically_derived]
-            impl<$($generics)*> __wire::Serialize for $Self
-            where
-                $($bounds)*
-                $(for<'__a> $store: __wire::Serialize,)*
-                $(for<'__a> $key: __wire::Serialize,)*
-            {
-                fn serialize<__S: __wire::Serializer>(
-                    &self,
-                    serializer: __S,
-                ) -> ::core::result::Result<__S::Ok, __S::Error> {
-                    __wire::serialize(self, serializer)
-                }
-            }
+            $crate::__impl_store! {
+                each ['__de, $($generics)*] [
+                    $Self where $($bounds)*
+                    $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
+                    $($key: $Deserialize,)*
+                ]
 
-            #[automatically_derived]
-            impl<'__de, $($generics)*> __wire::ReadFields<'__de> for $Self
-            where
-                $($bounds)*
-                $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
-                $($key: $Deserialize,)*
-            {
-                fn read_field<__A: __wire::MapAccess<'__de>>(
-                    &mut self,
-                    index: usize,
-                    _map: &mut __A,
-                ) -> ::core::result::Result<(), __A::Error> {
-                    match index {
-                        $($index => __wire::$read(($field.get_mut)(self), _map),)*
-                        _ => ::core::result::Result::Ok(()),
+                impl __wire::ReadFields<'__de> {
+                    fn read_field<__A: __wire::MapAccess<'__de>>(
+                        &mut self,
+                        index: usize,
+                        _map: &mut __A,
+                    ) -> ::core::result::Result<(), __A::Error> {
+                        match index {
+                            $($index => __wire::$read(($field.get_mut)(self), _map),)*
+                            _ => ::core::result::Result::Ok(()),
+                        }
                     }
                 }
-            }
 
-            #[automatically_derived]
-            impl<'__de, $($generics)*> __wire::Deserialize<'__de> for $Self
-            where
-                $($bounds)*
-                $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
-                $($key: $Deserialize,)*
-            {
-                fn deserialize<__D: __wire::Deserializer<'__de>>(
-                    deserializer: __D,
-                ) -> ::core::result::Result<Self, __D::Error> {
-                    __wire::deserialize(deserializer)
+                impl __wire::Deserialize<'__de> {
+                    fn deserialize<__D: __wire::Deserializer<'__de>>(
+                        deserializer: __D,
+                    ) -> ::core::result::Result<Self, __D::Error> {
+                        __wire::deserialize(deserializer)
+                    }
                 }
             }
         };
@@ -353,6 +349,20 @@ macro_rules! __impl_shape {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_view {
+    // One of the methods of `Undo` that combine the inverses of the fields.
+    (fn $inverse:ident $($field:expr => $Field:ty,)*) => {
+        fn $inverse(
+            &self,
+            _old: &Self,
+            _dots: &$crate::causal::CausalContext,
+        ) -> $crate::undo::Inverse<Self> {
+            ::core::iter::FromIterator::from_iter([$(
+                $crate::derived::undo::inverse::<Self, $Field>(
+                    &$field, [_old, self], _dots, $crate::undo::Undo::$inverse,
+                )
+            ),*])
+        }
+    };
     (
         [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
         [$($index:literal $stored:literal $field:expr => $Field:ty,)*]
@@ -360,50 +370,46 @@ macro_rules! __impl_view {
         const _: () = {
             use $crate::derived::view as __view;
 
-            #[automatically_derived]
-            impl<$($generics)*> __view::ViewFields for $Self
-            where
-                $($bounds)*
-                $(for<'__a> $store: $crate::view::View,)*
-                $(for<'__a> $key: __view::Key,)*
-            {
-                fn fields(_visitor: &mut impl __view::ViewVisitor<Self>) {
-                    $(_visitor.visit::<$Field>($field);)*
-                }
-            }
+            $crate::__impl_store! {
+                each [$($generics)*] [
+                    $Self where $($bounds)*
+                    $(for<'__a> $store: $crate::view::View,)*
+                    $(for<'__a> $key: __view::Key,)*
+                ]
 
-            #[automatically_derived]
-            impl<$($generics)*> $crate::view::View for $Self
-            where
-                $($bounds)*
-                $(for<'__a> $store: $crate::view::View,)*
-                $(for<'__a> $key: __view::Key,)*
-            {
-                fn to_json(&self) -> __view::Viewed<__view::Value> {
-                    __view::to_json(self, "")
+                impl __view::ViewFields {
+                    fn fields(_visitor: &mut impl __view::ViewVisitor<Self>) {
+                        $(_visitor.visit::<$Field>($field);)*
+                    }
                 }
 
-                fn write_json(
-                    edit: &mut $crate::causal::Edit<'_, Self>,
-                    json: &__view::Value,
-                ) -> __view::Viewed {
-                    __view::write_json(edit, "", json)
-                }
+                impl $crate::view::View {
+                    fn to_json(&self) -> __view::Viewed<__view::Value> {
+                        __view::to_json(self, "")
+                    }
 
-                fn copy_contents(
-                    &self,
-                    edit: &mut $crate::causal::Edit<'_, Self>,
-                ) -> __view::Viewed {
-                    __view::copy(self, "", edit)
-                }
+                    fn write_json(
+                        edit: &mut $crate::causal::Edit<'_, Self>,
+                        json: &__view::Value,
+                    ) -> __view::Viewed {
+                        __view::write_json(edit, "", json)
+                    }
 
-                fn diff(
-                    &self,
-                    old: &Self,
-                    dots: &$crate::causal::CausalContext,
-                    patches: &mut $crate::view::Patches,
-                ) -> __view::Viewed {
-                    __view::diff([old, self], "", dots, patches)
+                    fn copy_contents(
+                        &self,
+                        edit: &mut $crate::causal::Edit<'_, Self>,
+                    ) -> __view::Viewed {
+                        __view::copy(self, "", edit)
+                    }
+
+                    fn diff(
+                        &self,
+                        old: &Self,
+                        dots: &$crate::causal::CausalContext,
+                        patches: &mut $crate::view::Patches,
+                    ) -> __view::Viewed {
+                        __view::diff([old, self], "", dots, patches)
+                    }
                 }
             }
 
@@ -415,47 +421,15 @@ macro_rules! __impl_view {
                 $(for<'__a> $store: $crate::undo::Undo,)*
                 $(for<'__a> $key: ::core::marker::Send + ::core::marker::Sync,)*
             {
-                fn inverse(
-                    &self,
-                    _old: &Self,
-                    _dots: &$crate::causal::CausalContext,
-                ) -> $crate::undo::Inverse<Self> {
-                    ::core::iter::FromIterator::from_iter([$(
-                        $crate::derived::undo::inverse::<Self, $Field>(
-                            &$field, [_old, self], _dots, $crate::undo::Undo::inverse,
-                        )
-                    ),*])
-                }
+                $crate::__impl_view!(fn inverse $($field => $Field,)*);
+                $crate::__impl_view!(fn inverse_of_creation $($field => $Field,)*);
+                $crate::__impl_view!(fn inverse_of_removal $($field => $Field,)*);
 
                 fn restore_into(&self, _edit: &mut $crate::causal::Edit<'_, Self>) {
                     $(<$Field as $crate::undo::Undo>::restore_into(
                         ($field.get)(self),
                         &mut $crate::derived::project(_edit, $field.get_mut),
                     );)*
-                }
-
-                fn inverse_of_creation(
-                    &self,
-                    _old: &Self,
-                    _dots: &$crate::causal::CausalContext,
-                ) -> $crate::undo::Inverse<Self> {
-                    ::core::iter::FromIterator::from_iter([$(
-                        $crate::derived::undo::inverse::<Self, $Field>(
-                            &$field, [_old, self], _dots, $crate::undo::Undo::inverse_of_creation,
-                        )
-                    ),*])
-                }
-
-                fn inverse_of_removal(
-                    &self,
-                    _old: &Self,
-                    _dots: &$crate::causal::CausalContext,
-                ) -> $crate::undo::Inverse<Self> {
-                    ::core::iter::FromIterator::from_iter([$(
-                        $crate::derived::undo::inverse::<Self, $Field>(
-                            &$field, [_old, self], _dots, $crate::undo::Undo::inverse_of_removal,
-                        )
-                    ),*])
                 }
             }
         };

@@ -24,54 +24,52 @@ macro_rules! __impl_value {
             }
         }
 
-        #[automatically_derived]
-        impl<$($generics)*> ::core::fmt::Debug for $($this)* {
-            fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
-                match self {
-                    $($($path)* { $($field: $a),* } => f.$($show)*.finish(),)*
+        $crate::__impl_store! {
+            each [$($generics)*] [$($this)*]
+
+            impl ::core::fmt::Debug {
+                fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                    match self {
+                        $($($path)* { $($field: $a),* } => f.$($show)*.finish(),)*
+                    }
                 }
             }
-        }
 
-        #[automatically_derived]
-        impl<$($generics)*> ::core::cmp::PartialEq for $($this)* {
-            fn eq(&self, other: &Self) -> bool {
-                ::core::cmp::Ord::cmp(self, other).is_eq()
-            }
-        }
-
-        #[automatically_derived]
-        impl<$($generics)*> ::core::cmp::Eq for $($this)* {}
-
-        #[automatically_derived]
-        impl<$($generics)*> ::core::cmp::PartialOrd for $($this)* {
-            fn partial_cmp(&self, other: &Self) -> ::core::option::Option<::core::cmp::Ordering> {
-                ::core::option::Option::Some(::core::cmp::Ord::cmp(self, other))
-            }
-        }
-
-        #[automatically_derived]
-        impl<$($generics)*> ::core::cmp::Ord for $($this)* {
-            fn cmp(&self, other: &Self) -> ::core::cmp::Ordering {
-                let rank = |it: &Self| match it { $($($path)* { .. } => $rank,)* };
-                let by_rank = ::core::cmp::Ord::cmp(&rank(self), &rank(other));
-                match (self, other) {
-                    $(($($path)* { $($field: $a),* }, $($path)* { $($field: $b),* }) => {
-                        by_rank$(.then_with(|| $crate::derived::operations::<$F>().0($a, $b)))*
-                    })*
-                    _ => by_rank,
+            impl ::core::cmp::PartialEq {
+                fn eq(&self, other: &Self) -> bool {
+                    ::core::cmp::Ord::cmp(self, other).is_eq()
                 }
             }
-        }
 
-        #[automatically_derived]
-        impl<$($generics)*> ::core::hash::Hash for $($this)* {
-            fn hash<__H: ::core::hash::Hasher>(&self, state: &mut __H) {
-                match self {
-                    $($($path)* { $($field: $a),* } => {
-                        state.write_usize($rank);
-                        $($crate::derived::operations::<$F>().1($a, state);)*
-                    })*
+            impl ::core::cmp::Eq {}
+
+            impl ::core::cmp::PartialOrd {
+                fn partial_cmp(&self, other: &Self) -> ::core::option::Option<::core::cmp::Ordering> {
+                    ::core::option::Option::Some(::core::cmp::Ord::cmp(self, other))
+                }
+            }
+
+            impl ::core::cmp::Ord {
+                fn cmp(&self, other: &Self) -> ::core::cmp::Ordering {
+                    let rank = |it: &Self| match it { $($($path)* { .. } => $rank,)* };
+                    let by_rank = ::core::cmp::Ord::cmp(&rank(self), &rank(other));
+                    match (self, other) {
+                        $(($($path)* { $($field: $a),* }, $($path)* { $($field: $b),* }) => {
+                            by_rank$(.then_with(|| $crate::derived::operations::<$F>().0($a, $b)))*
+                        })*
+                        _ => by_rank,
+                    }
+                }
+            }
+
+            impl ::core::hash::Hash {
+                fn hash<__H: ::core::hash::Hasher>(&self, state: &mut __H) {
+                    match self {
+                        $($($path)* { $($field: $a),* } => {
+                            state.write_usize($rank);
+                            $($crate::derived::operations::<$F>().1($a, state);)*
+                        })*
+                    }
                 }
             }
         }
