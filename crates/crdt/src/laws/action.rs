@@ -103,13 +103,14 @@ pub(super) fn into_steps<Op>(
                 at.map(|at| Step::change(at, 0, 0))
             }
         };
-        let step = step.ok_or_else(|| LawViolation {
-            law: "a replay names only replicas and changes that exist",
-            states: format!(
-                "  action {number} does not; there are {replicas} replicas, and at most \
+        let step = step.ok_or_else(|| {
+            LawViolation::new(
+                "a replay names only replicas and changes that exist",
+                format!(
+                    "  action {number} does not; there are {replicas} replicas, and at most \
                  {MAX_CHANGES} changes"
-            ),
-            script: None,
+                ),
+            )
         })?;
         steps.push(Replayed { step, is_take });
     }

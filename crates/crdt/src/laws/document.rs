@@ -32,6 +32,11 @@ const UNDO: &str = "undo and redo revisit the earlier views";
 /// The most round trips that a sync without losses may take.
 const ROUND_TRIPS: usize = 8;
 
+/// A type that a document can save and show. Public signatures spell out these bounds.
+pub(super) trait Stored: View + Shape + Serialize + DeserializeOwned {}
+
+impl<T: View + Shape + Serialize + DeserializeOwned> Stored for T {}
+
 /// Checks the laws of [`check`](super::check), and that `T` works in a [`Document`].
 ///
 /// The function runs 32 fixed [`Script`]s (sequences of changes and message deliveries). After each
@@ -94,7 +99,7 @@ struct Device<T> {
     views: BTreeMap<usize, Value>,
 }
 
-impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver for Devices<T> {
+impl<T: Generate + Undo + Stored> Driver for Devices<T> {
     type Replica = Device<T>;
     type State = Causal<T>;
     type Delta = Causal<T>;
@@ -194,7 +199,7 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver fo
     }
 }
 
-impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T> {
+impl<T: Generate + Undo + Stored> Device<T> {
     const fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
@@ -289,9 +294,5 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
 
 /// Reports an error as a violation of `law`.
 pub(super) fn required<V>(law: &'static str, result: Result<V, impl Display>) -> Checked<V> {
-    result.map_err(|error| LawViolation {
-        law,
-        states: format!("  error: {error}"),
-        script: None,
-    })
+    result.map_err(|error| LawViolation::new(law, format!("  error: {error}")))
 }

@@ -64,11 +64,10 @@ where
     if growth <= max_bytes_per_edit.saturating_mul(count) {
         return Ok(());
     }
-    Err(LawViolation {
-        law: GROWTH,
-        states: format!(
+    Err(LawViolation::new(
+        GROWTH,
+        format!(
             "  {count} edits added {growth} bytes, but the limit is {max_bytes_per_edit} for each"
         ),
-        script: None,
-    })
+    ))
 }

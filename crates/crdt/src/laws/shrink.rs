@@ -33,11 +33,10 @@ pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
     std::panic::catch_unwind(core::panic::AssertUnwindSafe(check)).unwrap_or_else(|panic| {
         let message = panic.downcast_ref().map(String::as_str);
         let message = message.or(panic.downcast_ref().copied());
-        Err(super::LawViolation {
-            law: "the code under test does not panic",
-            states: alloc::format!("  panic = {:?}", message.unwrap_or_default()),
-            script: None,
-        })
+        Err(super::LawViolation::new(
+            "the code under test does not panic",
+            alloc::format!("  panic = {:?}", message.unwrap_or_default()),
+        ))
     })
 }
 
@@ -101,7 +100,7 @@ fn without_steps(script: &Script, removed: Range<usize>) -> Script {
     let mut new_indices = Vec::new();
     let mut unused = 0..;
     let steps = script.steps.iter().enumerate().filter_map(|(index, step)| {
-        let kept = Some(*step).filter(|_| !removed.contains(&index));
+        let kept = (!removed.contains(&index)).then_some(*step);
         if let Step::Change { .. } = step {
             new_indices.push(kept.and_then(|_| unused.next()));
         }

@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 
 use crate::lattice::Lattice;
 use crate::laws::run::{Checked, Run};
-use crate::laws::subject::driver::{SubjectDriver, check_least, check_orders, converge, hash_of};
-use crate::laws::{LawViolation, Subject, check_difference};
-use crate::laws::{check_equal, check_lattice, check_least_difference, join};
+use crate::laws::subject::driver::{
+    SubjectDriver, check_differences, check_orders, converge, hash_of,
+};
+use crate::laws::{LawViolation, Subject, check_equal, check_lattice, join};
 
 /// The bounds for an exhaustive search by [`check_small_scope`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,11 +103,7 @@ impl Explored {
             for (j, b) in all.iter().enumerate() {
                 if self.pairs.insert([hashes[i], hashes[j]]) {
                     check_lattice(a, b, a)?;
-                    check_difference(a, b)?;
-                    if S::DIFFERENCE_IS_LEAST {
-                        check_least_difference(a, b)?;
-                        check_least(a, b, &all)?;
-                    }
+                    check_differences::<S>(a, b, &all)?;
                 }
                 for (k, c) in all.iter().enumerate().skip(j) {
                     let distinct = i < j && j < k;
@@ -121,7 +118,7 @@ impl Explored {
 }
 
 /// All ways to bracket three states; their orders follow from the laws of pairs.
-fn check_associative<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation> {
+fn check_associative<L: Lattice>(a: &L, b: &L, c: &L) -> Checked {
     let left = join(a, b).joined(c);
     for (label, right) in [
         ("join(a, join(b, c))", join(a, &join(b, c))),

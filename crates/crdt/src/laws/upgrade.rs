@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::document::required;
+use super::document::{Stored, required};
 use super::generate::change;
 use super::run::Checked;
 use super::shrink::shrinking_steps;
@@ -113,11 +113,7 @@ struct Replica<Old, New> {
     old: Option<Document<Old>>,
 }
 
-impl<Old, New> Replica<Old, New>
-where
-    Old: Generate + View + Undo + Shape + Serialize + DeserializeOwned,
-    New: Generate + View + Shape + Serialize + DeserializeOwned,
-{
+impl<Old: Generate + Undo + Stored, New: Generate + Stored> Replica<Old, New> {
     fn new(index: u8) -> Self {
         Self {
             new: device(2 * index),
@@ -192,10 +188,7 @@ where
 }
 
 /// Checks the deltas of random changes, and adds the changed paths to a violation.
-fn probe<T>(check: fn(&Causal<T>) -> Checked) -> Checked
-where
-    T: Generate + View + Shape + Serialize + DeserializeOwned,
-{
+fn probe<T: Generate + Stored>(check: fn(&Causal<T>) -> Checked) -> Checked {
     let mut document = device::<T>(0);
     for seed in 0..PROBES {
         if seed.is_multiple_of(50) {

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::document::required;
+use super::document::{Stored, required};
 use super::generate::change;
 use super::run::Checked;
 use super::shrink::shrinking_steps;
@@ -85,7 +85,7 @@ where
 }
 
 /// Creates a document whose writer is as far from the others as random IDs are.
-pub(super) fn device<T: View + Shape + Serialize + DeserializeOwned>(index: u8) -> Document<T> {
+pub(super) fn device<T: Stored>(index: u8) -> Document<T> {
     let document = Document::<T>::new_with_random(ObjectId(1), (u64::from(index) + 1) << 56);
     document.with_format(Format::Compact)
 }
@@ -98,10 +98,11 @@ pub(super) fn check_view<T: View + Shape>(law: &'static str, found: &T, expected
     check_equal(law, states, ("view", &view), ("expected view", &wanted))
 }
 
-fn check_restore<T>(device: &mut Document<T>, bytes: &[u8], undoes: bool) -> Checked
-where
-    T: View + Undo + Shape + Serialize + DeserializeOwned,
-{
+fn check_restore<T: Undo + Stored>(
+    device: &mut Document<T>,
+    bytes: &[u8],
+    undoes: bool,
+) -> Checked {
     let version = required(RESTORE, Document::<T>::open_with_random(bytes, 0))?;
     for [from, to] in [[&version, &*device], [&*device, &version]] {
         let patches = required(COMPARE, from.patches_to(to, Unit::Char))?;

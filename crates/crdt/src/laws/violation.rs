@@ -25,6 +25,17 @@ pub struct LawViolation {
     pub script: Option<Script>,
 }
 
+impl LawViolation {
+    /// Creates a violation without a script.
+    pub(crate) const fn new(law: &'static str, states: String) -> Self {
+        Self {
+            law,
+            states,
+            script: None,
+        }
+    }
+}
+
 impl Debug for LawViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -115,9 +126,5 @@ pub(super) fn violated(
     for (label, value) in inputs.iter().chain(&[left, right]) {
         states += &format!("\n  {label} = {value:?}");
     }
-    LawViolation {
-        law,
-        states,
-        script: None,
-    }
+    LawViolation::new(law, states)
 }

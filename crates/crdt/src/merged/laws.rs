@@ -26,10 +26,11 @@ impl<T: Merge> Merged<T> {
     pub(super) fn check_laws(&self) -> Result<(), LawViolation> {
         // `T` need not be `Clone`, and a copy must not depend on the merge under test.
         let join = |a: &T, b: &T| {
-            let (_, mut joined) = Encoded::exactly(a).map_err(|error| LawViolation {
-                law: "a state survives a round trip",
-                states: format!("  state = {a:?}\n  error: {error}"),
-                script: None,
+            let (_, mut joined) = Encoded::exactly(a).map_err(|error| {
+                LawViolation::new(
+                    "a state survives a round trip",
+                    format!("  state = {a:?}\n  error: {error}"),
+                )
             })?;
             joined.merge(b);
             Ok(joined)

@@ -89,11 +89,10 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         actions: impl IntoIterator<Item = Action<Op>>,
     ) -> Result<(), LawViolation> {
         if !(1..=MAX_CROWD).contains(&replicas) {
-            return Err(LawViolation {
-                law: "a replay has 1 to 64 replicas",
-                states: alloc::format!("  replicas = {replicas}"),
-                script: None,
-            });
+            return Err(LawViolation::new(
+                "a replay has 1 to 64 replicas",
+                alloc::format!("  replicas = {replicas}"),
+            ));
         }
         let (steps, mut operations) = into_steps(replicas, actions)?;
         for mode in self.modes() {

@@ -67,13 +67,12 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
 }
 
 fn shared(before: &dyn Debug, change: &str, after: &dyn Debug) -> LawViolation {
-    LawViolation {
-        law: LAW,
-        states: format!(
+    LawViolation::new(
+        LAW,
+        format!(
             "  clone = {before:?}\n  clone after {change} on its original = {after:?}\n\
              clones that share data, as through `Rc` or `Arc`, hide every bug of a merge; make \
              `Clone` copy the data, or use `Harness::without_clone`"
         ),
-        script: None,
-    }
+    )
 }

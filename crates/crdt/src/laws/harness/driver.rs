@@ -150,15 +150,14 @@ impl<T: Debug, Op> State<'_, T, Op> {
         let is_inert = before != self && forwards == *before && backwards == *self;
         let is_new = || (self.harness.equal)(&before.value, &(self.harness.new)(self.author));
         if is_inert && is_new() {
-            return Err(LawViolation {
-                law: "a merge changes its first argument",
-                states: format!(
+            return Err(LawViolation::new(
+                "a merge changes its first argument",
+                format!(
                     "  a = {before:?}\n  b = {self:?}\n  a after join(a, b) = {forwards:?}\n\
                      if the merge returns its result, assign it: `|a, b| *a = merge(a, b)`; \
                      otherwise it ignores what the operation has changed"
                 ),
-                script: None,
-            });
+            ));
         }
         let law = "an operation survives a join with the previous state";
         let inputs: &Inputs<'_> = &[("before", before)];

@@ -97,20 +97,23 @@ impl ValueTree for ScriptTree {
     }
 }
 
-impl Arbitrary for Script {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
+/// Implements `Arbitrary` for each type, with the given strategy.
+macro_rules! strategies {
+    ($($type:ty => $strategy:expr;)*) => {
+        $(impl Arbitrary for $type {
+            type Parameters = ();
+            type Strategy = BoxedStrategy<Self>;
 
-    fn arbitrary_with((): ()) -> Self::Strategy {
-        Self::strategy(0..=STEPS)
-    }
+            fn arbitrary_with((): ()) -> Self::Strategy {
+                $strategy.boxed()
+            }
+        })*
+    };
 }
 
-impl Arbitrary for Step {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
-
-    fn arbitrary_with((): ()) -> Self::Strategy {
+strategies! {
+    Script => Scripts((0..=STEPS).into());
+    Step => {
         let replica = || 0..*SCRIPT_REPLICAS.end();
         prop_oneof![
             4 => (replica(), any::<u8>(), any::<u8>())
@@ -118,59 +121,10 @@ impl Arbitrary for Step {
             3 => (replica(), replica()).prop_map(|(from, to)| Self::join(from, to)),
             3 => (any::<u8>(), replica()).prop_map(|(delta, to)| Self::deliver(delta, to)),
         ]
-        .boxed()
-    }
-}
-
-impl Arbitrary for ReplicaId {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
-
-    fn arbitrary_with((): ()) -> Self::Strategy {
-        prop_oneof![9 => 1..=REPLICAS, 1 => any::<u64>()]
-            .prop_map(Self)
-            .boxed()
-    }
-}
-
-impl Arbitrary for Timestamp {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
-
-    fn arbitrary_with((): ()) -> Self::Strategy {
-        prop_oneof![9 => 0..=COUNTERS, 1 => any::<u64>()]
-            .prop_map(Self)
-            .boxed()
-    }
-}
-
-impl Arbitrary for Dot {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
-
-    fn arbitrary_with((): ()) -> Self::Strategy {
-        let dot = (any::<ReplicaId>(), 1..=COUNTERS);
-        dot.prop_map(|(replica, counter)| Self::new(replica, counter))
-            .boxed()
-    }
-}
-
-impl Arbitrary for VersionVector {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
-
-    fn arbitrary_with((): ()) -> Self::Strategy {
-        let entries = vec((any::<ReplicaId>(), 1..=COUNTERS), 0..=ENTRIES);
-        entries.prop_map(Self::from_iter).boxed()
-    }
-}
-
-impl Arbitrary for CausalContext {
-    type Parameters = ();
-    type Strategy = BoxedStrategy<Self>;
-
-    fn arbitrary_with((): ()) -> Self::Strategy {
-        let dots = vec(any::<Dot>(), 0..=ENTRIES);
-        dots.prop_map(Self::from_iter).boxed()
-    }
+    };
+    ReplicaId => prop_oneof![9 => 1..=REPLICAS, 1 => any::<u64>()].prop_map(Self);
+    Timestamp => prop_oneof![9 => 0..=COUNTERS, 1 => any::<u64>()].prop_map(Self);
+    Dot => (any::<ReplicaId>(), 1..=COUNTERS).prop_map(|(id, counter)| Self::new(id, counter));
+    VersionVector => vec((any::<ReplicaId>(), 1..=COUNTERS), 0..=ENTRIES).prop_map(Self::from_iter);
+    CausalContext => vec(any::<Dot>(), 0..=ENTRIES).prop_map(Self::from_iter);
 }

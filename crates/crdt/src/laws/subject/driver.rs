@@ -157,11 +157,7 @@ impl<S: Subject> Driver for SubjectDriver<S> {
 /// Checks that deltas add up to one state in any order and with duplicates, and that each replica
 /// holds the sum of the deltas that it has seen.
 pub(in crate::laws) fn check_orders<S: Subject>(run: &Run<'_, SubjectDriver<S>>) -> Checked {
-    let sum = |order: &mut dyn Iterator<Item = usize>| {
-        order.fold(S::State::default(), |sum, i| sum.joined(&run.deltas[i]))
-    };
     for (at, state) in run.states().iter().enumerate() {
-        let arrived = sum(&mut run.tracker.visible(at).iter());
         let received: Vec<_> = run
             .tracker
             .visible(at)
@@ -171,21 +167,23 @@ pub(in crate::laws) fn check_orders<S: Subject>(run: &Run<'_, SubjectDriver<S>>)
         check_equal(
             "a state is the sum of the deltas seen",
             &[("received deltas", &received)],
-            ("join(received deltas)", &arrived),
+            ("join(received deltas)", &sum(received.iter().copied())),
             ("state", state),
         )?;
     }
-    let all: Vec<usize> = (0..run.deltas.len()).collect();
-    let some: Vec<usize> = all.iter().copied().filter(|i| i % 3 != 1).collect();
-    for subset in [all, some] {
-        let forwards = sum(&mut subset.iter().copied());
-        let twice = subset.iter().rev().flat_map(|i| [*i, *i]);
-        let backwards = sum(&mut { twice });
-        let odd = subset.iter().skip(1).step_by(2);
-        let even = subset.iter().step_by(2);
-        let mixed = sum(&mut odd.chain(even).chain(&subset).copied());
+    let all = Vec::from_iter(&run.deltas);
+    let some = (0..all.len())
+        .filter(|i| i % 3 != 1)
+        .map(|i| all[i])
+        .collect();
+    for deltas in [all, some] {
+        let each = || deltas.iter().copied();
+        let forwards = sum(each());
+        let backwards = sum(each().rev().flat_map(|delta| [delta, delta]));
+        let odd = each().skip(1).step_by(2);
+        let even = each().step_by(2);
+        let mixed = sum(odd.chain(even).chain(each()));
         let law = "deltas converge in any order";
-        let deltas: Vec<_> = subset.iter().map(|i| &run.deltas[*i]).collect();
         let inputs: &Inputs<'_> = &[("deltas", &deltas)];
         let forwards = ("join(deltas)", &forwards);
         let backwards = ("join(deltas reversed, each twice)", &backwards);
@@ -214,26 +212,33 @@ pub(in crate::laws) fn converge<S: Subject>(
 }
 
 /// The laws of the lattice and of the difference, on a fixed choice of triples and pairs.
-fn check_laws<S: Subject>(reached: &[S::State]) -> Result<(), LawViolation> {
+fn check_laws<S: Subject>(reached: &[S::State]) -> Checked {
     let pick = |n: usize| &reached[n % reached.len()];
     for n in 0..TRIPLES {
         // Strides without a common factor, so that late and early states meet.
         check_lattice(pick(n), pick(7 * n + 3), pick(13 * n + 5))?;
     }
     for n in 0..PAIRS {
-        let a = pick(11 * n + 1);
-        let b = pick(5 * n);
-        check_difference(a, b)?;
-        if S::DIFFERENCE_IS_LEAST {
-            check_least_difference(a, b)?;
-            check_least(a, b, reached)?;
-        }
+        check_differences::<S>(pick(11 * n + 1), pick(5 * n), reached)?;
     }
     Ok(())
 }
 
+/// Checks the laws of `a.difference(b)` that the subject promises.
+pub(crate) fn check_differences<S: Subject>(
+    a: &S::State,
+    b: &S::State,
+    others: &[S::State],
+) -> Checked {
+    if !S::DIFFERENCE_IS_LEAST {
+        return check_difference(a, b);
+    }
+    check_least_difference(a, b)?;
+    check_least(a, b, others)
+}
+
 /// Against brute force: none of `others` is smaller than the difference and does the same job.
-pub(crate) fn check_least<L: Difference>(a: &L, b: &L, others: &[L]) -> Result<(), LawViolation> {
+fn check_least<L: Difference>(a: &L, b: &L, others: &[L]) -> Checked {
     let difference = a.difference(b);
     let both = b.clone().joined(a);
     let smaller = others.iter().filter(|other| **other < difference);
@@ -259,4 +264,8 @@ pub(crate) fn check_least<L: Difference>(a: &L, b: &L, others: &[L]) -> Result<(
 
 pub(crate) fn hash_of<T: Hash>(value: &T) -> u64 {
     FixedState::default().hash_one(value)
+}
+
+fn sum<'a, L: Lattice + 'a>(deltas: impl Iterator<Item = &'a L>) -> L {
+    deltas.fold(L::default(), L::joined)
 }
