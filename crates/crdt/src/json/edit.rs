@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::assign::{Hints, Texts, assign, assign_text, check, discard, in_range, keep_present};
 use super::node::{Head, NodeEdit, edit_array, edit_object, edit_text, register};
 use super::pairing::is_another_record;
-use super::pointer::{Hop, Route};
+use super::pointer::{Hop, Route, check_index};
 use super::{Json, JsonError, Pointer};
 use crate::causal::{DotStore as _, Edit};
 use crate::sequence::Text;
@@ -87,7 +87,7 @@ impl Edit<'_, Json> {
         value: &Value,
         keys: &[&str],
     ) -> Result<(), JsonError> {
-        let Route { hops, node } = pointer.into().route(&self.root, self.max_depth())?;
+        let Route { hops, node } = self.route(&pointer.into())?;
         self.check_value(value, hops.len())?;
         if let (Some(Hop::Index(_)), Some(item)) = (hops.last(), node)
             && is_another_record(item, value, keys)
@@ -132,7 +132,7 @@ impl Edit<'_, Json> {
         pointer: impl Into<Pointer<'a>>,
         value: &Value,
     ) -> Result<(), JsonError> {
-        let hops = pointer.into().route(&self.root, self.max_depth())?.hops;
+        let hops = self.route(&pointer.into())?.hops;
         self.check_value(value, hops.len())?;
         self.replace_at(&hops, value, None);
         Ok(())
@@ -150,7 +150,7 @@ impl Edit<'_, Json> {
         pointer: impl Into<Pointer<'a>>,
         text: &str,
     ) -> Result<(), JsonError> {
-        let hops = pointer.into().route(&self.root, self.max_depth())?.hops;
+        let hops = self.route(&pointer.into())?.hops;
         self.at(&hops, &mut |node| assign_text(node, text, true));
         Ok(())
     }
@@ -161,8 +161,8 @@ impl Edit<'_, Json> {
     /// # Errors
     /// [`JsonError`] if the pointer is malformed or names no value.
     pub fn remove<'a>(&mut self, pointer: impl Into<Pointer<'a>>) -> Result<(), JsonError> {
-        let route = pointer.into().route(&self.root, self.max_depth())?;
-        route.node.ok_or_else(|| route.not_found())?;
+        let route = self.route(&pointer.into())?;
+        route.node.ok_or_else(|| route.mismatch(&Head::Null))?;
         let mut hops = route.hops;
         let last = hops.pop();
         self.at(&hops, &mut |parent| match &last {
@@ -217,9 +217,9 @@ impl Edit<'_, Json> {
         from: usize,
         to: usize,
     ) -> Result<(), JsonError> {
-        let route = pointer.into().route(&self.root, self.max_depth())?;
+        let route = self.route(&pointer.into())?;
         let len = route.container(&Head::Array)?.item_count();
-        route.check(from.max(to) < len, from.max(to), len)?;
+        check_index(&route.hops, from.max(to) < len, from.max(to), len)?;
         let hops = route.hops;
         self.at(&hops, &mut |node| {
             edit_array(node, |array| in_range(array.move_item(from, to)));
@@ -239,13 +239,13 @@ impl Edit<'_, Json> {
         range: Range<usize>,
         inserted: &str,
     ) -> Result<(), JsonError> {
-        let route = pointer.into().route(&self.root, self.max_depth())?;
+        let route = self.route(&pointer.into())?;
         let len = route.container(&Head::Text)?.text().map_or(0, Text::len);
         let Range { start, end } = range;
         if end < start {
             return Err(JsonError::ReversedRange { start, end });
         }
-        route.check(end <= len, end, len)?;
+        check_index(&route.hops, end <= len, end, len)?;
         let hops = route.hops;
         self.at(&hops, &mut |node| {
             keep_present(node);
@@ -260,10 +260,10 @@ impl Edit<'_, Json> {
         index: Option<usize>,
         value: &Value,
     ) -> Result<(), JsonError> {
-        let route = pointer.route(&self.root, self.max_depth())?;
+        let route = self.route(pointer)?;
         let len = route.container(&Head::Array)?.item_count();
         let index = index.unwrap_or(len);
-        route.check(index <= len, index, len)?;
+        check_index(&route.hops, index <= len, index, len)?;
         let hops = route.hops;
         self.check_value(value, hops.len() + 1)?;
         self.at(&hops, &mut |node| {
@@ -276,6 +276,10 @@ impl Edit<'_, Json> {
 
     fn max_depth(&self) -> usize {
         super::max_depth(self.is_compact())
+    }
+
+    fn route(&self, pointer: &Pointer<'_>) -> Result<Route<'_>, JsonError> {
+        pointer.route(&self.root, self.max_depth())
     }
 
     /// Checks that `value` can be stored `steps` steps from the root.

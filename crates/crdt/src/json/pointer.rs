@@ -43,9 +43,9 @@ pub(super) enum Token<'a> {
 }
 
 /// A step that has been checked against a document.
-pub(super) enum Hop {
+pub(super) enum Hop<P = Result<Place, Place>> {
     /// A key, and the place where it is or belongs in its object.
-    Key(Arc<str>, Result<Place, Place>),
+    Key(Arc<str>, P),
     Index(usize),
     /// A new item at the end of an array.
     Append,
@@ -91,22 +91,14 @@ impl<'n> Route<'n> {
     pub(super) fn container(&self, expected: &Head) -> Result<&'n Node, JsonError> {
         match self.node {
             Some(node) if node.head() == Some(expected) => Ok(node),
-            _ => Err(self.wrong_type(expected.type_name())),
+            _ => Err(self.mismatch(expected)),
         }
     }
 
-    /// Returns an out-of-range error with `index` and `len`, unless `is_valid`.
-    pub(super) fn check(&self, is_valid: bool, index: usize, len: usize) -> Result<(), JsonError> {
-        is_valid.then_some(()).ok_or_else(|| JsonError::OutOfRange {
-            pointer: self.pointer(),
-            index,
-            len,
-        })
-    }
-
-    pub(super) fn not_found(&self) -> JsonError {
-        let pointer = self.pointer();
-        JsonError::NotFound { pointer }
+    /// Returns the error for a place that does not hold a value with the head `expected`.
+    pub(super) fn mismatch(&self, expected: &Head) -> JsonError {
+        let found = self.node.map(|node| node.head().unwrap_or(&Head::Null));
+        mismatch(&self.hops, expected, found)
     }
 
     fn follow(&mut self, token: &Token<'_>) -> Result<(), JsonError> {
@@ -129,7 +121,7 @@ impl<'n> Route<'n> {
                 let array = self.container(&Head::Array)?.array();
                 let index = array.and_then(|array| array.index_of(dot));
                 self.follow_index(index.ok_or_else(|| JsonError::NotFound {
-                    pointer: format!("{}/{dot}", self.pointer()),
+                    pointer: format!("{}/{dot}", pointer_of(&self.hops)),
                 })?)
             }
         }
@@ -137,7 +129,7 @@ impl<'n> Route<'n> {
 
     fn follow_key(&mut self, key: &str) -> Result<(), JsonError> {
         if !matches!(self.node.and_then(Node::head), None | Some(Head::Object)) {
-            return Err(self.wrong_type(Head::Object.type_name()));
+            return Err(self.mismatch(&Head::Object));
         }
         let object = self.node.and_then(Node::object);
         match object.map_or(Err((0, 0)), |object| object.find(key)) {
@@ -150,7 +142,7 @@ impl<'n> Route<'n> {
     fn follow_index(&mut self, index: usize) -> Result<(), JsonError> {
         let node = self.container(&Head::Array)?;
         let item = node.array().and_then(|array| array.get(index));
-        self.check(item.is_some(), index, node.item_count())?;
+        check_index(&self.hops, item.is_some(), index, node.item_count())?;
         self.enter(Hop::Index(index), item);
         Ok(())
     }
@@ -159,26 +151,45 @@ impl<'n> Route<'n> {
         self.hops.push(hop);
         self.node = node;
     }
+}
 
-    fn wrong_type(&self, expected: &'static str) -> JsonError {
-        match self.node {
-            None => self.not_found(),
-            Some(node) => JsonError::WrongType {
-                pointer: self.pointer(),
-                expected,
-                found: node.head().unwrap_or(&Head::Null).type_name(),
-            },
-        }
+/// Returns the error for the place at `hops`, which has the head `found` or does not exist.
+pub(super) fn mismatch<P>(hops: &[Hop<P>], expected: &Head, found: Option<&Head>) -> JsonError {
+    let pointer = pointer_of(hops);
+    let Some(found) = found else {
+        return JsonError::NotFound { pointer };
+    };
+    JsonError::WrongType {
+        pointer,
+        expected: expected.type_name(),
+        found: found.type_name(),
     }
+}
 
-    fn pointer(&self) -> String {
-        let tokens = self.hops.iter().map(|hop| match hop {
-            Hop::Key(key, _) => format!("/{}", escape(key)),
-            Hop::Index(index) => format!("/{index}"),
-            Hop::Append => "/-".into(),
-        });
-        tokens.collect()
+/// Returns an out-of-range error with `index` and `len`, unless `is_valid`.
+pub(super) fn check_index<P>(
+    hops: &[Hop<P>],
+    is_valid: bool,
+    index: usize,
+    len: usize,
+) -> Result<(), JsonError> {
+    if is_valid {
+        return Ok(());
     }
+    Err(JsonError::OutOfRange {
+        pointer: pointer_of(hops),
+        index,
+        len,
+    })
+}
+
+pub(super) fn pointer_of<P>(hops: &[Hop<P>]) -> String {
+    let tokens = hops.iter().map(|hop| match hop {
+        Hop::Key(key, _) => format!("/{}", escape(key)),
+        Hop::Index(index) => format!("/{index}"),
+        Hop::Append => "/-".into(),
+    });
+    tokens.collect()
 }
 
 /// RFC 6901 allows no sign and no leading zero.

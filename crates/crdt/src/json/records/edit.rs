@@ -13,6 +13,7 @@ use super::{RecordJson, marked_text, text};
 use crate::causal::Edit;
 use crate::json::assign::{check, in_range};
 use crate::json::node::Head;
+use crate::json::pointer::check_index;
 use crate::json::{JsonError, Pointer};
 use crate::sequence::Text;
 
@@ -120,9 +121,7 @@ impl Edit<'_, RecordJson> {
     ) -> Result<(), JsonError> {
         let (array, from) = Route::new(&self.root, &pointer.into())?.into_item()?;
         let len = array.array_len()?;
-        if to >= len {
-            return Err(array.out_of_range(to, len));
-        }
+        check_index(&array.hops, to < len, to, len)?;
         let hops = array.hops;
         self.at(&hops, &mut |node| {
             edit_array(node, |array| in_range(array.move_item(from, to)));
@@ -151,9 +150,7 @@ impl Edit<'_, RecordJson> {
         if end < start {
             return Err(JsonError::ReversedRange { start, end });
         }
-        if end > len {
-            return Err(route.out_of_range(end, len));
-        }
+        check_index(&route.hops, end <= len, end, len)?;
         let hops = route.hops;
         self.at(&hops, &mut |node| {
             edit_text(node, |text| in_range(text.splice(start..end, inserted)));
@@ -170,9 +167,7 @@ impl Edit<'_, RecordJson> {
         let route = Route::new(&self.root, pointer)?;
         let len = route.array_len()?;
         let index = index.unwrap_or(len);
-        if index > len {
-            return Err(route.out_of_range(index, len));
-        }
+        check_index(&route.hops, index <= len, index, len)?;
         let hops = route.hops;
         check_depth(value, hops.len() + 1)?;
         self.at(&hops, &mut |node| {
@@ -205,7 +200,7 @@ impl Edit<'_, RecordJson> {
 
     /// Applies `change` to the place that `hops` lead to, which is not the root.
     fn at(&mut self, hops: &[Hop], change: Change<'_>) {
-        if let [Hop::Key(key), rest @ ..] = hops {
+        if let [Hop::Key(key, ()), rest @ ..] = hops {
             entries(&mut self.root()).update(Arc::clone(key), |it| descend(it, rest, change));
         }
     }
@@ -237,7 +232,7 @@ fn descend(node: &mut Edit<'_, Node>, hops: &[Hop], change: Change<'_>) {
     };
     let inner = |child: &mut Edit<'_, Node>| descend(child, rest, change);
     match hop {
-        Hop::Key(key) => edit_object(node, |it| entries(it).update(Arc::clone(key), inner)),
+        Hop::Key(key, ()) => edit_object(node, |it| entries(it).update(Arc::clone(key), inner)),
         Hop::Index(index) => edit_array(node, |array| in_range(array.update(*index, inner))),
         Hop::Append => edit_array(node, |array| array.push(inner)),
     }

@@ -89,7 +89,7 @@ impl Object {
     }
 }
 
-impl Held<'_> {
+impl<'a> Held<'a> {
     pub(super) fn to_value(self) -> Value {
         self.to_value_with(|string| string.into())
     }
@@ -112,12 +112,12 @@ impl Held<'_> {
         }
     }
 
-    pub(super) const fn type_name(self) -> &'static str {
+    pub(super) fn head(self) -> &'a Head {
         match self {
-            Self::Scalar(head) => head.type_name(),
-            Self::Object(_) => Head::Object.type_name(),
-            Self::Array(_) => Head::Array.type_name(),
-            Self::Text(_) => Head::Text.type_name(),
+            Self::Scalar(head) => head,
+            Self::Object(_) => &Head::Object,
+            Self::Array(_) => &Head::Array,
+            Self::Text(_) => &Head::Text,
         }
     }
 }

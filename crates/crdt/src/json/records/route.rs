@@ -1,26 +1,21 @@
 //! Follows a pointer through a [`RecordJson`](super::RecordJson).
 
 use alloc::format;
-use alloc::string::{String, ToString as _};
-use alloc::sync::Arc;
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
 
-use super::node::{Array, Held, Object};
+use super::node::{Array, Held, Node, Object};
 use crate::causal::path::escape;
 use crate::json::node::Head;
-use crate::json::pointer::{Token, parse_index};
+use crate::json::pointer::{Token, check_index, mismatch, parse_index, pointer_of};
 use crate::json::{JsonError, Pointer, Step};
 
 /// The most steps from the root to a value. The state then fits into an envelope of each format,
 /// with room for enclosing types.
 pub(super) const MAX_DEPTH: usize = 32;
 
-pub(super) enum Hop {
-    Key(Arc<str>),
-    Index(usize),
-    /// A new item at the end of an array.
-    Append,
-}
+/// A step whose key needs no place in its object.
+pub(super) type Hop = crate::json::pointer::Hop<()>;
 
 /// The way to a place, and its value unless a write has yet to create it.
 pub(super) struct Route<'a> {
@@ -70,26 +65,9 @@ impl<'a> Route<'a> {
         Ok(self.array()?.map_or(0, |array| array.len()))
     }
 
-    pub(super) fn out_of_range(&self, index: usize, len: usize) -> JsonError {
-        let pointer = self.pointer();
-        JsonError::OutOfRange {
-            pointer,
-            index,
-            len,
-        }
-    }
-
     /// Returns the error for a place that does not hold a value with the head `expected`.
     pub(super) fn mismatch(&self, expected: &Head) -> JsonError {
-        let pointer = self.pointer();
-        let Some(held) = self.held else {
-            return JsonError::NotFound { pointer };
-        };
-        JsonError::WrongType {
-            pointer,
-            expected: expected.type_name(),
-            found: held.type_name(),
-        }
+        mismatch(&self.hops, expected, self.held.map(Held::head))
     }
 
     fn array(&self) -> Result<Option<&'a Array>, JsonError> {
@@ -119,18 +97,17 @@ impl<'a> Route<'a> {
 
     fn follow_found(&mut self, index: Option<usize>, token: &str) -> Result<(), JsonError> {
         let Some(index) = index else {
-            let pointer = format!("{}/{token}", self.pointer());
+            let pointer = format!("{}/{token}", pointer_of(&self.hops));
             return Err(JsonError::NotFound { pointer });
         };
         self.follow_index(index)
     }
 
     fn follow_index(&mut self, index: usize) -> Result<(), JsonError> {
-        let Some(item) = self.array()?.and_then(|array| array.get(index)) else {
-            return Err(self.out_of_range(index, self.array_len()?));
-        };
+        let item = self.array()?.and_then(|array| array.get(index));
+        check_index(&self.hops, item.is_some(), index, self.array_len()?)?;
         self.hops.push(Hop::Index(index));
-        self.held = Some(item.as_item());
+        self.held = item.map(Node::as_item);
         Ok(())
     }
 
@@ -139,17 +116,8 @@ impl<'a> Route<'a> {
             return Err(self.mismatch(&Head::Object));
         };
         self.held = object.get(key);
-        self.hops.push(Hop::Key(key.into()));
+        self.hops.push(Hop::Key(key.into(), ()));
         Ok(())
-    }
-
-    fn pointer(&self) -> String {
-        let tokens = self.hops.iter().map(|hop| match hop {
-            Hop::Key(key) => format!("/{}", escape(key)),
-            Hop::Index(index) => format!("/{index}"),
-            Hop::Append => "/-".into(),
-        });
-        tokens.collect()
     }
 }
 
