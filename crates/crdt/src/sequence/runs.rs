@@ -7,7 +7,7 @@ use core::fmt;
 use core::hash::{Hash, Hasher};
 use smallvec::{SmallVec, smallvec};
 
-use super::run::{Anchor, Content, Run, first, key, last, max_len, offset_in, plus, range};
+use super::run::{Anchor, Content, Run, first, key, last, offset_in, plus, range};
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::{CausalContext, Dot, DotRange, DotStore, Events, Knows, Search};
 use crate::memory_use::spilled_bytes;
@@ -81,32 +81,26 @@ impl Runs {
         }
     }
 
-    /// Replaces the live insertions `dots` with tombstones, here and in `delta`.
-    pub(super) fn delete(&mut self, delta: &mut Self, events: &mut Events, dots: DotRange) {
-        events.supersede_run(dots);
-        delta.remove(dots);
-        let mut node = first(dots);
-        while node <= last(dots) {
-            let dot = events.next_dot();
-            let most = (dots.last - node.counter + 1).min(max_len(dot).into());
-            let (anchor, len) = (self.cut(node, most as u16)).expect("deleted events are live");
-            // A single deletion is most often a backspace, unless it follows its left neighbour.
-            let is_forwards = dots.first < dots.last || self.follows_deletion(dot, node);
-            let content = if is_forwards {
-                Content::Deleted(node)
-            } else {
-                Content::Backspaced(node)
-            };
-            let tombstones = Run {
-                dot: events.mint_run(len.into()),
-                len,
-                anchor,
-                content,
-            };
-            self.insert_copy(&tombstones);
-            delta.insert(tombstones);
-            node = plus(node, len);
-        }
+    /// Replaces the live insertion `node` with a tombstone, here and in `delta`.
+    pub(super) fn delete(&mut self, delta: &mut Self, events: &mut Events, node: Dot) {
+        events.supersede(node);
+        delta.cut(node, 1);
+        let anchor = self.cut(node, 1).expect("deleted events are live");
+        let dot = events.mint();
+        // A single deletion is most often a backspace, unless it follows its left neighbour.
+        let content = if self.follows_deletion(dot, node) {
+            Content::Deleted(node)
+        } else {
+            Content::Backspaced(node)
+        };
+        let tombstone = Run {
+            dot,
+            len: 1,
+            anchor,
+            content,
+        };
+        self.insert_copy(&tombstone);
+        delta.insert(tombstone);
     }
 
     /// Joins as [`DotStore::join`] does. If anything changes, calls `observe` with the new runs
@@ -258,7 +252,7 @@ impl Runs {
 
     /// Removes at most `most` events from `dot` on, up to the end of their run. Returns the anchor
     /// of the node `dot` and the number of removed events, or `None` if `dot` is not live.
-    pub(super) fn cut(&mut self, dot: Dot, most: u16) -> Option<(Anchor, u16)> {
+    pub(super) fn cut(&mut self, dot: Dot, most: u16) -> Option<Anchor> {
         let (chunk, index) = self.floor(dot)?;
         let run = &mut self.chunks[chunk][index];
         let from = offset_in(run.dot, run.len, dot)?;
@@ -280,7 +274,7 @@ impl Runs {
                 }
             }
         }
-        Some((anchor, len))
+        Some(anchor)
     }
 }
 
@@ -355,7 +349,7 @@ impl DotStore for Runs {
     }
 
     fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
-        match among.filter(|_| self.chunks.len() > 1) {
+        match among.filter(|_| self.is_large()) {
             Some(events) => search.scan(None, self.live_of(events).ranges()),
             None => search.scan(among, self.dot_ranges()),
         }

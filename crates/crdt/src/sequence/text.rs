@@ -172,9 +172,17 @@ impl Text {
         unit: Unit,
         range: impl RangeBounds<usize>,
     ) -> Result<String, PositionError> {
-        let range = check_range(&range, self.len_in(unit))?;
-        let start = self.convert(range.start, unit, Unit::Char)?;
-        self.slice(start..self.convert(range.end, unit, Unit::Char)?)
+        self.slice(self.char_range(unit, &range)?)
+    }
+
+    /// Checks a range in `unit`, and converts it to characters.
+    pub(super) fn char_range(
+        &self,
+        unit: Unit,
+        range: &impl RangeBounds<usize>,
+    ) -> Result<Range<usize>, PositionError> {
+        let Range { start, end } = check_range(range, self.len_in(unit))?;
+        Ok(self.convert(start, unit, Unit::Char)?..self.convert(end, unit, Unit::Char)?)
     }
 
     /// Converts `position` from the unit `from` to the unit `to`.
@@ -307,10 +315,8 @@ impl Edit<'_, Text> {
         range: impl RangeBounds<usize>,
         text: &str,
     ) -> Result<(), PositionError> {
-        let range = check_range(&range, self.len_in(unit))?;
-        let start = self.convert(range.start, unit, Unit::Char)?;
-        let end = self.convert(range.end, unit, Unit::Char)?;
-        self.replace(start..end, text);
+        let range = self.char_range(unit, &range)?;
+        self.replace(range, text);
         Ok(())
     }
 

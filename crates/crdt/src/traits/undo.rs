@@ -224,34 +224,34 @@ pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
 
 impl<A: Undo, B: Undo> Undo for (A, B) {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        Inverse::from_iter([
-            (self.0.inverse(&old.0, dots)).in_field(|pair: &mut Self| &mut pair.0),
-            (self.1.inverse(&old.1, dots)).in_field(|pair: &mut Self| &mut pair.1),
-        ])
+        both(self.0.inverse(&old.0, dots), self.1.inverse(&old.1, dots))
     }
 
     fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        let first = self.0.inverse_of_creation(&old.0, dots);
-        let second = self.1.inverse_of_creation(&old.1, dots);
-        Inverse::from_iter([
-            first.in_field(|pair: &mut Self| &mut pair.0),
-            second.in_field(|pair: &mut Self| &mut pair.1),
-        ])
+        both(
+            self.0.inverse_of_creation(&old.0, dots),
+            self.1.inverse_of_creation(&old.1, dots),
+        )
     }
 
     fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        let first = self.0.inverse_of_removal(&old.0, dots);
-        let second = self.1.inverse_of_removal(&old.1, dots);
-        Inverse::from_iter([
-            first.in_field(|pair: &mut Self| &mut pair.0),
-            second.in_field(|pair: &mut Self| &mut pair.1),
-        ])
+        both(
+            self.0.inverse_of_removal(&old.0, dots),
+            self.1.inverse_of_removal(&old.1, dots),
+        )
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
         self.0.restore_into(&mut edit.first());
         self.1.restore_into(&mut edit.second());
     }
+}
+
+fn both<A: Undo, B: Undo>(first: Inverse<A>, second: Inverse<B>) -> Inverse<(A, B)> {
+    Inverse::from_iter([
+        first.in_field(|pair: &mut (A, B)| &mut pair.0),
+        second.in_field(|pair: &mut (A, B)| &mut pair.1),
+    ])
 }
 
 /// The writes that a place had before and after a change.

@@ -83,7 +83,7 @@ pub trait View: Crdt {
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        if self.live_of(dots).is_empty() && old.live_of(dots).is_empty() {
+        if super::undo::is_untouched([self, old], dots) {
             Ok(())
         } else {
             patches.set_if_changed(old, self)

@@ -93,7 +93,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
                 let claims = index.positions.events(runs, node);
                 reused.extend(claims.filter(|dot| *dot != new && events.has_seen(*dot)));
             } else if node != new && events.has_seen(node) {
-                runs.delete(&mut delta.store.0, events, node.into());
+                runs.delete(&mut delta.store.0, events, node);
                 index.positions.pairs.remove(&(id, node));
             }
         }

@@ -36,8 +36,8 @@ impl At {
     /// Returns the address at which to insert a span directly after this one.
     pub(super) const fn after(self) -> Self {
         Self {
-            leaf: self.leaf,
             index: self.index + 1,
+            ..self
         }
     }
 }

@@ -55,9 +55,8 @@ impl Edit<'_, RichText> {
         range: impl RangeBounds<usize>,
         text: &str,
     ) -> Result<(), PositionError> {
-        let range = check_range(&range, self.len_in(unit))?;
-        let [start, end] = [range.start, range.end].map(|it| self.convert(it, unit, Unit::Char));
-        self.run(&[(start?..end?, Step::Replace(text.into()))]);
+        let range = self.char_range(unit, &range)?;
+        self.run(&[(range, Step::Replace(text.into()))]);
         Ok(())
     }
 

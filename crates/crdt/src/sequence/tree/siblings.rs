@@ -66,13 +66,9 @@ impl Siblings {
     /// Adds `child`, and returns its index.
     pub(super) fn add(&mut self, slots: &Text, child: Child) -> usize {
         let index = self.search(slots, child);
-        self.insert(index, child);
-        index
-    }
-
-    fn insert(&mut self, index: usize, child: Child) {
         let Some((chunk, within)) = self.find(index) else {
-            return self.push(child);
+            self.push(child);
+            return index;
         };
         self.0[chunk].insert(within, child);
         let len = self.0[chunk].len();
@@ -80,6 +76,7 @@ impl Siblings {
             let half = self.0[chunk].split_off(len / 2);
             self.0.insert(chunk + 1, half);
         }
+        index
     }
 
     pub(super) fn remove(&mut self, index: usize) -> Option<Child> {
