@@ -289,7 +289,7 @@ pub(super) fn effect_of_join<S: DotStore>(
     let seen = match theirs.as_context() {
         Some(seen) => store.live_of(seen),
         None => {
-            let live = live(store);
+            let live = live_in_order(store);
             live.difference(&theirs.unknown_of(&live))
         }
     };
@@ -297,13 +297,13 @@ pub(super) fn effect_of_join<S: DotStore>(
     if other.dot_ranges().all(is_new) {
         return (None, seen);
     }
-    let offered = live(other);
+    let offered = live_in_order(other);
     let unknown = mine.unknown_of(&offered).difference(&seen);
     (Some(unknown), seen.difference(&offered))
 }
 
 /// Returns the live events of a store whose ranges ascend.
-pub(super) fn live(store: &impl DotStore) -> CausalContext {
+pub(super) fn live_in_order(store: &impl DotStore) -> CausalContext {
     let mut live = CausalContext::default();
     live.extend(store.dot_ranges());
     live
@@ -336,7 +336,7 @@ impl DotStore for Runs {
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         if events.range_count() > self.chunks.len() * CHUNK_RUNS {
-            return live(self).intersection(events);
+            return live_in_order(self).intersection(events);
         }
         let mut live = CausalContext::default();
         for dots in events.ranges() {
@@ -360,7 +360,7 @@ impl DotStore for Runs {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        self.only(&known.unknown_of(&live(self)))
+        self.only(&known.unknown_of(&live_in_order(self)))
     }
 
     fn reissued(&self, offset: u64) -> Self {

@@ -10,7 +10,7 @@ use super::restored::Restored;
 use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, NewJoin, Search};
 use crate::collections::lazy::Lazy;
 use crate::sequence::run::{Anchor, Head, Kind, Run, clip, plus, range};
-use crate::sequence::runs::{Runs, effect_of_join, live};
+use crate::sequence::runs::{Runs, effect_of_join, live_in_order};
 
 impl Text {
     pub(in crate::sequence) fn new(runs: Runs) -> Self {
@@ -196,7 +196,7 @@ impl DotStore for Text {
         match &self.form {
             Form::Plain(runs, _) => runs.live_of(events),
             Form::Packed(_, order) if events.range_count() > order.capacity() => {
-                live(self).intersection(events)
+                live_in_order(self).intersection(events)
             }
             Form::Packed(..) => {
                 let mut live = CausalContext::default();
@@ -246,7 +246,7 @@ impl DotStore for Text {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self::new(self.form.only(&known.unknown_of(&live(self))))
+        Self::new(self.form.only(&known.unknown_of(&live_in_order(self))))
     }
 
     fn reissued(&self, offset: u64) -> Self {
@@ -257,7 +257,9 @@ impl DotStore for Text {
         match &self.form {
             Form::Plain(runs, _) => runs.conflict(&other.form.to_runs()),
             Form::Packed(..) if self == other => None,
-            Form::Packed(..) => self.touched(&live(other)).conflict(&other.form.to_runs()),
+            Form::Packed(..) => self
+                .touched(&live_in_order(other))
+                .conflict(&other.form.to_runs()),
         }
     }
 
