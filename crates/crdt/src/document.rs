@@ -109,6 +109,8 @@ pub(crate) mod frame;
 #[cfg(feature = "postcard")]
 pub(crate) mod handle;
 #[cfg(feature = "postcard")]
+pub(crate) mod incoming;
+#[cfg(feature = "postcard")]
 mod log;
 #[cfg(feature = "derive")]
 pub(crate) mod one_of;

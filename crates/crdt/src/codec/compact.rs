@@ -44,7 +44,7 @@ use crate::codec::EnvelopeError;
 #[cfg(any(feature = "derive", feature = "json"))]
 pub(crate) use decoder::decode_embedded;
 pub(crate) use decoder::{decode, decode_postcard};
-pub(crate) use encoder::{encode, encode_counting};
+pub(crate) use encoder::{encode, encode_counting, to_vec};
 pub(crate) use tables::Tables;
 
 /// The maximum nesting depth of a value inside [`Deep`]. The deepest JSON value takes 260 levels.

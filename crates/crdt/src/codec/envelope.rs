@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::budget::Budget;
-use super::compact::{self, Tables};
+use super::compact;
 
 /// The first bytes of every envelope.
 const MAGIC: [u8; 4] = *b"CRDT";
@@ -139,6 +139,17 @@ pub enum EnvelopeError {
     },
 }
 
+impl EnvelopeError {
+    /// Refuses an input that has `count` unread bytes after its payload, unless there are none.
+    #[inline]
+    pub(crate) const fn check_end(count: usize) -> Result<(), Self> {
+        if count > 0 {
+            return Err(Self::TrailingBytes { count });
+        }
+        Ok(())
+    }
+}
+
 const fn advice(cause: &postcard::Error) -> &'static str {
     match cause {
         postcard::Error::SerializeSeqLengthUnknown => "; use `#[derive(Value)]` or `Cbor<T>`",
@@ -197,7 +208,7 @@ pub(crate) fn encode_with<T: Enveloped + Serialize>(
     // Postcard discards the text of an error, and the compact encoder keeps it.
     if !T::ALWAYS_DECODES
         && encoded.is_err()
-        && let Err(fault) = compact::encode(value, &mut Tables::new(0), &mut Vec::new())
+        && let Err(fault) = compact::to_vec(value)
         && let error @ EnvelopeError::InvalidValue { .. } = fault.to_envelope_error()
     {
         return Err(error);
@@ -243,8 +254,8 @@ pub(crate) fn decode_with<T: Enveloped, E: From<EnvelopeError>>(
     let (header, rest) = bytes
         .split_first_chunk::<HEADER>()
         .ok_or(EnvelopeError::NotAnEnvelope)?;
-    let [m0, m1, m2, m3, version, low, high] = *header;
-    if [m0, m1, m2, m3] != MAGIC || version == 0 {
+    let [magic @ .., version, low, high] = *header;
+    if magic != MAGIC || version == 0 {
         return Err(EnvelopeError::NotAnEnvelope.into());
     }
     if version > VERSION {
@@ -267,16 +278,13 @@ pub(crate) fn decode_with<T: Enveloped, E: From<EnvelopeError>>(
     if trailer > 0 && !is_intact(&bytes[..size - count]) {
         return Err(EnvelopeError::Corrupt.into());
     }
-    match count {
-        0 => opened.map(|(value, _)| value),
-        count => Err(EnvelopeError::TrailingBytes { count }.into()),
-    }
+    EnvelopeError::check_end(count)?;
+    Ok(opened?.0)
 }
 
 /// Checks the type of an envelope, and finds the payload in the `bytes` after the header.
-fn payload<T: Enveloped>(version: u8, kind: u16, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
+fn payload<T: Enveloped>(version: u8, found: u16, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
     let expected = T::KIND;
-    let found = kind;
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found });
     }

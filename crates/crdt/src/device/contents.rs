@@ -11,14 +11,16 @@ use core::mem;
 use super::error::DECODED;
 use super::estimate::{Estimate, decoded_bytes};
 use super::limits::{Limits, default_memory_limit};
-use super::wire::{decode_within, encode_delta};
+use super::wire::encode_delta;
 use super::{DocumentType, SyncError};
 use crate::causal::inspect::{Inspection, find_unknown, inspect};
-use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::causal::{Causal, CausalReplica, Digest, Dot, Edit, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
 use crate::document::chunks::load;
 use crate::document::error::unreadable;
+use crate::document::format::decode_within;
+use crate::document::incoming::{conflict, valid};
 use crate::document::{DocumentError, Sizes};
 use crate::lattice::{Difference as _, Lattice as _};
 
@@ -296,21 +298,24 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             self.state = all;
             return Ok(None);
         }
-        if all.is_mostly_new(self.state.context()) {
-            let bytes = match chunks {
-                [only] => only.slice(HEADER..),
-                _ => encode_delta(&all)?,
-            };
-            self.estimate = self.estimate.with_change(bytes.len(), budget.spent);
-            self.join(&all);
-            return Ok(Some(bytes));
-        }
-        let news = all.difference(&self.state);
+        let is_mostly_new = all.is_mostly_new(self.state.context());
+        let news = if is_mostly_new {
+            all
+        } else {
+            all.difference(&self.state)
+        };
         if news.context().is_empty() {
             return Ok(None);
         }
-        let bytes = encode_delta(&news)?;
-        let memory = decoded_bytes::<T>(&bytes);
+        let bytes = match chunks {
+            [only] if is_mostly_new => only.slice(HEADER..),
+            _ => encode_delta(&news)?,
+        };
+        let memory = if is_mostly_new {
+            budget.spent
+        } else {
+            decoded_bytes::<T>(&bytes)
+        };
         self.estimate = self.estimate.with_change(bytes.len(), memory);
         self.join(&news);
         Ok(Some(bytes))
@@ -399,11 +404,6 @@ fn refusing_panics<R>(check: impl FnOnce() -> Result<R, SyncError>) -> Result<R,
     check()
 }
 
-fn valid<T: DocumentType>(delta: Causal<T>) -> Result<Causal<T>, DocumentError> {
-    delta.validate()?;
-    Ok(delta)
-}
-
 /// Joins `delta`, without copying it into an empty state.
 fn absorb<T: DocumentType>(state: &mut Causal<T>, delta: Causal<T>) {
     if state.context().is_empty() {
@@ -411,10 +411,4 @@ fn absorb<T: DocumentType>(state: &mut Causal<T>, delta: Causal<T>) {
     } else {
         state.join(&delta);
     }
-}
-
-/// Returns a dot with two values. A delta of new events needs no pass over `state`.
-fn conflict<T: DocumentType>(state: &Causal<T>, delta: &Causal<T>) -> Option<Dot> {
-    let repeats = delta.dot_ranges().any(|it| state.context().knows_any(it));
-    repeats.then(|| state.conflict(delta)).flatten()
 }

@@ -1,9 +1,9 @@
 //! The size of a document on a node, kept without a pass over the document for each change.
 
 use super::DocumentType;
-use super::wire::decode_within;
 use crate::causal::Causal;
 use crate::codec::budget::Budget;
+use crate::document::format::decode_within;
 use crate::document::{DocumentError, Sizes};
 
 /// The memory that changes may add to the estimate of even a small document before it is stale.

@@ -6,11 +6,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use twox_hash::XxHash3_64;
 
-use super::wire::{decode_within, encode_checked};
+use super::wire::encode_checked;
 use crate::causal::inspect::find_unknown;
 use crate::causal::{Causal, CausalContext, Crdt, Digest, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{EnvelopeError, Shape};
+use crate::document::format::decode_within;
 use crate::document::fragments::fragmented;
 use crate::document::handle::Renamed;
 use crate::document::{Chunk, Document, DocumentError, SavePoint, Sizes, frame};

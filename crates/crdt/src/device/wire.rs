@@ -16,11 +16,12 @@ use super::SyncError;
 use super::limits::history_limit;
 use super::presence::Entry;
 use crate::causal::{Digest, ObjectId};
+use crate::codec::Shape;
 use crate::codec::budget::Budget;
-use crate::codec::compact::{self, Fault, Tables};
-use crate::codec::{EnvelopeError, Shape};
+use crate::codec::compact::{self, Fault};
 use crate::document::DocumentError;
-use crate::document::error::{refused, unreadable, unwritable};
+use crate::document::error::{unreadable, unwritable};
+use crate::document::format::decode_within;
 use crate::document::sketch::{Difference, Sketch};
 
 /// The name of the WebSocket subprotocol.
@@ -310,9 +311,7 @@ fn malformed<E>(_: E) -> SyncError {
 
 /// Encodes a delta in the compact format.
 pub(super) fn encode_delta(delta: &impl Serialize) -> Result<Bytes, DocumentError> {
-    let mut bytes = Vec::new();
-    compact::encode(delta, &mut Tables::new(0), &mut bytes).map_err(unwritable)?;
-    Ok(bytes.into())
+    Ok(compact::to_vec(delta).map_err(unwritable)?.into())
 }
 
 /// Encodes a delta with values from the application, unless they could not be decoded again.
@@ -324,15 +323,4 @@ pub(super) fn encode_checked<D: Shape + Serialize + DeserializeOwned>(
         decode_within::<D>(&bytes, &mut Budget::unlimited()).map_err(unreadable)?;
     }
     Ok(bytes)
-}
-
-/// Decodes a delta, and charges its memory to `budget`.
-pub(super) fn decode_within<D: DeserializeOwned>(
-    bytes: &[u8],
-    budget: &mut Budget,
-) -> Result<D, DocumentError> {
-    match compact::decode(bytes, &mut Tables::new(0), budget).map_err(refused)? {
-        (delta, []) => Ok(delta),
-        (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
-    }
 }

@@ -53,9 +53,7 @@ impl Format {
         value: &(impl Enveloped + Serialize),
     ) -> Result<Vec<u8>, DocumentError> {
         let compact = || {
-            // The chunk of a keystroke fits.
-            let mut payload = Vec::with_capacity(64);
-            compact::encode(value, &mut Tables::new(0), &mut payload).map_err(unwritable)?;
+            let payload = compact::to_vec(value).map_err(unwritable)?;
             readable::<V>(frame::write(V::KIND as u8, V::SHAPE, &payload))
         };
         if self == Self::Compact {
@@ -81,8 +79,7 @@ impl Format {
     pub(crate) fn check_holds(self, state: &impl Serialize) -> Result<(), DocumentError> {
         let size =
             || postcard::serialize_with_flavor(&Limit::default().apply(state), Size::default());
-        let compact = || compact::encode(state, &mut Tables::new(0), &mut Vec::new());
-        if self == Self::Compatible && size().is_err() && compact().is_ok() {
+        if self == Self::Compatible && size().is_err() && compact::to_vec(state).is_ok() {
             Err(DocumentError::NeedsCompactFormat)
         } else {
             Ok(())
@@ -100,36 +97,38 @@ pub(super) fn decode<V: Enveloped + DeserializeOwned>(
             |payload: &[u8]| compact::decode_postcard(payload, budget).map_err(refused_compatible);
         return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
     }
-    match compact::decode(
-        unframe(bytes, V::KIND, V::SHAPE)?,
-        &mut Tables::new(0),
-        budget,
-    )
-    .map_err(refused)?
-    {
-        (value, []) => Ok(value),
-        (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
-    }
+    decode_within(unframe(bytes, V::KIND, V::SHAPE)?, budget)
+}
+
+/// Decodes all of a compact payload, and charges its memory to `budget`.
+pub(crate) fn decode_within<V: DeserializeOwned>(
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<V, DocumentError> {
+    let (value, rest) = compact::decode(bytes, &mut Tables::new(0), budget).map_err(refused)?;
+    EnvelopeError::check_end(rest.len())?;
+    Ok(value)
 }
 
 /// Returns the payload of `bytes`, which must be exactly one frame of this kind and shape.
-pub(super) fn unframe(bytes: &[u8], kind: u16, shape: u32) -> Result<&[u8], DocumentError> {
+pub(super) fn unframe(bytes: &[u8], kind: u16, shape: u32) -> Result<&[u8], EnvelopeError> {
     check_size(bytes)?;
     let frame = frame::read(bytes).map_err(|_| EnvelopeError::Corrupt)?;
-    let expected = kind;
     let found = frame.kind.into();
-    if found != expected {
-        return Err(EnvelopeError::WrongKind { expected, found }.into());
+    if found != kind {
+        return Err(EnvelopeError::WrongKind {
+            expected: kind,
+            found,
+        });
     }
-    let expected = shape;
-    let found = frame.shape;
-    if found != expected {
-        return Err(EnvelopeError::WrongShape { expected, found }.into());
+    if frame.shape != shape {
+        return Err(EnvelopeError::WrongShape {
+            expected: shape,
+            found: frame.shape,
+        });
     }
-    match frame.rest.len() {
-        0 => Ok(frame.payload),
-        count => Err(EnvelopeError::TrailingBytes { count }.into()),
-    }
+    EnvelopeError::check_end(frame.rest.len())?;
+    Ok(frame.payload)
 }
 
 /// Returns `bytes` if they decode as a `V`.

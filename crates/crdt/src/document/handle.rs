@@ -9,10 +9,11 @@ use serde::de::DeserializeOwned;
 use super::chunks::{Ancestry, load};
 use super::format::File;
 use super::fragments::replaceable;
+use super::incoming::conflict;
 use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
-use crate::causal::{Causal, CausalContext, CausalReplica, Edit, Knows as _, ObjectId, ReplicaId};
+use crate::causal::{Causal, CausalContext, CausalReplica, Edit, ObjectId, ReplicaId};
 use crate::codec::budget::Budget;
 use crate::codec::{Format, Shape};
 use crate::lattice::Difference as _;
@@ -315,13 +316,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let held = (self.id(), self.known_chunks());
         let (File { document, state }, ancestry) = load::<T>(file, Some(held), &mut self.budget())?;
         self.check_document(document)?;
-        // A chunk of new events needs no pass over the document.
-        let known = self.replica.state().context();
-        if state.dot_ranges().any(|live| known.knows_any(live))
-            && let Some(dot) = self.replica.conflict(&state)
-        {
-            let replica = dot.replica;
-            return Err(DocumentError::ReplicaIdReused { replica });
+        if let Some(dot) = conflict(self.replica.state(), &state) {
+            return Err(DocumentError::ReplicaIdReused {
+                replica: dot.replica,
+            });
         }
         let mut paths = Paths::in_whole_state();
         self.join(None, &state, Some(&mut paths))?;

@@ -2,13 +2,12 @@
 
 use alloc::borrow::Cow;
 use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 
 use crate::causal::{Causal, DotStore, ReplicaId};
-use crate::codec::compact::{self, Tables};
+use crate::codec::compact;
 use crate::lattice::Lattice as _;
 
 /// The most deltas that are kept. It bounds the joins that one message takes.
@@ -129,9 +128,7 @@ fn encoded_size(delta: &impl Serialize) -> Option<usize> {
         return Some(size);
     }
     // Only the compact format holds deeply nested JSON.
-    let mut bytes = Vec::new();
-    compact::encode(delta, &mut Tables::new(0), &mut bytes).ok()?;
-    Some(bytes.len())
+    Some(compact::to_vec(delta).ok()?.len())
 }
 
 #[cfg(test)]

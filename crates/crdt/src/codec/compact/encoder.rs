@@ -14,6 +14,14 @@ use crate::codec::wire::history::HISTORY;
 type Name = &'static str;
 type Result<T = (), E = Error> = core::result::Result<T, E>;
 
+/// Encodes `value` with tables of its own.
+pub(crate) fn to_vec(value: &impl Serialize) -> Result<Vec<u8>, Fault> {
+    // The chunk of a keystroke fits.
+    let mut bytes = Vec::with_capacity(64);
+    encode(value, &mut Tables::new(0), &mut bytes)?;
+    Ok(bytes)
+}
+
 /// Appends `value` to `bytes`. After an error, discard `tables` and the appended bytes.
 pub(crate) fn encode<T: Serialize>(
     value: &T,

@@ -20,6 +20,7 @@ use crate::document::DocumentError;
 use crate::document::error::refused;
 use crate::document::format::{File, decode};
 use crate::document::frame::{self, Damage};
+use crate::document::incoming::valid;
 use crate::lattice::Lattice as _;
 
 /// The smallest unit that a disk writes.
@@ -228,11 +229,7 @@ fn join_all<T: Crdt + Shape + DeserializeOwned>(
     budget: &mut Budget,
 ) -> Result<Causal<T>, DocumentError> {
     match chunks.split_at(chunks.len() / 2) {
-        ([], [(_, bytes)]) => {
-            let chunk = decode::<Contents<Causal<T>>>(bytes, budget)?.state;
-            chunk.validate()?;
-            Ok(chunk)
-        }
+        ([], [(_, bytes)]) => valid(decode::<Contents<Causal<T>>>(bytes, budget)?.state),
         (first, second) => Ok(join_all::<T>(first, budget)?.joined(&join_all(second, budget)?)),
     }
 }

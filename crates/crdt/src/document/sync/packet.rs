@@ -119,7 +119,7 @@ impl Packet {
     /// Returns the chain that ends with this packet, if the packet can be in one.
     pub(super) fn chain(&self, bytes: &[u8], tables: Tables) -> Option<Chain> {
         match self.header.content {
-            Content::Delta { after: None, .. } => Some(Chain(*split_short(bytes)?.0, tables)),
+            Content::Delta { after: None } => Some(Chain(*split_short(bytes)?.0, tables)),
             _ => None,
         }
     }
@@ -228,10 +228,9 @@ impl<'a> Body<'a> {
     /// Reads the last part.
     #[inline]
     pub(super) fn finish<V: DeserializeOwned>(&mut self) -> Result<V> {
-        match (self.take()?, self.rest.len()) {
-            (value, 0) => Ok(value),
-            (_, count) => Err(EnvelopeError::TrailingBytes { count }.into()),
-        }
+        let value = self.take()?;
+        EnvelopeError::check_end(self.rest.len())?;
+        Ok(value)
     }
 
     #[inline]
