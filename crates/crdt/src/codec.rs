@@ -19,9 +19,9 @@ mod invalid_bytes;
 pub(crate) mod wire;
 
 #[cfg(feature = "postcard")]
-pub use cbor::Cbor;
-#[cfg(feature = "postcard")]
-pub use envelope::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of};
-#[cfg(feature = "postcard")]
-pub use format::Format;
+pub use self::{
+    cbor::Cbor,
+    envelope::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of},
+    format::Format,
+};
 pub use invalid_bytes::InvalidBytes;

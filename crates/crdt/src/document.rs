@@ -126,15 +126,17 @@ mod template;
 pub(crate) mod versions;
 
 #[cfg(feature = "postcard")]
-pub use self::{error::DocumentError, format::MAX_DOCUMENT_BYTES, handle::Document};
+pub use self::{
+    chunks::{Chunk, SavePoint},
+    error::DocumentError,
+    format::MAX_DOCUMENT_BYTES,
+    handle::Document,
+    sizes::Sizes,
+};
 pub use crate::causal::Crdt;
 pub use crate::causal::path::{Path, Paths, Segment};
 #[cfg(feature = "postcard")]
 pub use crate::codec::Format;
 pub use crate::map::optional::Optional;
-#[cfg(feature = "postcard")]
-pub use chunks::{Chunk, SavePoint};
 #[cfg(feature = "derive")]
 pub use one_of::OneOf;
-#[cfg(feature = "postcard")]
-pub use sizes::Sizes;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::directory::{Directory, blocking};
 use super::shared::Shared;
-use super::socket::Nodes;
+use super::socket::{Nodes, parse_urls};
 use super::task::Task;
 use super::{Client, Error, Token, lock};
 
@@ -67,9 +67,11 @@ impl ClientBuilder {
     /// # Errors
     /// Fails if a URL is invalid, or if the directory cannot be used or is in use.
     pub async fn open(self) -> Result<Client, Error> {
-        let nodes = Nodes::new(&self.urls)?;
-        #[cfg(feature = "tls")]
-        let nodes = nodes.with_tls(self.tls);
+        let nodes = Nodes {
+            urls: parse_urls(&self.urls)?,
+            #[cfg(feature = "tls")]
+            tls: self.tls,
+        };
         let random = getrandom::u64().map_err(|error| DocumentError::NoRandomness {
             reason: error.to_string(),
         })?;

@@ -200,10 +200,16 @@ impl<T: DocumentType> SharedDocument<T> {
         &self,
         check: impl Fn(&Synced<Doc<T>>) -> Option<Result<(), SyncError>>,
     ) -> Result<(), Error> {
-        tokio::select! {
-            biased;
-            result = self.slot().wait_for(check) => Ok(result?),
-            () = self.user.client.shared.closing.cancelled() => Err(Error::Closed),
+        let mut changes = self.slot().changes.subscribe();
+        loop {
+            if let Some(result) = self.slot().with(|it| check(it)) {
+                return Ok(result?);
+            }
+            tokio::select! {
+                biased;
+                _never_closed = changes.changed() => {}
+                () = self.user.client.shared.closing.cancelled() => return Err(Error::Closed),
+            }
         }
     }
 }

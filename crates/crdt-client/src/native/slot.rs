@@ -61,17 +61,6 @@ impl<D: Syncable + ?Sized> Slot<D> {
         let _entered = Entered::new(ptr::from_ref(self).addr());
         access(&mut lock(&self.synced))
     }
-
-    /// Waits until `check` returns a value.
-    pub(super) async fn wait_for<R>(&self, check: impl Fn(&Synced<D>) -> Option<R>) -> R {
-        let mut changes = self.changes.subscribe();
-        loop {
-            if let Some(result) = self.with(|it| check(it)) {
-                return result;
-            }
-            let _never_closed = changes.changed().await;
-        }
-    }
 }
 
 /// Returns whether this thread runs a closure of some document.

@@ -17,29 +17,69 @@ const READ_BUFFER_BYTES: usize = 4 << 10;
 
 /// The nodes of a cluster, and the way to connect to them.
 pub(super) struct Nodes {
-    urls: Vec<Uri>,
+    pub(super) urls: Vec<Uri>,
     #[cfg(feature = "tls")]
-    tls: Option<Arc<ClientConfig>>,
+    pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
 impl Nodes {
-    pub(super) fn new(urls: &[String]) -> Result<Self, Error> {
-        if urls.is_empty() {
-            return Err(Error::NoUrl);
+    /// Connects, and exchanges frames until the connection ends. Returns the reason for the end.
+    pub(super) async fn run(
+        &self,
+        index: u32,
+        outgoing: mpsc::UnboundedReceiver<Bytes>,
+        receive: impl Fn(&[u8]),
+    ) -> String {
+        let url = &self.urls[index as usize % self.urls.len()];
+        match self.exchange(url, outgoing, receive).await {
+            Ok(()) => format!("{url} closed the connection"),
+            Err(tungstenite::Error::Http(response)) => {
+                let body = String::from_utf8_lossy(response.body().as_deref().unwrap_or_default());
+                format!("{url} replied {} {body}", response.status())
+            }
+            Err(error) => format!("{url}: {error}"),
         }
-        Ok(Self {
-            urls: urls
-                .iter()
-                .map(|url| parse_url(url))
-                .collect::<Result<_, _>>()?,
-            #[cfg(feature = "tls")]
-            tls: None,
-        })
     }
 
-    #[cfg(feature = "tls")]
-    pub(super) fn with_tls(self, tls: Option<Arc<ClientConfig>>) -> Self {
-        Self { tls, ..self }
+    async fn exchange(
+        &self,
+        url: &Uri,
+        mut outgoing: mpsc::UnboundedReceiver<Bytes>,
+        receive: impl Fn(&[u8]),
+    ) -> tungstenite::Result<()> {
+        let request = ClientRequestBuilder::new(url.clone())
+            .with_sub_protocol(PROTOCOL_2)
+            .with_sub_protocol(PROTOCOL);
+        let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
+        let config = Some(config.max_message_size(Some(MAX_FRAME_BYTES)));
+        #[cfg(feature = "tls")]
+        let connecting = tokio_tungstenite::connect_async_tls_with_config(
+            request,
+            config,
+            true,
+            self.connector(url)?,
+        );
+        #[cfg(not(feature = "tls"))]
+        let connecting = tokio_tungstenite::connect_async_with_config(request, config, true);
+        let (mut sink, mut frames) = connecting.await?.0.split();
+        let reading = async {
+            while let Some(frame) = frames.next().await {
+                if let Message::Binary(frame) = frame? {
+                    receive(&frame);
+                }
+            }
+            Ok(())
+        };
+        let writing = async {
+            while let Some(frame) = outgoing.recv().await {
+                sink.send(Message::Binary(frame)).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            result = reading => result,
+            result = writing => result,
+        }
     }
 
     #[cfg(feature = "tls")]
@@ -56,6 +96,13 @@ impl Nodes {
     }
 }
 
+pub(super) fn parse_urls(urls: &[String]) -> Result<Vec<Uri>, Error> {
+    if urls.is_empty() {
+        return Err(Error::NoUrl);
+    }
+    urls.iter().map(|url| parse_url(url)).collect()
+}
+
 fn parse_url(url: &str) -> Result<Uri, Error> {
     let is_supported = |uri: &Uri| match uri.scheme_str() {
         Some("wss") => cfg!(feature = "tls"),
@@ -63,65 +110,6 @@ fn parse_url(url: &str) -> Result<Uri, Error> {
     };
     let parsed = url.trim().parse().ok().filter(is_supported);
     parsed.ok_or_else(|| Error::Url(url.into()))
-}
-
-/// Connects, and exchanges frames until the connection ends. Returns the reason for the end.
-pub(super) async fn run(
-    nodes: &Nodes,
-    index: u32,
-    outgoing: mpsc::UnboundedReceiver<Bytes>,
-    receive: impl Fn(&[u8]),
-) -> String {
-    let url = &nodes.urls[index as usize % nodes.urls.len()];
-    match exchange(nodes, url, outgoing, receive).await {
-        Ok(()) => format!("{url} closed the connection"),
-        Err(tungstenite::Error::Http(response)) => {
-            let body = String::from_utf8_lossy(response.body().as_deref().unwrap_or_default());
-            format!("{url} replied {} {body}", response.status())
-        }
-        Err(error) => format!("{url}: {error}"),
-    }
-}
-
-async fn exchange(
-    #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "for TLS"))] nodes: &Nodes,
-    url: &Uri,
-    mut outgoing: mpsc::UnboundedReceiver<Bytes>,
-    receive: impl Fn(&[u8]),
-) -> tungstenite::Result<()> {
-    let request = ClientRequestBuilder::new(url.clone())
-        .with_sub_protocol(PROTOCOL_2)
-        .with_sub_protocol(PROTOCOL);
-    let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
-    let config = Some(config.max_message_size(Some(MAX_FRAME_BYTES)));
-    #[cfg(feature = "tls")]
-    let connecting = tokio_tungstenite::connect_async_tls_with_config(
-        request,
-        config,
-        true,
-        nodes.connector(url)?,
-    );
-    #[cfg(not(feature = "tls"))]
-    let connecting = tokio_tungstenite::connect_async_with_config(request, config, true);
-    let (mut sink, mut frames) = connecting.await?.0.split();
-    let reading = async {
-        while let Some(frame) = frames.next().await {
-            if let Message::Binary(frame) = frame? {
-                receive(&frame);
-            }
-        }
-        Ok(())
-    };
-    let writing = async {
-        while let Some(frame) = outgoing.recv().await {
-            sink.send(Message::Binary(frame)).await?;
-        }
-        Ok(())
-    };
-    tokio::select! {
-        result = reading => result,
-        result = writing => result,
-    }
 }
 
 /// Names the cryptography, because the library's default panics in a program with two providers.

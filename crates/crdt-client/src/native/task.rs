@@ -11,7 +11,7 @@ use tokio::time;
 
 use super::directory::Directory;
 use super::shared::Shared;
-use super::socket::{self, Nodes};
+use super::socket::Nodes;
 use super::{Error, Token, lock, storage};
 
 /// The longest sleep. A node could ask for one that overflows the clock.
@@ -54,9 +54,7 @@ impl Task {
                     Action::Connect(index) => {
                         let (sender, frames) = mpsc::unbounded_channel();
                         outgoing = sender;
-                        socket = socket::run(&self.nodes, index, frames, receive)
-                            .boxed()
-                            .fuse();
+                        socket = self.nodes.run(index, frames, receive).boxed().fuse();
                     }
                     Action::Disconnect => {
                         socket = Fuse::terminated();

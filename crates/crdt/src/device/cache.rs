@@ -119,7 +119,7 @@ impl Cache {
 
     /// Returns the memory limit that keeps the document from growing.
     pub fn state_bytes(&self) -> usize {
-        self.contents.state_bytes()
+        self.contents.estimate().memory
     }
 
     /// Returns whether the document is so near a limit that a change of this size may need a pass
@@ -195,7 +195,7 @@ impl Cache {
                 if let SyncError::TooLarge { size, .. } = &mut error
                     && channel.is_protocol_1
                 {
-                    let history_bytes = self.contents.history_bytes() + bytes.len();
+                    let history_bytes = self.contents.estimate().sizes.history_bytes + bytes.len();
                     *size = size.saturating_add(history_bytes as u64);
                 }
                 self.send(member, ToDevice::Refused(number, error));

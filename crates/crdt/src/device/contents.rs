@@ -34,16 +34,16 @@ const HEADER: usize = 5;
 /// A generous bound on the memory that one encoded byte of a built-in type decodes to.
 const MAX_EXPANSION: usize = 1 << 10;
 
-/// The encoded effective delta of a join, if the join changed the state.
-pub(super) type News = Result<Option<Bytes>, SyncError>;
+/// An encoded delta, or `None` for an empty one. A join returns its effective delta.
+type Encoded = Result<Option<Bytes>, SyncError>;
 
 /// [`Contents`] without its type. An error of any method but `accept` calls for `clear`.
 pub(super) trait AnyContents: Any + Debug + Send {
     /// Checks and joins a device's delta or saved file. An error changes nothing.
-    fn accept(&mut self, bytes: &[u8], is_file: bool) -> News;
+    fn accept(&mut self, bytes: &[u8], is_file: bool) -> Encoded;
 
     /// Joins stored chunks, and encodes the effect if `is_watched`.
-    fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News;
+    fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> Encoded;
 
     fn digest(&self) -> Digest;
 
@@ -51,10 +51,10 @@ pub(super) trait AnyContents: Any + Debug + Send {
     fn catch_up(&self, theirs: &Digest) -> Result<Bytes, SyncError>;
 
     /// Returns a chunk with the changes that were accepted since the last call, if there are any.
-    fn take_changes(&mut self) -> Result<Option<Bytes>, SyncError>;
+    fn take_changes(&mut self) -> Encoded;
 
     /// Returns the join of `chunks` as one chunk, unless it is empty.
-    fn compact(&mut self, chunks: &[Bytes]) -> Result<Option<Bytes>, SyncError>;
+    fn compact(&mut self, chunks: &[Bytes]) -> Encoded;
 
     /// Takes a dot that has different values in two chunks.
     fn take_conflict(&mut self) -> Option<Dot>;
@@ -62,11 +62,8 @@ pub(super) trait AnyContents: Any + Debug + Send {
     /// See `Cache::memory_bytes`.
     fn memory_bytes(&self) -> usize;
 
-    /// Returns the memory of the state alone.
-    fn state_bytes(&self) -> usize;
-
-    /// Returns an upper bound of the size of the history.
-    fn history_bytes(&self) -> usize;
+    /// Returns the estimated sizes of the state alone.
+    fn estimate(&self) -> Estimate;
 
     /// See `Cache::may_measure`.
     fn may_measure(&self, change_bytes: usize) -> bool;
@@ -156,7 +153,7 @@ impl<T: DocumentType + Send> Contents<T> {
     }
 
     /// Joins `news`, unless it takes the document beyond a size limit or beyond `memory`.
-    fn accept_news(&mut self, news: Causal<T>, input: Option<Input>, memory: usize) -> News {
+    fn accept_news(&mut self, news: Causal<T>, input: Option<Input>, memory: usize) -> Encoded {
         if news.context().is_empty() {
             return Ok(None);
         }
@@ -255,7 +252,7 @@ impl<T: DocumentType + Send> Contents<T> {
 }
 
 impl<T: DocumentType + Send> AnyContents for Contents<T> {
-    fn accept(&mut self, bytes: &[u8], is_file: bool) -> News {
+    fn accept(&mut self, bytes: &[u8], is_file: bool) -> Encoded {
         let mut budget = Budget::new(self.limits.memory);
         let (news, draft) = refusing_panics(|| {
             let mut news = self.decode_input(bytes, is_file, &mut budget)?;
@@ -282,7 +279,7 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
         Ok(accepted)
     }
 
-    fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News {
+    fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> Encoded {
         if chunks.is_empty() {
             return Ok(None);
         }
@@ -329,11 +326,11 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
         Ok(encode_delta(&self.state.delta_since(theirs))?)
     }
 
-    fn take_changes(&mut self) -> Result<Option<Bytes>, SyncError> {
+    fn take_changes(&mut self) -> Encoded {
         encode_chunk(CHANGES, &mem::take(&mut self.unstored))
     }
 
-    fn compact(&mut self, chunks: &[Bytes]) -> Result<Option<Bytes>, SyncError> {
+    fn compact(&mut self, chunks: &[Bytes]) -> Encoded {
         encode_chunk(
             COMPACTED,
             &self.decode_chunks(chunks, &mut Budget::unlimited())?,
@@ -349,12 +346,8 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
         self.estimate.memory.saturating_mul(copies)
     }
 
-    fn state_bytes(&self) -> usize {
-        self.estimate.memory
-    }
-
-    fn history_bytes(&self) -> usize {
-        self.estimate.sizes.history_bytes
+    fn estimate(&self) -> Estimate {
+        self.estimate
     }
 
     fn may_measure(&self, change_bytes: usize) -> bool {
@@ -380,7 +373,7 @@ pub fn is_same_type(chunk: &[u8], other: &[u8]) -> bool {
     chunk.get(1..HEADER) == other.get(1..HEADER)
 }
 
-fn encode_chunk<T: DocumentType>(kind: u8, delta: &Causal<T>) -> Result<Option<Bytes>, SyncError> {
+fn encode_chunk<T: DocumentType>(kind: u8, delta: &Causal<T>) -> Encoded {
     if delta.context().is_empty() {
         return Ok(None);
     }

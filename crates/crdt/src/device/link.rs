@@ -159,14 +159,21 @@ impl NodeLink {
         is_unavailable && (!is_any_online || self.failures.is_power_of_two())
     }
 
+    /// Returns the count of local edits that the document has at `version`.
+    pub(super) fn edits_at(&self, (handle, version): Version) -> u64 {
+        if handle == self.noticed.0 {
+            self.edits + (version - self.noticed.1)
+        } else {
+            self.edits + version + 1
+        }
+    }
+
     /// Counts the local edits that have led to `version`.
     pub(super) fn notice(&mut self, version: Version) {
+        self.edits = self.edits_at(version);
         let noticed = mem::replace(&mut self.noticed, version);
-        if version.0 == noticed.0 {
-            self.edits += version.1 - noticed.1;
-        } else {
+        if version.0 != noticed.0 {
             // The application has replaced the handle, so the digests say nothing about it.
-            self.edits += version.1 + 1;
             self.renew();
         }
         self.is_withheld |= self.is_read_only && version != noticed;

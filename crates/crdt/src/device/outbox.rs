@@ -23,15 +23,15 @@ impl Outbox {
     pub(super) fn send(&mut self, channel: u64, message: &ToNode) -> bool {
         let start = self.stream.len();
         let size = encode(channel, message, &mut self.stream);
-        let fits = if self.is_protocol_2 {
-            size <= max_message_bytes_2(self.max_document_bytes)
+        let limit = if self.is_protocol_2 {
+            max_message_bytes_2(self.max_document_bytes)
         } else {
-            size <= max_message_bytes(self.max_document_bytes)
+            max_message_bytes(self.max_document_bytes)
         };
-        if !fits {
+        if size > limit {
             self.stream.truncate(start);
         }
-        fits
+        size <= limit
     }
 
     /// Counts a failure, and returns a random time for the next attempt.

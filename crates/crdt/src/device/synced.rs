@@ -75,13 +75,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
     /// Returns a counter that grows with each local edit. Pass it to [`stored`](Self::stored) to
     /// learn whether the edits so far are stored.
     pub fn edit_count(&self) -> u64 {
-        let (handle, version) = self.document.version();
-        let (noticed_handle, noticed) = self.link.noticed;
-        if handle == noticed_handle {
-            self.link.edits + (version - noticed)
-        } else {
-            self.link.edits + version + 1
-        }
+        self.link.edits_at(self.document.version())
     }
 
     /// Returns a number that grows whenever the document's contents, its [`Status`] or the
@@ -105,17 +99,14 @@ impl<D: Syncable + ?Sized> Synced<D> {
             Stage::Refused { checked, .. } if checked.1 < count => None,
             Stage::Refused { .. } if link.unconfirmed.back() >= Some(&count) => None,
             Stage::Refused { .. } => link.error.clone().map(Err),
-            _ => self.rejection(),
+            _ => self.outcome(false),
         }
     }
 
     /// Returns `Ok` if the document has caught up with a node, an error if it cannot, and `None`
     /// while the outcome is pending.
     pub fn synced(&self) -> Option<Result<(), SyncError>> {
-        if self.link.is_online() {
-            return Some(self.link.unreadable.clone().map_or(Ok(()), Err));
-        }
-        self.rejection()
+        self.outcome(self.link.is_online())
     }
 
     /// Asks for all changes that the cluster has stored so far. Returns a ticket for
@@ -127,10 +118,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
 
     /// Returns the outcome of a [`refresh`](Self::refresh), or `None` while it is pending.
     pub fn refreshed(&self, ticket: u64) -> Option<Result<(), SyncError>> {
-        if self.link.opened_channel >= ticket {
-            return Some(self.link.unreadable.clone().map_or(Ok(()), Err));
-        }
-        self.rejection()
+        self.outcome(self.link.opened_channel >= ticket)
     }
 
     /// Returns the presence (transient data, such as a cursor position) of the document's other
@@ -211,8 +199,11 @@ impl<D: Syncable + ?Sized> Synced<D> {
         has_edits || link.opened_channel < link.wanted_channel
     }
 
-    /// Returns the error of a document that the cluster does not open.
-    fn rejection(&self) -> Option<Result<(), SyncError>> {
+    /// Returns the outcome of opening a channel, or `None` while it is pending.
+    fn outcome(&self, has_opened: bool) -> Option<Result<(), SyncError>> {
+        if has_opened {
+            return Some(self.link.unreadable.clone().map_or(Ok(()), Err));
+        }
         let is_rejected = match self.link.stage {
             Stage::Ended { .. } => true,
             Stage::Parked => !self.has_work(),

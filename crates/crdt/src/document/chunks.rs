@@ -121,7 +121,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             id: (handle, self.log.version()),
             document: delta.is_none().then(|| self.id()),
             others: match (&delta, saved.version) {
-                (None, _) => self.ancestry.included().collect(),
+                (None, _) => self.ancestry.included(),
                 (Some(_), Some(version)) => vec![(handle, version)],
                 (Some(_), None) => self.ancestry.opened_from.clone(),
             },
@@ -172,12 +172,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Ok(SavePoint {
             handle: (version.is_some() || has_base).then_some(handle),
             version,
-            bytes: chunks.sizes().map(|(len, _)| len).sum(),
-            whole_bytes: chunks
-                .sizes()
-                .filter_map(|(len, is_whole)| is_whole.then_some(len))
-                .max()
-                .unwrap_or(0),
+            bytes: chunks.bytes() as u64,
+            whole_bytes: chunks.whole_bytes() as u64,
         })
     }
 

@@ -182,11 +182,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let restored = CausalReplica::restore(document, replica, state);
         let opened = Self::from_replica(restored.map_err(|_| reused)?);
         Ok(Self {
+            format: Format::of(file),
             memory_limit,
             ancestry,
             ..opened
-        }
-        .with_format(Format::of(file)))
+        })
     }
 
     /// Sets the format of the files and messages that this handle writes. See [`Format`].

@@ -33,11 +33,6 @@ impl Sizes {
         };
         Ok((bytes, sizes))
     }
-
-    #[cfg(feature = "cluster")]
-    pub(crate) const fn total(self) -> usize {
-        self.content_bytes.saturating_add(self.history_bytes)
-    }
 }
 
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {

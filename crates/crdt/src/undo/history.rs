@@ -246,10 +246,13 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     ) -> R {
         self.catch_up(document);
         let result = change(document);
-        if !self.undone.is_empty() && self.has_edited_merged_field(document) {
+        let missing = self.seen.missing(document);
+        if !self.undone.is_empty()
+            && let Some(delta) = &missing
+            && self.edits_merged_field(document, delta)
+        {
             self.undone.clear();
         }
-        let missing = self.seen.missing(document);
         let inverse = self.inverse(document, missing.as_deref(), self.scope.as_ref());
         let inverse = inverse.unwrap_or_default();
         self.advance(document, missing.as_deref());
@@ -273,12 +276,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         result
     }
 
-    /// Returns `true` if the change that `seen` lacks has edited a `Merged` field. Such an edit is
-    /// no step, but a redo would not account for it.
-    fn has_edited_merged_field(&self, document: &Document<T>) -> bool {
-        let Some(delta) = self.seen.missing(document) else {
-            return false;
-        };
+    /// Returns `true` if `delta` edits a `Merged` field. Such an edit is no step, but a redo would
+    /// not account for it.
+    fn edits_merged_field(&self, document: &Document<T>, delta: &Causal<T>) -> bool {
         let dots = match &self.scope {
             Some(scope) => &scope(document, delta.context()).unwrap_or_default(),
             None => delta.context(),

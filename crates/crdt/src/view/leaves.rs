@@ -16,8 +16,11 @@ use crate::set::{AddWinsSet, RemoveWinsSet};
 use crate::traits::view::{View, ViewError, each_item, from_json, to_json};
 
 macro_rules! leaves {
-    ($($name:ident $(<$V:ident: $Bound:ident>)?: |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr;)*) => {
-        $(impl $(<$V: $Bound + Clone + Debug + Hash + Serialize + DeserializeOwned>)? View for $name $(<$V>)? {
+    ($(
+        $($name:ident $(<$V:ident: $Bound:ident>)?),+:
+        |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr;
+    )*) => {
+        $($(impl $(<$V: $Bound + Clone + Debug + Hash + Serialize + DeserializeOwned>)? View for $name $(<$V>)? {
             fn to_json(&self) -> Result<Value, ViewError> {
                 let $this = self;
                 $read
@@ -27,26 +30,20 @@ macro_rules! leaves {
                 $write;
                 Ok(())
             }
-        })*
+        })+)*
     };
 }
 
 leaves! {
     Register<V: Ord>: |this| to_json(&this.get()),
         |edit, json| edit.set(from_json::<V>(json)?);
-    Counter: |this| Ok(count(this.value())),
-        |edit, json| edit.add(from_json(json)?);
-    ResettableCounter: |this| Ok(count(this.value())),
+    Counter, ResettableCounter: |this| Ok(count(this.value())),
         |edit, json| edit.add(from_json(json)?);
     DotSet: |this| to_json(&!this.is_empty()),
         |edit, json| if from_json(json)? { edit.replace(); };
-    EnableWinsFlag: |this| to_json(&this.is_enabled()),
+    EnableWinsFlag, DisableWinsFlag: |this| to_json(&this.is_enabled()),
         |edit, json| if from_json(json)? { edit.enable(); };
-    DisableWinsFlag: |this| to_json(&this.is_enabled()),
-        |edit, json| if from_json(json)? { edit.enable(); };
-    AddWinsSet<V: Eq>: |this| sorted(this.iter()),
-        |edit, json| each_element(json, |element| edit.add(element))?;
-    RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
+    AddWinsSet<V: Eq>, RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
         |edit, json| each_element(json, |element| edit.add(element))?;
     DotFun<V: Ord>: |this| sorted(this.values()),
         |edit, json| each_element(json, |element| edit.add(element))?;

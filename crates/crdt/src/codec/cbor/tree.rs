@@ -31,10 +31,6 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
     })
 }
 
-pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
-    read_counting(tree).map(|(value, _)| value)
-}
-
 /// Returns the value of `tree`, with the counts of its ignored fields and of its memory.
 pub(crate) fn read_counting<T: DeserializeOwned>(tree: &Tree) -> Result<(T, Limit), String> {
     let limit = Limit::default();
@@ -143,9 +139,9 @@ impl Serialize for Readable<'_> {
             Tree::Float(number) => serializer.serialize_f64(*number),
             Tree::Array(items) => serializer.collect_seq(items.iter().map(Readable)),
             Tree::Map(entries) => serializer.collect_map(pairs(entries)),
-            tree @ Tree::Tag(..) => match (read(tree), read(tree)) {
-                (Ok(number), _) => serializer.serialize_u128(number),
-                (_, Ok(number)) => serializer.serialize_i128(number),
+            tree @ Tree::Tag(..) => match (read_counting(tree), read_counting(tree)) {
+                (Ok((number, _)), _) => serializer.serialize_u128(number),
+                (_, Ok((number, _))) => serializer.serialize_i128(number),
                 _ => tree.serialize(serializer),
             },
             tree => tree.serialize(serializer),

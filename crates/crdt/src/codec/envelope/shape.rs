@@ -62,7 +62,7 @@ pub trait Shape {
 /// Computes the [`Shape`] fingerprint of a type from its name and the shapes of its parts. The
 /// order of the parts matters.
 pub const fn shape_of(name: &str, parts: &[u32]) -> u32 {
-    let mut hash = Fnv::new();
+    let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
     let name = name.as_bytes();
     let mut i = 0;
     while i < name.len() {
@@ -77,26 +77,16 @@ pub const fn shape_of(name: &str, parts: &[u32]) -> u32 {
         hash = hash.with(a).with(b).with(c).with(d);
         i += 1;
     }
-    hash.folded()
+    (hash.0 ^ (hash.0 >> 32)) as u32
 }
 
 /// The 64-bit FNV-1a hash, which is simple enough to compute at compile time.
 struct Fnv(u64);
 
 impl Fnv {
-    const fn new() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-
     const fn with(self, byte: u8) -> Self {
         let mixed = self.0 ^ byte as u64;
         Self(mixed.wrapping_mul(0x0000_0100_0000_01b3))
-    }
-
-    /// Reduces the hash to 32 bits by XORing its two halves.
-    const fn folded(self) -> u32 {
-        let [a, b, c, d, e, f, g, h] = self.0.to_le_bytes();
-        u32::from_le_bytes([a ^ e, b ^ f, c ^ g, d ^ h])
     }
 }
 
@@ -150,22 +140,18 @@ impl<T: Shape + ToOwned + ?Sized> Shape for Cow<'_, T> {
 }
 
 macro_rules! of_parts {
-    ($($name:literal: $($type:ty),+ where $($part:ident)+;)*) => {
-        $(of_parts!(@each $name, [$($part)+], $($type),+);)*
-    };
-    (@each $name:literal, $parts:tt, $($type:ty),+) => {
-        $(of_parts!(@one $name, $parts, $type);)+
-    };
-    (@one $name:literal, [$($part:ident)+], $type:ty) => {
-        impl<$($part: Shape),+> Shape for $type {
+    ($($name:literal: $type:ty where $($part:ident)+;)*) => {
+        $(impl<$($part: Shape),+> Shape for $type {
             const SHAPE: u32 = shape_of($name, &[$($part::SHAPE),+]);
-        }
+        })*
     };
 }
 
 of_parts! {
     "option": Option<T> where T;
-    "list": [T], Vec<T>, VecDeque<T> where T;
+    "list": [T] where T;
+    "list": Vec<T> where T;
+    "list": VecDeque<T> where T;
     "set": BTreeSet<T> where T;
     "map": BTreeMap<K, V> where K V;
     "tuple": (A,) where A;

@@ -247,7 +247,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         if outbox.is_protocol_2 {
             return sizes.content_bytes;
         }
-        sizes.total()
+        sizes.content_bytes.saturating_add(sizes.history_bytes)
     }
 
     /// Opens a new channel if the node may now take the changes.

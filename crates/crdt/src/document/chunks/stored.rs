@@ -71,10 +71,11 @@ impl Ancestry {
         self.version_of(handle) >= Some(version)
     }
 
-    pub(super) fn included(&self) -> impl Iterator<Item = ChunkId> {
+    pub(super) fn included(&self) -> Vec<ChunkId> {
         self.versions
             .iter()
             .map(|(handle, version)| (*handle, *version))
+            .collect()
     }
 
     pub(super) fn include(&mut self, (handle, version): ChunkId) {
@@ -106,8 +107,9 @@ impl<'a> Stored<'a> {
             return Ok(None);
         }
         if !is_torn(bytes) {
-            let intact_len = chunks.iter().map(|(_, bytes)| bytes.len()).sum();
-            return Err(DocumentError::DamagedChunk { intact_len });
+            return Err(DocumentError::DamagedChunk {
+                intact_len: Self(chunks).bytes(),
+            });
         }
         Ok(Some(Self(chunks)))
     }
@@ -124,9 +126,15 @@ impl<'a> Stored<'a> {
         self.0.iter().map(|(header, _)| header.id)
     }
 
-    /// Iterates over the size of each chunk, and whether it is whole.
-    pub(super) fn sizes(&self) -> impl Iterator<Item = (u64, bool)> {
-        (self.0.iter()).map(|(header, bytes)| (bytes.len() as u64, header.document.is_some()))
+    /// Returns the size of all chunks.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.iter().map(|(_, bytes)| bytes.len()).sum()
+    }
+
+    /// Returns the size of the largest whole chunk.
+    pub(super) fn whole_bytes(&self) -> usize {
+        let wholes = self.0.iter().filter(|(it, _)| it.document.is_some());
+        wholes.map(|(_, bytes)| bytes.len()).max().unwrap_or(0)
     }
 
     /// Adds these chunks to `known`, unless a delta follows a chunk that is in neither.

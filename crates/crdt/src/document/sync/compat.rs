@@ -202,7 +202,7 @@ impl Peer {
             bytes = message.encode(format);
         }
         let bytes = bytes?;
-        self.use_compatible().note_sent();
+        self.use_compatible().owed = Reply::None;
         Ok(Some(bytes))
     }
 }
@@ -296,11 +296,6 @@ impl CompatibleLink {
         // An empty delta for a version that the peer has does not draw a digest.
         message.version = self.acknowledged();
         message.delta = self.our_included.map(|_| Causal::default());
-    }
-
-    /// Records that the result of [`message`](Self::message) was handed to the caller.
-    const fn note_sent(&mut self) {
-        self.owed = Reply::None;
     }
 
     /// Makes the link send a message even if it is settled.

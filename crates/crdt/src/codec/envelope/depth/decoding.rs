@@ -10,27 +10,25 @@ use crate::codec::budget::{boxed_bytes, map_slots};
 
 type Names = &'static [&'static str];
 
-/// Defines `Deserializer` methods. A `leaf` has no contents, a `same` level container does not
-/// count towards the limit, and a `deeper` one does.
+/// Defines `Deserializer` methods that pass on the visitor `$passed`.
 macro_rules! requests {
-    ($how:ident: $($method:ident($($argument:ident: $type:ty),*))*) => {$(
+    ($this:ident, $visitor:ident => $passed:expr;
+     $($method:ident($($argument:ident: $type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(
-            self,
+            $this,
             $($argument: $type,)*
-            visitor: V,
+            $visitor: V,
         ) -> Result<V::Value, D::Error> {
-            self.inner.$method($($argument,)* requests!(@$how self.depth, visitor))
+            $this.inner.$method($($argument,)* $passed)
         }
     )*};
-    (@leaf $depth:expr, $visitor:ident) => { $visitor };
-    (@same $depth:expr, $visitor:ident) => { $depth.wrap($visitor) };
-    (@deeper $depth:expr, $visitor:ident) => { $depth.deeper(D::Error::custom)?.wrap($visitor) };
 }
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     type Error = D::Error;
 
-    requests! { leaf:
+    // These values have no contents.
+    requests! { self, visitor => visitor;
         deserialize_identifier()
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
@@ -38,7 +36,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
         deserialize_str() deserialize_string() deserialize_bytes() deserialize_byte_buf()
         deserialize_unit() deserialize_unit_struct(name: &'static str)
     }
-    requests! { same:
+    // These containers do not count towards the limit.
+    requests! { self, visitor => self.depth.wrap(visitor);
         deserialize_any() deserialize_option()
         deserialize_newtype_struct(name: &'static str)
         deserialize_enum(name: &'static str, variants: Names)
@@ -46,7 +45,9 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
         deserialize_tuple_struct(name: &'static str, length: usize)
         deserialize_struct(name: &'static str, fields: Names)
     }
-    requests! { deeper: deserialize_seq() deserialize_map() }
+    requests! { self, visitor => self.depth.deeper(D::Error::custom)?.wrap(visitor);
+        deserialize_seq() deserialize_map()
+    }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         self.depth.limit.ignored.update(|count| count + 1);
