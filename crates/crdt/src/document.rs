@@ -83,6 +83,16 @@
 //! A document does no I/O and has no timer. You store its bytes, carry its messages and
 //! authenticate its peers.
 //!
+//! # Which protocol
+//!
+//! | To sync | Use | The channel |
+//! |---|---|---|
+//! | devices with a server | the crates `crdt-client` and `replica-runtime`, which speak the device protocol of `cluster` | is a WebSocket that they manage |
+//! | peers with each other | `sync_message` and `receive`, which speak the compact protocol | is yours, and may lose and reorder messages |
+//! | with a `Document` in `Format::Compatible`, the default of that type | the same calls, which fall back to the compatible protocol | is yours, and carries more bytes |
+//! | through files | `save` and `merge` | is any storage |
+//! | a bare lattice, without a document | the buffers of [`delta`](crate::delta) | is yours, and may lose and reorder messages |
+//!
 //! # Changing the struct
 //!
 //! A program with a new field opens old files and accepts old messages. A program without that

@@ -4,9 +4,18 @@
 //!
 //! # Serde formats
 //!
-//! Every data type round-trips in JSON, CBOR (`ciborium`), MessagePack (`rmp-serde`), bincode and
+//! The data types round-trip in JSON, CBOR (`ciborium`), MessagePack (`rmp-serde`), bincode and
 //! postcard. In the first three, this includes use under `#[serde(tag)]`, `#[serde(untagged)]` and
 //! `#[serde(flatten)]`.
+//!
+//! Two kinds of state fail to serialise in all five formats, and in `encode`. Only a `Doc` or a
+//! `Document` in the compact format creates them, so store them with its `save`:
+//!
+//! - text, lists and trees in which an undo or `restore_version` has restored deleted characters
+//!   or earlier positions;
+//! - a `Json` value that is nested more than `MAX_JSON_DEPTH` (20) levels deep.
+//!
+//! The formats also have these limits:
 //!
 //! - Readable formats get a string for each ID, counter or timestamp above 2^53, because JavaScript
 //!   rounds such numbers. Both forms are read. Your own keys and values are written unchanged.
