@@ -347,8 +347,9 @@ impl Config {
             });
         }
         if !(1..=MAX_PARTITIONS).contains(&self.partitions) || self.partition.0 >= self.partitions {
-            let partitions = self.partitions;
-            return Err(ConfigError::Partitions { partitions });
+            return Err(ConfigError::Partitions {
+                partitions: self.partitions,
+            });
         }
         if let Some(gossip) = &self.gossip {
             if owners != nodes || self.partitions != 1 {
@@ -362,8 +363,9 @@ impl Config {
             }
         }
         if self.operation_memory > MAX_OPERATION_MEMORY {
-            let operations = self.operation_memory;
-            return Err(ConfigError::OperationMemory { operations });
+            return Err(ConfigError::OperationMemory {
+                operations: self.operation_memory,
+            });
         }
         let positive = [
             ("max_key_bytes", self.max_key_bytes),
@@ -622,7 +624,10 @@ mod tests {
     #[test]
     fn settings_outside_their_bounds_are_rejected() {
         let partitions = |count, own| {
-            changed(|config| (config.partitions, config.partition) = (count, PartitionId(own)))
+            changed(|config| {
+                config.partitions = count;
+                config.partition = PartitionId(own);
+            })
         };
         assert_eq!(partitions(1, 0), Ok(()));
         assert_eq!(partitions(MAX_PARTITIONS, MAX_PARTITIONS - 1), Ok(()));

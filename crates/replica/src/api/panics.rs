@@ -42,8 +42,9 @@ impl RequestError {
         if let Self::StorageFailed { cause, .. } = &self
             && let Some(message) = cause.strip_prefix(WIRE_PREFIX)
         {
-            let message = message.to_owned();
-            return Self::Panicked { message };
+            return Self::Panicked {
+                message: message.to_owned(),
+            };
         }
         self
     }

@@ -147,17 +147,25 @@ pub enum Command<W = LwwWrite> {
 impl Command {
     /// Creates a command that writes `value` to `key` in a last-writer-wins store.
     pub fn put(key: Bytes, value: Bytes) -> Self {
-        let value = Some(value);
-        let timestamp = None;
-        Self::write(key, LwwWrite { value, timestamp })
+        Self::write(
+            key,
+            LwwWrite {
+                value: Some(value),
+                timestamp: None,
+            },
+        )
     }
 
     /// Creates a command that deletes `key` in a last-writer-wins store. Deleting an absent key
     /// still counts as a write.
     pub fn delete(key: Bytes) -> Self {
-        let value = None;
-        let timestamp = None;
-        Self::write(key, LwwWrite { value, timestamp })
+        Self::write(
+            key,
+            LwwWrite {
+                value: None,
+                timestamp: None,
+            },
+        )
     }
 
     /// Sets the timestamp of a put or delete, for a store that uses caller-supplied timestamps. Has
@@ -180,11 +188,10 @@ impl<W> Command<W> {
     /// Creates a command that applies `write` to `key` without a causal context. The write replaces
     /// the values that the coordinator has for the key.
     pub fn write(key: Bytes, write: W) -> Self {
-        let context = None;
         Self::Write {
             key,
             write,
-            context,
+            context: None,
         }
     }
 
@@ -241,15 +248,12 @@ pub struct Request<W = LwwWrite> {
 impl<W> Request<W> {
     /// Creates a request with the default timeout, no session dependencies and no idempotency key.
     pub fn new(command: Command<W>, level: Level) -> Self {
-        let floor = Floor::default();
-        let timeout_ms = None;
-        let operation = None;
         Self {
             command,
             level,
-            floor,
-            timeout_ms,
-            operation,
+            floor: Floor::default(),
+            timeout_ms: None,
+            operation: None,
         }
     }
 
@@ -265,8 +269,10 @@ impl<W> Request<W> {
     #[doc(alias = "idempotency key", alias = "idempotent")]
     #[must_use]
     pub const fn named(mut self, id: OperationId) -> Self {
-        let is_retry = false;
-        self.operation = Some(Operation { id, is_retry });
+        self.operation = Some(Operation {
+            id,
+            is_retry: false,
+        });
         self
     }
 
@@ -291,8 +297,7 @@ impl<W> Request<W> {
     #[doc(alias = "idempotency key", alias = "idempotent retry")]
     #[must_use]
     pub const fn retry_of(mut self, id: OperationId) -> Self {
-        let is_retry = true;
-        self.operation = Some(Operation { id, is_retry });
+        self.operation = Some(Operation { id, is_retry: true });
         self
     }
 

@@ -139,9 +139,10 @@ impl Token {
     /// Fails if `bytes` is larger than [`MAX_BYTES`](Self::MAX_BYTES) or is not a valid token.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidToken> {
         if bytes.len() > Self::MAX_BYTES {
-            let bytes = bytes.len();
-            let limit = Self::MAX_BYTES;
-            return Err(InvalidToken::TooLarge { bytes, limit });
+            return Err(InvalidToken::TooLarge {
+                bytes: bytes.len(),
+                limit: Self::MAX_BYTES,
+            });
         }
         let malformed = |error: &dyn std::fmt::Display| InvalidToken::Malformed(error.to_string());
         match postcard::take_from_bytes(bytes) {
@@ -385,10 +386,10 @@ impl Session {
         if !stable.includes(&seen.context) {
             let position = self.token.partitions.entry(partition).or_default();
             if is_write {
-                position.written.join(&seen.context)
+                position.written.join(&seen.context);
             } else {
-                position.read.join(&seen.context)
-            };
+                position.read.join(&seen.context);
+            }
         }
         self.token.prune(partition, stable);
         self.check_size()

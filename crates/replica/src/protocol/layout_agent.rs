@@ -249,13 +249,11 @@ impl LayoutAgent {
 
     pub(crate) fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         if reachable {
-            self.unreachable.remove(&node)
-        } else {
-            self.unreachable.insert(node)
-        };
-        if reachable {
+            self.unreachable.remove(&node);
             self.told.remove(&node);
             self.send_version(node, self.known.is_doubted);
+        } else {
+            self.unreachable.insert(node);
         }
         self.store.handle_reachable(node, reachable, now);
         self.collect(now);

@@ -315,10 +315,10 @@ impl<P: Policy> Partition<P> {
         if !cx.members.set_reachable(&cx.config, node, reachable) {
             return;
         }
-        match reachable {
-            true => self.greet(node),
-            false if self.lifecycle.state() == State::Entering => {}
-            false => self.coordinator.abort_unreachable(cx),
+        if reachable {
+            self.greet(node);
+        } else if self.lifecycle.state() != State::Entering {
+            self.coordinator.abort_unreachable(cx);
         }
         self.check_reconciled();
     }

@@ -214,9 +214,14 @@ impl<P: Policy> StandIn<P> {
 
     fn hand_off(&mut self, to: NodeId, key: &Bytes) {
         if let Some(hint) = self.hints.get(key) {
-            let number = hint.number;
-            let listing = Arc::clone(&hint.listing);
-            self.send(to, key, HintMessage::HandOff { number, listing });
+            self.send(
+                to,
+                key,
+                HintMessage::HandOff {
+                    number: hint.number,
+                    listing: Arc::clone(&hint.listing),
+                },
+            );
         }
     }
 

@@ -233,8 +233,11 @@ impl<S: Storage> Case<S> {
     }
 
     const fn breach(&self, rule: Rule, detail: String) -> Breach {
-        let case = self.name;
-        Breach { rule, case, detail }
+        Breach {
+            rule,
+            case: self.name,
+            detail,
+        }
     }
 
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Breach> {

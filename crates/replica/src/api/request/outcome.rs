@@ -92,8 +92,10 @@ impl Met {
     /// Returns the guarantees that a request with this consistency level and these session
     /// dependencies asks for.
     pub fn asked(level: Level, floor: &Floor) -> Self {
-        let session = !floor.is_bottom();
-        Self { level, session }
+        Self {
+            level,
+            session: !floor.is_bottom(),
+        }
     }
 }
 

@@ -72,14 +72,17 @@ impl Store {
         is_doubted: bool,
         now: Now,
     ) -> Result<(), StorageError> {
-        let config = self.config.clone();
-        self.partition = Partition::open(config, source, is_doubted, self.random, now)?;
+        self.partition =
+            Partition::open(self.config.clone(), source, is_doubted, self.random, now)?;
         Ok(())
     }
 
     /// Starts, changes or drops the replica. The caller must have taken its messages.
     pub(super) fn follow(&mut self, placing: Placing<'_>, is_new: bool, now: Now) {
-        if let Some(partition) = self.partition.take_if(|p| !p.follow(placing, now)) {
+        if let Some(partition) = &mut self.partition
+            && !partition.follow(placing, now)
+            && let Some(partition) = self.partition.take()
+        {
             let removal = partition.give_up_seat().persist;
             self.removal = WriteBatch::chain(self.removal.take(), removal);
             self.request = None;
@@ -209,8 +212,10 @@ impl Store {
     }
 
     fn execute(&mut self, step: Step, value: Option<Bytes>, now: Now) {
-        let is_free = self.is_serving() && self.request.is_none();
-        if let Some(partition) = self.partition.as_mut().filter(|_| is_free) {
+        if self.is_serving()
+            && self.request.is_none()
+            && let Some(partition) = &mut self.partition
+        {
             let command = Command::execute(KEY, RegisterWrite::Steps(vec![step]), Mode::Atomic);
             self.request = Some(value);
             partition.handle_request(RequestId(0), Request::new(command, Level::Quorum), now);

@@ -69,9 +69,8 @@ impl LayoutAgent {
     }
 
     pub(super) fn send_version(&mut self, to: NodeId, wants_reply: bool) {
-        let version = self.known.layout.version();
         let content = Content::Version {
-            version,
+            version: self.known.layout.version(),
             wants_reply,
         };
         self.send(to, content);

@@ -40,10 +40,9 @@ pub fn visit_values<P: Policy>(
                 match listing {
                     Listing::Key(listing) => visit_cell(listing.cell()),
                     Listing::Interval(listing) => {
-                        listing
-                            .cells()
-                            .iter()
-                            .for_each(|(_, cell)| visit_cell(cell));
+                        for (_, cell) in listing.cells() {
+                            visit_cell(cell);
+                        }
                     }
                 }
             }

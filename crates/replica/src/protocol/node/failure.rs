@@ -30,14 +30,17 @@ impl<P: Policy> Node<P> {
         {
             agent.handle_storage_failure(error);
         }
-        let node = self.config.node;
-        let cause = error.to_string();
-        let failed = Err(RequestError::StorageFailed { node, cause });
+        let failed = Err(RequestError::StorageFailed {
+            node: self.config.node,
+            cause: error.to_string(),
+        });
         for output in dropped {
             match output {
                 NodeOutput::Reply { request, .. } => {
-                    let result = failed.clone();
-                    self.outputs.push(NodeOutput::Reply { request, result });
+                    self.outputs.push(NodeOutput::Reply {
+                        request,
+                        result: failed.clone(),
+                    });
                 }
                 // The cached reply must change too, because the write never became durable.
                 NodeOutput::Send {

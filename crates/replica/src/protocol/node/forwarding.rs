@@ -193,8 +193,10 @@ impl<P: Policy> Forwards<P> {
     ) -> Option<Next<P>> {
         let limit = config.max_pending;
         if self.pending.len() >= limit {
-            let pending = self.pending.len();
-            let result = Err(RequestError::Overloaded { pending, limit });
+            let result = Err(RequestError::Overloaded {
+                pending: self.pending.len(),
+                limit,
+            });
             return Some(Next::Reply { request, result });
         }
         let limit_ms = config.request_timeout_ms;
@@ -249,13 +251,16 @@ impl<P: Policy> Forwards<P> {
         if is_refusal && pending.has_moved && !pending.is_doubtful {
             let left_ms = pending.deadline_ms.saturating_sub(now.elapsed_ms);
             pending.forwarded.timeout_ms = Some(left_ms);
-            let request = pending.request;
-            let forwarded = pending.forwarded;
-            return Some(Next::StartAgain { request, forwarded });
+            return Some(Next::StartAgain {
+                request: pending.request,
+                forwarded: pending.forwarded,
+            });
         }
         let result = result.map_err(|error| pending.as_far_as_known(error));
-        let request = pending.request;
-        Some(Next::Reply { request, result })
+        Some(Next::Reply {
+            request: pending.request,
+            result,
+        })
     }
 
     /// Handles a replica's rejection of a write that lacked its current `epoch`.
@@ -283,11 +288,9 @@ impl<P: Policy> Forwards<P> {
         }
         let pending = self.pending.remove(&number)?;
         let request = pending.request;
-        let partition = pending.partition;
-        let may_take_effect = true;
         let result = Err(RequestError::Unreachable {
-            partition,
-            may_take_effect,
+            partition: pending.partition,
+            may_take_effect: true,
         });
         Some(Next::Reply { request, result })
     }
@@ -318,8 +321,10 @@ impl<P: Policy> Forwards<P> {
                     may_take_effect,
                 }
             });
-            let request = pending.request;
-            next.push(Next::Reply { request, result });
+            next.push(Next::Reply {
+                request: pending.request,
+                result,
+            });
         }
         for (number, pending) in &mut self.pending {
             if now_ms >= pending.resend_ms {

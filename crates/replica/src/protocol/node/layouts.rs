@@ -247,8 +247,9 @@ impl<P: Policy> Node<P> {
             .values()
             .any(|p| p.state() == State::Copying);
         if let Some(layouts) = &mut self.layouts {
-            let rate = known.layout.copy_bytes_per_second();
-            layouts.pace.follow(is_copying, rate, now);
+            layouts
+                .pace
+                .follow(is_copying, known.layout.copy_bytes_per_second(), now);
         }
         if known.layout.version() > 0 {
             self.stand_in.follow(&known.layout);

@@ -134,9 +134,10 @@ impl<P: Policy> Serving<P> {
             Some(None) => Served::Pending,
             // Either the reply was evicted, or the write was delayed and never executed.
             None if forgotten.is_some_and(|last| number <= last) => {
-                let denied = 0;
-                let owners = 1;
-                Served::Answered(Err(RequestError::OutcomeUnknown { denied, owners }))
+                Served::Answered(Err(RequestError::OutcomeUnknown {
+                    denied: 0,
+                    owners: 1,
+                }))
             }
             None => {
                 self.served.insert(asked, None);

@@ -167,9 +167,10 @@ impl<P: Policy> Node<P> {
     /// Checks a configuration whose node may have been added after layout 0.
     fn check_first_layout(config: &Config) -> Result<(), ConfigError> {
         if !(1..=MAX_NODES).contains(&config.node.0) {
-            let node = config.node;
-            let nodes = MAX_NODES;
-            return Err(ConfigError::UnknownNode { node, nodes });
+            return Err(ConfigError::UnknownNode {
+                node: config.node,
+                nodes: MAX_NODES,
+            });
         }
         Partition::<P>::check_config(&Config {
             node: NodeId(1),

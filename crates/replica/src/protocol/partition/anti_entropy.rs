@@ -103,8 +103,8 @@ impl AntiEntropy {
             }
             self.audits.send_if_due(cx);
             let known_to_all = cx.peers().known_to_all(cx.local.knowledge().base());
-            let closed = cx.local.replica().closed();
-            cx.members.update_stable(&known_to_all, closed);
+            cx.members
+                .update_stable(&known_to_all, cx.local.replica().closed());
             cx.local
                 .trim_log(&cx.members.known_to_learners(known_to_all));
         }

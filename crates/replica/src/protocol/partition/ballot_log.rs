@@ -131,8 +131,10 @@ impl BallotLog {
     /// Records a promise that was made while the key had the timestamp `shown`.
     pub(super) fn open(&mut self, ballot: Ballot, shown: Timestamp, until_ms: u64) {
         self.make_room();
-        let waiting = Vec::new();
-        let outcome = Outcome::Open { until_ms, waiting };
+        let outcome = Outcome::Open {
+            until_ms,
+            waiting: Vec::new(),
+        };
         self.entries
             .entry(ballot)
             .or_insert(Entry { shown, outcome });

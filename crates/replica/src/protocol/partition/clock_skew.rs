@@ -36,7 +36,9 @@ impl PeerClock {
     /// Records the time in a reply. The reply may have been delayed, so the time is taken to be the
     /// peer's time at the moment of the request. Zero means that the reply has no time.
     pub(super) fn note_reply(&mut self, unix_ms: u64) {
-        if let Some(requested_ms) = self.requested_ms.take_if(|_| unix_ms > 0) {
+        if unix_ms > 0
+            && let Some(requested_ms) = self.requested_ms.take()
+        {
             self.start_ms = Some(unix_ms.saturating_sub(requested_ms));
         }
     }

@@ -144,8 +144,9 @@ impl<P: Policy> Context<P> {
 
     /// Sends the local causal context to a peer and asks for the entries that are missing here.
     pub(super) fn request_entries(&mut self, node: NodeId) {
-        let now_ms = self.now.elapsed_ms;
-        self.members.peers_mut().note_entries_request(node, now_ms);
+        self.members
+            .peers_mut()
+            .note_entries_request(node, self.now.elapsed_ms);
         self.send_sync_request(node, true);
     }
 
@@ -154,8 +155,10 @@ impl<P: Policy> Context<P> {
     /// Otherwise two nodes that both lack entries would ask each other faster and faster.
     pub(super) fn request_entries_unless_pending(&mut self, node: NodeId) {
         let timeout_ms = self.config.sync_interval_ms.min(self.config.resend_ms);
-        let now_ms = self.now.elapsed_ms;
-        if !self.peers().awaits_entries(node, now_ms, timeout_ms) {
+        if !self
+            .peers()
+            .awaits_entries(node, self.now.elapsed_ms, timeout_ms)
+        {
             self.request_entries(node);
         }
     }
@@ -201,9 +204,9 @@ impl<P: Policy> Context<P> {
     /// Moves the outputs to the end of `outputs`, and keeps a buffer for reuse.
     pub(super) fn move_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
         if outputs.is_empty() && !self.outputs.is_empty() {
-            std::mem::swap(outputs, &mut self.outputs)
+            std::mem::swap(outputs, &mut self.outputs);
         } else {
-            outputs.append(&mut self.outputs)
+            outputs.append(&mut self.outputs);
         }
         self.outputs.shrink_to(KEPT_OUTPUTS);
     }

@@ -174,9 +174,17 @@ impl<P: Policy> Coordinator<P> {
         let timer = Timer::new(cx, timeout_ms);
         match command {
             Command::Get { key } => {
-                let request = id;
-                let query = None;
-                self.start_read(cx, Reader { request, query }, key, level, floor, timer);
+                self.start_read(
+                    cx,
+                    Reader {
+                        request: id,
+                        query: None,
+                    },
+                    key,
+                    level,
+                    floor,
+                    timer,
+                );
             }
             Command::Execute { key, write, mode } => {
                 let job = Job {
@@ -202,11 +210,10 @@ impl<P: Policy> Coordinator<P> {
                     ..operation
                 });
                 let events = |read| sessions::without_epochs(&read, u32::MAX).unwrap_or(read);
-                let context = context.map(events);
                 let write = NewWrite {
                     request: id,
                     operation,
-                    context,
+                    context: context.map(events),
                     level,
                     met: Met::asked(level, &floor),
                     above: floor.time,

@@ -83,10 +83,12 @@ impl Lifecycle {
 
     /// Creates the lifecycle of a node whose state was read from storage.
     pub(super) fn restored<P: Policy>(cx: &Context<P>, was_whole: bool, tenure: Tenure) -> Self {
-        let phase = match was_whole {
-            _ if cx.members.has_role(Role::Learner) => Phase::Copying(Copying::new(cx)),
-            true => Phase::Recovering(Recovery::after_restart()),
-            false => Phase::Recovering(Recovery::after_loss().with_old_data(cx.local.knowledge())),
+        let phase = if cx.members.has_role(Role::Learner) {
+            Phase::Copying(Copying::new(cx))
+        } else if was_whole {
+            Phase::Recovering(Recovery::after_restart())
+        } else {
+            Phase::Recovering(Recovery::after_loss().with_old_data(cx.local.knowledge()))
         };
         Self {
             phase,
@@ -176,8 +178,9 @@ impl Lifecycle {
                 cause: error.to_string(),
             }),
             Phase::Recovering(_) | Phase::Copying(_) | Phase::Leaving => {
-                let partition = cx.config.partition;
-                Err(RequestError::Moving { partition })
+                Err(RequestError::Moving {
+                    partition: cx.config.partition,
+                })
             }
         }
     }
@@ -239,9 +242,9 @@ impl Lifecycle {
         }
         let is_recent = |ms: u64| cx.now.elapsed_ms.saturating_sub(ms) < ACCEPTANCE_MS;
         if self.loss_accepted_ms.is_some_and(is_recent) {
-            recovery.accept_loss(cx)
+            recovery.accept_loss(cx);
         } else {
-            recovery.broadcast_hello(cx)
+            recovery.broadcast_hello(cx);
         }
         self.enter(Phase::Recovering(recovery));
     }
@@ -273,7 +276,7 @@ impl Lifecycle {
         };
         let timeout_ms = cx.config.restart_patience_ms;
         if waits_after_restart(&cx.config) {
-            recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms))
+            recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms));
         } else {
             // Storage holds the same state for a rejoining node and a serving one.
             self.phase = self.phase_of_whole(cx);
@@ -338,7 +341,9 @@ impl Lifecycle {
             }
             (_, false) => return None,
         }
-        self.loss_accepted_ms.take_if(|_| self.is_confirmed);
+        if self.is_confirmed {
+            self.loss_accepted_ms = None;
+        }
         self.enter(self.phase_of_whole(cx));
         self.replace_copied_id(cx);
         if !self.is_ready() {

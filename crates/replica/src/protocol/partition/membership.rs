@@ -167,10 +167,10 @@ impl Membership {
     pub(super) fn set_reachable(&mut self, config: &Config, node: NodeId, reachable: bool) -> bool {
         if config.clock == ClockKind::Caller && !self.is_replica(node) {
             if reachable {
-                self.unreachable_stand_ins.remove(&node)
+                self.unreachable_stand_ins.remove(&node);
             } else {
-                self.unreachable_stand_ins.insert(node)
-            };
+                self.unreachable_stand_ins.insert(node);
+            }
         }
         self.peers.set_reachable(node, reachable)
     }

@@ -255,9 +255,12 @@ impl<P: Policy> Partition<P> {
         let restored = MapReplica::restore(stored.id, entries, stored.knowledge.into_owned(), log)
             .map_err(|e| StorageError::new("reading the stored map", e))?;
         let cx = &mut self.cx;
-        let time = stored.clock.last();
-        let hash_seed = cx.hash_seed();
-        cx.local.restore(restored, &stored.closed, time, hash_seed);
+        cx.local.restore(
+            restored,
+            &stored.closed,
+            stored.clock.last(),
+            cx.hash_seed(),
+        );
         for (key, numbers) in rows {
             cx.local.note_restored_deltas(&key, numbers);
         }

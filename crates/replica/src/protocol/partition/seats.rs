@@ -45,8 +45,9 @@ impl<P: Policy> Partition<P> {
         placing.assignment.seat_of(config.node)?;
         let mut partition = Self::unchecked(config, random, now);
         if !placing.is_configured {
-            let assignment = placing.assignment.clone();
-            partition.cx.assign(placing.version, assignment);
+            partition
+                .cx
+                .assign(placing.version, placing.assignment.clone());
         }
         partition.note_surroundings(placing);
         let cx = &mut partition.cx;

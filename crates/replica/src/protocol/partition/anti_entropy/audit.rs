@@ -77,8 +77,8 @@ impl Audits {
         if cx.config.audit_interval_ms == 0 {
             return Ok(());
         }
-        let from = node_of(sender);
-        self.reported.insert(from, (sender, digest, checksum));
+        self.reported
+            .insert(node_of(sender), (sender, digest, checksum));
         if digest != cx.local.digest() {
             return Ok(());
         }

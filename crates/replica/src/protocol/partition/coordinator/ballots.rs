@@ -108,9 +108,13 @@ impl<P: Policy> Jobs<P> {
             }
             return send_state(cx, from, query, None);
         }
-        let read = query.read;
-        let fence = cx.fences.bound(key);
-        cx.send(from, Message::Refused { read, fence });
+        cx.send(
+            from,
+            Message::Refused {
+                read: query.read,
+                fence: cx.fences.bound(key),
+            },
+        );
     }
 
     /// Executes the round of `key` as one event at `ballot`, and returns the delta to write back.
@@ -276,8 +280,10 @@ fn execute<P: Policy>(
                 P::IS_TRUSTED || took_effect || Edit::modification_count(edit) == before,
                 "an atomic operation has modified the value and returned false"
             );
-            let reply = execution.reply;
-            Executed::Reply { reply, took_effect }
+            Executed::Reply {
+                reply: execution.reply,
+                took_effect,
+            }
         }
     }
 }

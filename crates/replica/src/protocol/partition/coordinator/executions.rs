@@ -53,11 +53,10 @@ impl<P: Policy> Jobs<P> {
             None
         };
         if let Some(queue) = self.get_mut(key) {
-            let results = VecDeque::new();
             queue.round = Some(Round {
                 size,
                 ballot,
-                results,
+                results: VecDeque::new(),
             });
         }
         let purpose = ballot.map_or(Purpose::Round(request), |it| Purpose::Ballot(request, it));
@@ -71,7 +70,7 @@ impl<P: Policy> Jobs<P> {
             if self.job(key, kept).is_some_and(Job::is_plain_read) {
                 kept += 1;
             } else {
-                self.fail(cx, key, kept, error.clone())
+                self.fail(cx, key, kept, error.clone());
             }
         }
         self.end_round(cx, key);

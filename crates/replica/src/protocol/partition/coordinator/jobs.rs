@@ -106,21 +106,31 @@ impl<W: Clone> Job<W> {
 
     /// Creates the atomic repetition of an operation that has been executed with this `reply`.
     pub(super) fn of_fallback(write: &NewWrite<W>, reply: Bytes) -> Self {
-        let request = write.request;
-        let query = None;
         Self {
             write: Some(write.write.clone()),
             mode: Mode::AfterRead,
             first_reply: Some(reply),
-            ..Self::of_read(Reader { request, query }, write.met, write.timer)
+            ..Self::of_read(
+                Reader {
+                    request: write.request,
+                    query: None,
+                },
+                write.met,
+                write.timer,
+            )
         }
     }
 
     /// Creates an atomic operation that completes `write` if its event is the latest of the key.
     pub(super) fn of_doubted(write: PendingWrite<W>) -> Self {
-        let request = write.id;
-        let query = None;
-        let read = Self::of_read(Reader { request, query }, write.met, write.timer);
+        let read = Self::of_read(
+            Reader {
+                request: write.id,
+                query: None,
+            },
+            write.met,
+            write.timer,
+        );
         Self {
             first_reply: Some(Bytes::new()),
             doubted: Some(Box::new(write)),
@@ -217,11 +227,13 @@ impl<P: Policy> Jobs<P> {
         let queue = self.queues.get_mut(key)?;
         let job = queue.jobs.remove(index)?;
         self.count -= 1;
-        let round = queue.round.as_mut().filter(|round| index < round.size);
-        let result = round.and_then(|round| {
+        let mut result = None;
+        if let Some(round) = &mut queue.round
+            && index < round.size
+        {
             round.size -= 1;
-            round.results.remove(index)
-        });
+            result = round.results.remove(index);
+        }
         Some((job, result))
     }
 
@@ -230,7 +242,9 @@ impl<P: Policy> Jobs<P> {
         let idle = self.get(key).filter(|queue| queue.is_idle());
         match idle.map(|queue| queue.turns.kept_until_ms()) {
             Some(until_ms) if until_ms > now_ms => self.wake_at(until_ms),
-            Some(_) => drop(self.queues.remove(key)),
+            Some(_) => {
+                self.queues.remove(key);
+            }
             None => {}
         }
     }

@@ -94,12 +94,12 @@ impl<W> PendingWrite<W> {
 
     /// Returns how many nodes count for this request under an event that can complete it.
     fn counted<C>(&self, attempt: &Attempt<C>) -> usize {
-        match self.may_lose(attempt) {
-            true if self.met.level == Level::Sloppy => {
-                attempt.reply_count() + attempt.stand_ins.len()
-            }
-            true => attempt.reply_count(),
-            false => attempt.with_status(EventStatus::Held),
+        if !self.may_lose(attempt) {
+            attempt.with_status(EventStatus::Held)
+        } else if self.met.level == Level::Sloppy {
+            attempt.reply_count() + attempt.stand_ins.len()
+        } else {
+            attempt.reply_count()
         }
     }
 
@@ -360,8 +360,12 @@ impl<W, C: Clone> PendingWrites<W, C> {
                     timer.schedule(&mut self.due_ms);
                 }
             }
-            expired.extend(has_expired.then(|| key.clone()));
-            resend.extend(resends.then(|| key.clone()));
+            if has_expired {
+                expired.push(key.clone());
+            }
+            if resends {
+                resend.push(key.clone());
+            }
         }
         expired.sort_unstable();
         resend.sort_unstable();

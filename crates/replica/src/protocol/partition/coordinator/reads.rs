@@ -179,8 +179,7 @@ impl<P: Policy> PendingReads<P> {
         repair(cx, pending);
         let is_silent = |peer| !pending.replies.contains_key(&peer) && pending.has_queried(peer);
         let awaits_replies = cx.peers().reachable().any(is_silent);
-        let limit = cx.config.max_pending;
-        match self.complete(read, awaits_replies, limit) {
+        match self.complete(read, awaits_replies, cx.config.max_pending) {
             Some(Purpose::Reply(reader)) => {
                 cx.reply(reader.request, reader.outcome(cx, &key, replicas, met));
                 None
@@ -215,9 +214,12 @@ impl<P: Policy> PendingReads<P> {
             let resends = pending.timer.take_resend(cx.now);
             let is_open = pending.purpose.is_some();
             let is_due = |hedge: &mut Hedge| is_open && hedge.due_ms <= cx.now.elapsed_ms;
-            if let Some(hedge) = pending.hedge.take_if(is_due).filter(|_| !resends) {
-                let others = cx.peers().all().filter(|it| !hedge.queried.contains(it));
-                others.for_each(|peer| cx.send(peer, pending.query(read)));
+            if let Some(hedge) = pending.hedge.take_if(is_due)
+                && !resends
+            {
+                for peer in cx.peers().all().filter(|it| !hedge.queried.contains(it)) {
+                    cx.send(peer, pending.query(read));
+                }
             }
             pending.schedule(&mut due_ms);
             match &pending.purpose {

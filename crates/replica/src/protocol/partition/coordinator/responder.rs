@@ -38,7 +38,10 @@ pub(super) fn send_state<P: Policy>(
     operation: Option<OperationAnswer>,
 ) {
     let Query { read, key, .. } = query;
-    let known = query.known.filter(|_| cx.local.track(&key));
+    let mut known = query.known;
+    if known.is_some() && !cx.local.track(&key) {
+        known = None;
+    }
     let with_knowledge = query.with_knowledge;
     let listing = (with_knowledge || cx.local.live_digest(&key) != query.held).then(|| {
         let delta = known.and_then(|known| cx.local.changes_since(&key, &known, with_knowledge));

@@ -64,14 +64,13 @@ impl<P: Policy> Writes<P> {
             .find(|newest| newest.replica == dot.replica)
             .unwrap_or(dot);
         let (update, counter) = match cx.local.changes_since(&key, &known, false) {
-            Some(delta) => {
-                let listing = Arc::new(delta);
-                let requires = Some(known);
-                (
-                    Update { listing, requires },
-                    cx.local.replica().own_counter(),
-                )
-            }
+            Some(delta) => (
+                Update {
+                    listing: Arc::new(delta),
+                    requires: Some(known),
+                },
+                cx.local.replica().own_counter(),
+            ),
             // Later deltas may overtake a whole value, so their refusals say nothing for a while.
             None => (whole_value(cx, &key, dot), u64::MAX),
         };
@@ -113,9 +112,10 @@ impl<P: Policy> Writes<P> {
 }
 
 fn original<C>(attempt: &Attempt<C>) -> Option<Update<C>> {
-    let listing = attempt.original.clone()?;
-    let requires = None;
-    Some(Update { listing, requires })
+    Some(Update {
+        listing: attempt.original.clone()?,
+        requires: None,
+    })
 }
 
 /// Sends a write that needs no acknowledgement.

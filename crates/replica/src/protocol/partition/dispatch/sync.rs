@@ -68,7 +68,10 @@ impl<P: Policy> Partition<P> {
         }
         let cx = &mut self.cx;
         let is_ready = self.lifecycle.is_ready();
-        let promises = extent == Extent::Complete && is_ready && !cx.is_gossip();
+        let mut promises = None;
+        if extent == Extent::Complete && is_ready && !cx.is_gossip() {
+            promises = Some(self.gc.promise(cx));
+        }
         let operations = self.coordinator.operations();
         let answer = SyncAnswer {
             to: sender,
@@ -83,7 +86,7 @@ impl<P: Policy> Partition<P> {
             },
             listings,
             extent,
-            promises: promises.then(|| self.gc.promise(cx)),
+            promises,
             retired: cx.members.retired().clone(),
             closed: Arc::clone(cx.local.replica().closed()),
             operations: if want_entries {
@@ -211,11 +214,14 @@ impl<P: Policy> Partition<P> {
                 .note_complete(from, sender, origin.view);
         }
         if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
-            let base = answer.knowledge.base().clone();
-            let unix_ms = origin.unix_ms.min(cx.now.unix_ms);
-            cx.members
-                .peers_mut()
-                .note_copied(from, sender, Copied { base, unix_ms });
+            cx.members.peers_mut().note_copied(
+                from,
+                sender,
+                Copied {
+                    base: answer.knowledge.base().clone(),
+                    unix_ms: origin.unix_ms.min(cx.now.unix_ms),
+                },
+            );
         }
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.note_peer_state(from, answer.reconciled || answer.returning);
@@ -297,8 +303,9 @@ impl<P: Policy> Partition<P> {
             return;
         }
         let Some(recovery) = self.lifecycle.recovery_mut() else {
-            let cx = &mut self.cx;
-            return self.anti_entropy.continue_transfer(cx, from, cut, next);
+            return self
+                .anti_entropy
+                .continue_transfer(&mut self.cx, from, cut, next);
         };
         if recovery.sources.note_chunk(cut, next) {
             self.advance_recovery();

@@ -72,8 +72,9 @@ impl<P: Policy> Partition<P> {
                     State::Recovering | State::Returning | State::Entering
                 ) {
                     cx.fences.raise_all(fence.min(clock));
-                    let possible = fences.iter().filter(|(_, ballot, _)| *ballot <= clock);
-                    possible.for_each(|fence| cx.fences.take_over(fence));
+                    for fence in fences.iter().filter(|(_, ballot, _)| *ballot <= clock) {
+                        cx.fences.take_over(fence);
+                    }
                 }
                 origin.is_sealed = is_sealed;
                 self.handle_sync_answer(&origin, &answer);
@@ -139,7 +140,8 @@ impl<P: Policy> Partition<P> {
         listing: &StoreListing<P::Cell>,
         operations: &[(OperationId, Dot)],
     ) {
-        let (cx, Listing::Key(delta)) = (&mut self.cx, listing) else {
+        let cx = &mut self.cx;
+        let Listing::Key(delta) = listing else {
             return;
         };
         if cx.local.knowledge().of_key(delta.key()).includes(requires) {

@@ -220,10 +220,10 @@ impl Recovery {
     pub(crate) fn note_peer_state(&mut self, from: NodeId, has_data: bool) {
         if let Goal::Return(returning) = &mut self.goal {
             if has_data {
-                returning.without_data.remove(&from)
+                returning.without_data.remove(&from);
             } else {
-                returning.without_data.insert(from)
-            };
+                returning.without_data.insert(from);
+            }
         }
     }
 
@@ -269,9 +269,9 @@ impl Recovery {
         let target = (sender, Arc::clone(&answer.knowledge));
         if let Goal::Enter(entering) = &mut self.goal {
             let is_new = entering.note_source(cx, from, answer, (clock, is_sealed));
-            self.sources
-                .targets
-                .extend(is_new.then_some((from, target)));
+            if is_new {
+                self.sources.targets.insert(from, target);
+            }
             return is_new;
         }
         let is_source = answer.reconciled || (answer.returning && self.is_returning());
@@ -303,7 +303,9 @@ impl Recovery {
         let mut sources = Vec::new();
         for peer in cx.peers().all().chain(leavers) {
             let is_source = self.sources.targets.contains_key(&peer);
-            sources.extend(is_source.then_some(peer));
+            if is_source {
+                sources.push(peer);
+            }
             // A sealed replica may have entered the epoch by now, and then suffices alone.
             let may_enter = self.entering().is_some_and(|e| !e.has_entered(peer));
             if !is_source || (may_enter && cx.peers().contains(peer)) {

@@ -122,10 +122,12 @@ impl Lifecycle {
 
     /// Returns the phase of a node that has all that it acknowledged.
     pub(super) fn phase_of_whole<P: Policy>(&self, cx: &Context<P>) -> Phase {
-        match self.tenure.awaits_entry {
-            _ if cx.members.has_role(Role::Leaver) => Phase::Leaving,
-            true => Phase::Recovering(Recovery::into_epoch(self.has_copy())),
-            false => Phase::Ready,
+        if cx.members.has_role(Role::Leaver) {
+            Phase::Leaving
+        } else if self.tenure.awaits_entry {
+            Phase::Recovering(Recovery::into_epoch(self.has_copy()))
+        } else {
+            Phase::Ready
         }
     }
 }

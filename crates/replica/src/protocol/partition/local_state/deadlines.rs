@@ -55,9 +55,9 @@ impl Deadlines {
             self.by_time.extend(deadline.map(|ms| (ms, key.clone())));
         }
         if cell.is_some_and(P::has_remains) {
-            self.remains.insert(key.clone())
+            self.remains.insert(key.clone());
         } else {
-            self.remains.remove(key)
-        };
+            self.remains.remove(key);
+        }
     }
 }

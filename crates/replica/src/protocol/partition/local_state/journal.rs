@@ -154,9 +154,11 @@ impl Journal {
             let open = self.open.swap_remove(at);
             self.close_range(open);
         }
-        let range = dot.into();
-        let row = Vec::new();
-        self.open.push(OpenRange { range, row, key });
+        self.open.push(OpenRange {
+            range: dot.into(),
+            row: Vec::new(),
+            key,
+        });
     }
 
     fn close_ranges(&mut self) {
@@ -229,9 +231,9 @@ impl Journal {
 
     pub(super) fn take(&mut self) -> Unsaved {
         self.close_ranges();
-        self.unsaved
-            .as_mut()
-            .map(|it| std::mem::replace(it, Unsaved::new(it.keys.hasher().clone())))
-            .unwrap_or_default()
+        match &mut self.unsaved {
+            Some(it) => std::mem::replace(it, Unsaved::new(it.keys.hasher().clone())),
+            None => Unsaved::default(),
+        }
     }
 }

@@ -131,8 +131,9 @@ impl<P: Policy> LocalState<P> {
             fits = check_growth::<P>(before, P::weight(edit), limit);
             // A delete loses a tie, so nothing could ever delete this value.
             if given == Some(Timestamp(u64::MAX)) && edit.is_visible() {
-                let may_take_effect = false;
-                fits = Err(RequestError::ClockExhausted { may_take_effect });
+                fits = Err(RequestError::ClockExhausted {
+                    may_take_effect: false,
+                });
             }
             held = P::time_of(edit);
             is_modified = Edit::modification_count(edit) > 0;
@@ -141,13 +142,12 @@ impl<P: Policy> LocalState<P> {
         let written = caught::<P, _>(|| self.replica.edit(key.clone(), request.context, change))?;
         let timestamp = time?;
         fits?;
-        let written = written.map(|written| {
+        if let Some(written) = &written {
             self.journal.note_key(key);
             self.note_written(key, &written.listing, is_modified);
-            (written.dot, Update::whole(written.listing))
-        });
+        }
         Ok(Applied {
-            written,
+            written: written.map(|it| (it.dot, Update::whole(it.listing))),
             timestamp,
             held,
             took_effect,
@@ -175,11 +175,11 @@ impl<P: Policy> LocalState<P> {
         let first = Dot::new(self.id(), self.replica.own_counter() + 1);
         let Some(history) = self.histories.get_mut(key) else {
             let written = caught::<P, _>(|| self.replica.edit(key.clone(), seen, change))?;
-            return Ok(written.map(|written| {
+            if let Some(written) = &written {
                 self.journal.note_key(key);
                 self.note_written(key, &written.listing, is_modified);
-                (written.dot, Update::whole(written.listing))
-            }));
+            }
+            return Ok(written.map(|it| (it.dot, Update::whole(it.listing))));
         };
         let requires = Some(Arc::new(history.requires()));
         let replica = &mut self.replica;

@@ -164,7 +164,7 @@ impl Peers {
     /// Adds a reachable peer, or removes a peer.
     pub(crate) fn set_peer(&mut self, node: NodeId, is_peer: bool) {
         if is_peer {
-            self.peers.entry(node).or_default().is_reachable = true
+            self.peers.entry(node).or_default().is_reachable = true;
         } else {
             self.peers.remove(&node);
         }

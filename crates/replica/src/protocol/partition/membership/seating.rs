@@ -110,8 +110,7 @@ impl Membership {
     /// before this node that the leavers are gone.
     pub(crate) fn is_end_of_seat(&self, id: ReplicaId) -> bool {
         let position = position_of(id);
-        let node = node_of(id);
-        let is_in_use = self.is_held(position) && self.is_replica(node);
+        let is_in_use = self.is_held(position) && self.is_replica(node_of(id));
         id == last_incarnation(position) && self.epoch() > 0 && !is_in_use
     }
 

@@ -149,9 +149,9 @@ impl<P: Policy> Coordinator<P> {
         };
         let error = pending.failure(cx, too_few);
         if purpose.is_round() {
-            self.jobs.fail_round(cx, &pending.key, &error)
+            self.jobs.fail_round(cx, &pending.key, &error);
         } else {
-            cx.reply(purpose.request(), Err(error))
+            cx.reply(purpose.request(), Err(error));
         }
     }
 

@@ -237,9 +237,8 @@ impl<P: Policy> Coordinator<P> {
             ..write.clone()
         });
         let purpose = Purpose::Retry(Box::new(retry));
-        let key = write.key.clone();
         let session = (Floor::default(), write.met);
-        self.query(cx, purpose, key, 1, session, write.timer);
+        self.query(cx, purpose, write.key.clone(), 1, session, write.timer);
         true
     }
 
