@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_left_the_cache_is_durable() {
+    fn commit_that_has_left_the_cache_survives_a_crash() {
         let mut storage = faulty();
         let all: Vec<String> = (100..200).map(|n| n.to_string()).collect();
         for name in &all {
