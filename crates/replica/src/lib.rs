@@ -73,8 +73,8 @@
 //!
 //! # Cargo features
 //!
-//! All features except `documents` are on by default. They are tools for testing, so a server can
-//! turn them off.
+//! `check`, `conformance` and `sim` are on by default. These three are tools for testing, so a
+//! server can turn them off. `documents` is off by default.
 //!
 //! | Feature | Provides |
 //! |---|---|
