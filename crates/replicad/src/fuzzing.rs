@@ -169,10 +169,12 @@ fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol 
     if !is(0, "hello") || reply.starts_with(b"-") {
         return before;
     }
-    match () {
-        () if is(1, "2") => Protocol::Resp2,
-        () if is(1, "3") => Protocol::Resp3,
-        () => before,
+    if is(1, "2") {
+        Protocol::Resp2
+    } else if is(1, "3") {
+        Protocol::Resp3
+    } else {
+        before
     }
 }
 

@@ -51,8 +51,10 @@ struct Sample {
 impl MemoryLimit {
     /// Creates a limit of `limit` bytes. 0 means no limit.
     pub(crate) fn new(limit: u64) -> Self {
-        let latest = Mutex::default();
-        Self { limit, latest }
+        Self {
+            limit,
+            latest: Mutex::default(),
+        }
     }
 
     /// Checks that a client may add data. `keys` returns the number of keys on the node.

@@ -155,8 +155,11 @@ pub(crate) struct Unread {
 impl Unread {
     /// None yet.
     pub(crate) fn new(limit: usize) -> Self {
-        let (own, all) = Default::default();
-        Self { own, all, limit }
+        Self {
+            own: AtomicUsize::new(0),
+            all: Arc::default(),
+            limit,
+        }
     }
 
     /// Those of another connection under the same limit.
@@ -178,8 +181,10 @@ impl Unread {
     pub(crate) fn count(self: &Arc<Self>, bytes: usize) -> Counted {
         self.own.fetch_add(bytes, Ordering::Relaxed);
         self.all.fetch_add(bytes, Ordering::Relaxed);
-        let of = Arc::clone(self);
-        Counted { of, bytes }
+        Counted {
+            of: Arc::clone(self),
+            bytes,
+        }
     }
 }
 

@@ -31,9 +31,9 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
     };
     let (settings, clients) = arguments.load_all().map_err(CliError::other)?;
     if options.joining {
-        settings.check_joining().map_err(CliError::other)?
+        settings.check_joining().map_err(CliError::other)?;
     } else {
-        settings.check().map_err(CliError::other)?
+        settings.check().map_err(CliError::other)?;
     }
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;

@@ -178,8 +178,7 @@ impl Import {
         let new = self.source.read(keys).await?;
         let old: Vec<Found> = self.cluster.read(keys).await?;
         let server = &mut self.cluster.server;
-        let limits = self.cluster.limits;
-        writing::write(server, keys, &new, &old, limits, self.replaces).await
+        writing::write(server, keys, &new, &old, self.cluster.limits, self.replaces).await
     }
 
     #[expect(clippy::print_stderr, reason = "skipped keys are reported to the user")]
@@ -219,7 +218,9 @@ fn batches<'k>(keys: &'k [Bytes], sizes: &[u64]) -> Vec<&'k [Bytes]> {
             bytes = size;
         }
     }
-    batches.extend((start < keys.len()).then(|| &keys[start..]));
+    if start < keys.len() {
+        batches.push(&keys[start..]);
+    }
     batches
 }
 

@@ -109,11 +109,9 @@ pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
             json,
             connection,
         } => {
-            let address = change.client_address()?;
-            let connection = connection.clone();
             let target = Target {
-                address,
-                connection,
+                address: change.client_address()?,
+                connection: connection.clone(),
             };
             plan(
                 change,
@@ -148,11 +146,10 @@ pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
         } => {
             let mut client = common.target.connect().await?;
             check_gone(&mut client, &[*node]).await?;
-            let change = if accept_loss {
-                Change::new().dead(*node).accept_loss()
-            } else {
-                Change::new().dead(*node)
-            };
+            let mut change = Change::new().dead(*node);
+            if *accept_loss {
+                change = change.accept_loss();
+            }
             amend(client, &change, wait, common).await
         }
         Action::Cancel { wait, common } => {

@@ -168,8 +168,11 @@ async fn load_rows(
     let reading = async { Ok(read_rows(rows, counter_check, Some(sender), options).await) };
     let result = tokio::try_join!(reading, loading.run(receiver)).and_then(|(read, ())| read);
     loading.report.finish();
-    let result = result.map(|decoded| loading.summary.decoded = decoded);
-    Ok((loading.summary, result))
+    match result {
+        Ok(decoded) => loading.summary.decoded = decoded,
+        Err(error) => return Ok((loading.summary, Err(error))),
+    }
+    Ok((loading.summary, Ok(())))
 }
 
 /// Reads all rows, checks their counters, and passes the rows to `output` if there is one.

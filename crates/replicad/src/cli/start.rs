@@ -83,18 +83,11 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     }
     let own = (settings.node_id(), advertised.to_owned());
     options.transport.peers.push(own);
-    let exits_on_failure = arguments.exit_on_failure;
-    let arguments = arguments.settings.clone();
-    start::start_from(
-        options,
-        clients,
-        Some(Origin {
-            arguments,
-            settings,
-        }),
-        exits_on_failure,
-    )
-    .map_err(other)
+    let origin = Origin {
+        arguments: arguments.settings.clone(),
+        settings,
+    };
+    start::start_from(options, clients, Some(origin), arguments.exit_on_failure).map_err(other)
 }
 
 fn other(error: impl std::fmt::Display) -> CliError {

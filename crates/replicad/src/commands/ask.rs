@@ -35,8 +35,10 @@ pub(super) struct Seen {
 impl Seen {
     /// A session as it begins.
     pub(super) fn new(session: StoreSession) -> Guarantees {
-        let full = None;
-        Arc::new(Mutex::new(Self { session, full }))
+        Arc::new(Mutex::new(Self {
+            session,
+            full: None,
+        }))
     }
 }
 

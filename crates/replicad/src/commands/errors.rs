@@ -207,8 +207,12 @@ impl Writes {
     pub(super) fn first_error<T>(results: Vec<Result<T, Reply>>, verb: &str) -> Option<Reply> {
         let mut writes = Self::default();
         let total = results.len();
-        let succeeded = results.into_iter().map(|result| writes.record(result));
-        let done = succeeded.filter(|has_succeeded| *has_succeeded).count();
+        let mut done = 0;
+        for result in results {
+            if writes.record(result) {
+                done += 1;
+            }
+        }
         writes.error(verb, done, total)
     }
 

@@ -133,10 +133,12 @@ impl Unit {
         let invalid = || invalid_time(command);
         let ms = amount.checked_mul(self.milliseconds().into());
         let ms = ms.ok_or_else(invalid)?.max(0).unsigned_abs();
-        match self.is_relative() {
-            true if i64::try_from(ms.saturating_add(now_ms())).is_err() => Err(invalid()),
-            true => Ok(Expiry::After(ms)),
-            false => Ok(Expiry::At(ms)),
+        if !self.is_relative() {
+            Ok(Expiry::At(ms))
+        } else if i64::try_from(ms.saturating_add(now_ms())).is_ok() {
+            Ok(Expiry::After(ms))
+        } else {
+            Err(invalid())
         }
     }
 

@@ -241,7 +241,7 @@ async fn deleted(
         if is_deleted {
             done += 1;
         } else {
-            deletes.ask_no_more()
+            deletes.ask_no_more();
         }
     }
     let error = results.error("deleted", done, total);

@@ -87,7 +87,6 @@ async fn page(asker: &Asker, after: Option<Bytes>, count: usize) -> Result<Page<
 /// Reads the keys on which the replicas disagree, and drops those that do not exist.
 async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
     let mut elements = page.keys;
-    let next = page.next;
     elements.retain(|(key, _)| !is_notice(key));
     let disputed = elements.iter_mut().filter(|(_, kinds)| kinds.is_empty());
     let (disputed, kinds): (_, Vec<_>) = disputed.map(|(key, kinds)| (key.clone(), kinds)).unzip();
@@ -95,7 +94,10 @@ async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
         *kinds = read.found(asker).await?.kinds;
     }
     elements.retain(|(_, kinds)| !kinds.is_empty());
-    Ok(Page { elements, next })
+    Ok(Page {
+        elements,
+        next: page.next,
+    })
 }
 
 /// Returns the next page of a scan, from the cluster or else from the local replica.
@@ -213,7 +215,7 @@ async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
         if let error @ Reply::Error(_) = deleting.map_err(failed)?.await {
             return Err(failed(error));
         }
-        deleted = deleted + count;
+        deleted += count;
         after = page.next;
         if after.is_none() {
             return Ok(Reply::OK);

@@ -109,11 +109,10 @@ impl Kind {
 
     /// Returns the kind of steps. `space` is their keyspace if they are a single request.
     pub(super) const fn steps(is_write: bool, space: Option<Space>) -> Self {
-        let sort = Sort::Steps(space);
         Self {
             is_write,
             is_queued: false,
-            sort,
+            sort: Sort::Steps(space),
         }
     }
 
@@ -172,9 +171,8 @@ impl UnderWay {
             held.entry(key.clone()).or_default().count(kind, |n| n + 1);
         }
         drop(held);
-        let under_way = Arc::clone(self);
         Entry {
-            under_way,
+            under_way: Arc::clone(self),
             keys,
             kind,
             ticket: kind.is_queued.then(|| self.queue.join()),

@@ -51,20 +51,19 @@ pub(crate) struct Shared {
 impl Shared {
     /// The shared part of a front end without connections.
     pub(crate) fn new(backend: Arc<dyn Backend>, password: Option<Password>) -> Self {
-        let cursors = Cursors::new(backend.limits().scan_cursors);
-        let metrics = backend.metrics();
+        let limits = backend.limits();
         Self {
-            long: Bound::new(backend.limits().max_long_bytes),
-            unfinished: Bound::new(backend.limits().max_unfinished_bytes),
-            unread: Unread::new(backend.limits().max_unread_bytes),
+            cursors: Cursors::new(limits.scan_cursors),
+            metrics: backend.metrics(),
+            long: Bound::new(limits.max_long_bytes),
+            unfinished: Bound::new(limits.max_unfinished_bytes),
+            unread: Unread::new(limits.max_unread_bytes),
             rota: Rota::default(),
-            throttle: Throttle::new(backend.limits().max_long_pause),
+            throttle: Throttle::new(limits.max_long_pause),
             backend,
             connections: AtomicUsize::new(0),
-            metrics,
             next_client: AtomicU64::new(1),
             reads_here: AtomicU64::new(1),
-            cursors,
             password,
             options: ClientOptions::default(),
             memory: MemoryLimit::new(0),
@@ -127,20 +126,18 @@ impl Session {
     }
 
     fn with_id(shared: Arc<Shared>, auth_queue: Queue, id: u64) -> Self {
-        let is_stranger = shared.password.is_some();
-        let level = shared.options.default_level;
         Self {
+            is_stranger: shared.password.is_some(),
+            level: shared.options.default_level,
             shared,
             id,
             name: Bytes::new(),
             protocol: Protocol::default(),
-            is_stranger,
             transaction: None,
             is_upgraded: false,
             has_failed_select: false,
             has_failed_watch: false,
             auth_queue,
-            level,
             guarantees: None,
             is_behind: false,
             share: Share::default(),

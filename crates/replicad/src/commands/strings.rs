@@ -293,7 +293,9 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
     if let Err(refusal) = check_put(session.backend().conflict()) {
         return refusal.into();
     }
-    let (asker, pairs, total) = (session.asker(), pairs.to_vec(), pairs.len());
+    let asker = session.asker();
+    let pairs = pairs.to_vec();
+    let total = pairs.len();
     let writes = pairs.into_iter();
     let mut writes = Ahead::new(writes.map(move |[key, value]| write(&asker, &key, &value)));
     // The commands behind it are to see all that it writes.
@@ -305,7 +307,7 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
             if results.record(put.written().await) {
                 done += 1;
             } else {
-                writes.ask_no_more()
+                writes.ask_no_more();
             }
         }
         results.error("written", done, total).unwrap_or(Reply::OK)
@@ -351,10 +353,12 @@ impl Put {
             let replaced = Some(replaced(key, read, Age::Unknown));
             return Self { asked, replaced };
         }
-        let replaced = backend.peek(Space::Types, &key).then(|| {
+        let replaced = if backend.peek(Space::Types, &key) {
             let read = RecordRead::start(&asker.of_one_replica(), &key).without_repeat();
-            replaced(key, read, Age::Older)
-        });
+            Some(replaced(key, read, Age::Older))
+        } else {
+            None
+        };
         let asked = asker.send(request);
         Self { asked, replaced }
     }

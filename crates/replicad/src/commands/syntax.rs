@@ -101,9 +101,8 @@ impl Argument {
             "unix-seconds" | "unix-milliseconds" => "unix-time",
             _ => "string",
         };
-        let name = name.to_owned();
         Self {
-            name,
+            name: name.to_owned(),
             kind,
             ..Self::default()
         }

@@ -93,8 +93,10 @@ impl Settings {
         let mut ids: Vec<u32> = self.cluster.nodes.iter().map(|node| node.id).collect();
         ids.sort_unstable();
         if !ids.iter().copied().eq(1..=ids.len() as u32) {
-            let count = ids.len();
-            errors.push(SettingsError::NodeIds { ids, count });
+            errors.push(SettingsError::NodeIds {
+                count: ids.len(),
+                ids,
+            });
         }
         let mut at = BTreeMap::new();
         for node in &self.cluster.nodes {
@@ -115,8 +117,10 @@ impl Settings {
         ];
         for (second, quorum) in chosen {
             if self.store.read_optimised && quorum.is_some() {
-                let first = "store.read_optimised";
-                errors.push(SettingsError::Both { first, second });
+                errors.push(SettingsError::Both {
+                    first: "store.read_optimised",
+                    second,
+                });
             }
         }
     }
@@ -184,21 +188,17 @@ impl Settings {
     /// Returns each port's setting, its address, whether it has TLS, and the settings that enable
     /// TLS.
     fn ports(&self) -> [(&'static str, &str, bool, &'static str); 2] {
-        let listen = &self.listen;
-        let tls = &self.tls;
-        let clients = tls.clients.cert.is_some();
-        let peers = tls.peers.cert.is_some();
         [
             (
                 "listen.clients",
-                &listen.clients,
-                clients,
+                &self.listen.clients,
+                self.tls.clients.cert.is_some(),
                 "tls.clients.cert and key",
             ),
             (
                 "listen.peers",
-                &listen.peers,
-                peers,
+                &self.listen.peers,
+                self.tls.peers.cert.is_some(),
                 "tls.peers.ca, cert and key",
             ),
         ]

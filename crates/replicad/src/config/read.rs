@@ -166,7 +166,9 @@ impl Reader {
         };
         let password = read_password(&path).map_err(|error| error.to_string());
         match password.and_then(|it| password::hash(it.as_bytes()).map_err(|e| e.to_string())) {
-            Ok(hash) => drop(self.values.insert(key, Value::String(hash))),
+            Ok(hash) => {
+                self.values.insert(key, Value::String(hash));
+            }
             Err(cause) => self.errors.push(SettingsError::File { path, cause }),
         }
     }

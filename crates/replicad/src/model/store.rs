@@ -146,14 +146,15 @@ pub enum Operation {
 impl Operation {
     /// Creates a write of a string whose timestamp the node assigns.
     pub const fn put(value: Bytes) -> Self {
-        let timestamp = None;
-        Self::Put { value, timestamp }
+        Self::Put {
+            value,
+            timestamp: None,
+        }
     }
 
     /// Creates a deletion of a string whose timestamp the node assigns.
     pub const fn delete() -> Self {
-        let timestamp = None;
-        Self::Delete { timestamp }
+        Self::Delete { timestamp: None }
     }
 
     /// Returns the keyspace that the operation works on.

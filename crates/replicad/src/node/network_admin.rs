@@ -79,7 +79,9 @@ impl Cluster for Network {
             // A peer that is still connecting would lose the query or its reply.
             if !self.host.is_reachable(node) {
                 time::sleep(REACHABLE_INTERVAL).await;
-                self.host.is_reachable(node).then_some(())?;
+                if !self.host.is_reachable(node) {
+                    return None;
+                }
             }
             let page = self.ask_keys(node, after, limit);
             while_reachable(&self, node, page, time::Instant::now() + timeout).await
@@ -168,9 +170,9 @@ impl Cluster for Network {
             let mut silent = Vec::new();
             let mut note = |node, is_raised| {
                 if is_raised {
-                    raised.push(node)
+                    raised.push(node);
                 } else {
-                    silent.push(node)
+                    silent.push(node);
                 }
             };
             let own = self.raise_own_horizon(horizon).await;

@@ -126,9 +126,13 @@ impl Report {
 
 impl Network {
     pub(super) async fn own_report(&self) -> Report {
-        let inbox = self.own_inbox();
-        let store = self.host.store();
-        let mut report = report(inbox, store, &self.metrics, self.started).await;
+        let mut report = report(
+            self.own_inbox(),
+            self.host.store(),
+            &self.metrics,
+            self.started,
+        )
+        .await;
         if self.state() == NodeState::Up && !self.host.reaches_quorum() {
             report.add_problem("it reaches too few nodes for a quorum");
         }
@@ -146,19 +150,21 @@ impl Network {
             return Vec::new();
         };
         let deadline = time::Instant::now() + 2 * TIMEOUT;
-        let ask = |peer| match transport.is_reachable(peer) {
-            false => {
+        let ask = |peer| {
+            if !transport.is_reachable(peer) {
                 let cause = transport.trouble(peer);
                 Err((
                     "unreachable",
                     cause.unwrap_or_else(|| "not connected yet".into()),
                 ))
+            } else if transport.version(peer) < super::upgrade::VERSION {
+                Err((
+                    "connected",
+                    "it runs version 0.1.0, which sends no report".into(),
+                ))
+            } else {
+                Ok(self.ask_report(peer))
             }
-            true if transport.version(peer) < super::upgrade::VERSION => Err((
-                "connected",
-                "it runs version 0.1.0, which sends no report".into(),
-            )),
-            true => Ok(self.ask_report(peer)),
         };
         let asked = self.ask_peers(ask);
         let row = |node, report| Row {
@@ -198,10 +204,9 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
     }
     let nodes = rows.into_iter().map(|row| {
         let node = row.node;
-        let report = row.report;
         let member = layout.as_ref().and_then(|layout| layout.member(node));
         let membership = layout.as_ref().map(|layout| Membership::of(node, layout));
-        let (state, problems) = match &report {
+        let (state, problems) = match &row.report {
             Ok(report) => (report.state.clone(), report.problems.clone()),
             Err((state, cause)) => (state.to_string(), vec![cause.clone()]),
         };
@@ -213,7 +218,7 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
             "membership": membership.and_then(Membership::note),
             "state": state,
             "problems": problems,
-            "report": report.ok(),
+            "report": row.report.ok(),
         })
     });
     let overview = json!({

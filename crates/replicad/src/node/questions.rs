@@ -85,14 +85,16 @@ impl Network {
                 network.tell(from, StatusMessage::Answer { number, status });
             }),
             // A verification can take an hour, so it is not queued. A second one is refused.
-            StatusMessage::Verify { number, store } => drop(tokio::spawn(async move {
-                let verification = Box::new(network.own_verification(store).await);
-                let reply = StatusMessage::Verified {
-                    number,
-                    verification,
-                };
-                network.tell(from, reply);
-            })),
+            StatusMessage::Verify { number, store } => {
+                tokio::spawn(async move {
+                    let verification = Box::new(network.own_verification(store).await);
+                    let reply = StatusMessage::Verified {
+                        number,
+                        verification,
+                    };
+                    network.tell(from, reply);
+                });
+            }
             StatusMessage::RaiseHorizon { number, horizon } => {
                 self.askers.answer(from, async move {
                     if network.raise_own_horizon(horizon).await {

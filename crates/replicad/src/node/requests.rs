@@ -106,13 +106,17 @@ impl Client {
         // The client may have disconnected.
         match (self.reply, result) {
             (ReplyTo::Operation(to), Ok(Done::Operation(answer))) => {
-                drop(to.send(Ok(answer.within(allowance))));
+                let _disconnected = to.send(Ok(answer.within(allowance)));
             }
             (ReplyTo::Steps(to), Ok(Done::Steps(executed))) => {
-                drop(to.send(Ok(executed.within(allowance))));
+                let _disconnected = to.send(Ok(executed.within(allowance)));
             }
-            (ReplyTo::Operation(to), Err(error)) => drop(to.send(Err(error))),
-            (ReplyTo::Steps(to), Err(error)) => drop(to.send(Err(error))),
+            (ReplyTo::Operation(to), Err(error)) => {
+                let _disconnected = to.send(Err(error));
+            }
+            (ReplyTo::Steps(to), Err(error)) => {
+                let _disconnected = to.send(Err(error));
+            }
             // A faulty peer has answered another kind of request. The closed channel tells the
             // client that the outcome is unknown.
             (_, Ok(_)) => {}

@@ -166,7 +166,9 @@ impl<S: StringPolicy> Spaces<S> {
             if self.is_upgraded {
                 write.upgrade();
             }
-            told = self.types.partition_for(key).map(|_| write.tell());
+            if self.types.partition_for(key).is_some() {
+                told = Some(write.tell());
+            }
         }
         admission.request(&mut self.types, id, request)?;
         self.effects.extend(told.map(|told| (id, told)));
@@ -183,12 +185,10 @@ impl<S: StringPolicy> Spaces<S> {
             return Err(RequestError::NotUpgraded);
         }
         let key = request.key;
-        let level = request.level;
-        let floor = request.floor;
         match request.steps {
             Steps::String(steps) => {
                 let command = S::execute_steps(key, steps).ok_or(RequestError::AtomicNotOffered)?;
-                let mut protocol = Request::new(command, level).after(floor);
+                let mut protocol = Request::new(command, request.level).after(request.floor);
                 protocol.timeout_ms = request.timeout_ms;
                 self.start_on_string(id, protocol, request.probe, admission)
             }
@@ -205,7 +205,7 @@ impl<S: StringPolicy> Spaces<S> {
                 {
                     *mode = Mode::Blind;
                 }
-                let mut protocol = Request::new(command, level).after(floor);
+                let mut protocol = Request::new(command, request.level).after(request.floor);
                 protocol.timeout_ms = request.timeout_ms;
                 admission.request(&mut self.types, id, protocol)
             }
@@ -334,21 +334,27 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         self.types.batch_writes(is_batching);
         self.strings.take_outputs(&mut strings);
         self.types.take_outputs(&mut types);
-        outputs.extend(strings.drain(..).map(|output| match output {
-            NodeOutput::Send { to, message } => self.send_for_strings(to, message),
-            NodeOutput::Reply { request, result } => {
-                self.probes.finish(request, &self.types);
-                Output::Reply(request, result.map(Done::of::<S>))
-            }
-        }));
+        for output in strings.drain(..) {
+            outputs.push(match output {
+                NodeOutput::Send { to, message } => self.send_for_strings(to, message),
+                NodeOutput::Reply { request, result } => {
+                    self.probes.finish(request, &self.types);
+                    Output::Reply(request, result.map(Done::of::<S>))
+                }
+            });
+        }
         self.probes.end_outputs();
         self.yielded.retain(|_, key| self.strings.is_yielding(key));
-        outputs.extend(types.drain(..).map(|output| match output {
-            NodeOutput::Send { to, message } => self.send(to, KeyspaceMessage::Records(message)),
-            NodeOutput::Reply { request, result } => {
-                self.with_effect(request, result.map(Done::of::<Records>))
-            }
-        }));
+        for output in types.drain(..) {
+            outputs.push(match output {
+                NodeOutput::Send { to, message } => {
+                    self.send(to, KeyspaceMessage::Records(message))
+                }
+                NodeOutput::Reply { request, result } => {
+                    self.with_effect(request, result.map(Done::of::<Records>))
+                }
+            });
+        }
         strings.shrink_to(KEPT_OUTPUTS);
         types.shrink_to(KEPT_OUTPUTS);
         self.buffers = (strings, types);

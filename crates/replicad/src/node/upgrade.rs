@@ -46,9 +46,9 @@ impl Network {
     /// Completes the upgrade if a peer's handshake allows that.
     pub(super) fn handle_greeting(&self, versions: Versions) {
         if versions.min >= VERSION {
-            self.complete_upgrade()
+            self.complete_upgrade();
         } else {
-            self.try_upgrade()
+            self.try_upgrade();
         }
     }
 

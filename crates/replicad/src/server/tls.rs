@@ -16,8 +16,10 @@ pub(crate) struct ClientTls {
 
 impl From<TlsAcceptor> for ClientTls {
     fn from(acceptor: TlsAcceptor) -> Self {
-        let verifier = None;
-        Self { acceptor, verifier }
+        Self {
+            acceptor,
+            verifier: None,
+        }
     }
 }
 

@@ -94,7 +94,9 @@ fn write(stream: Stream, text: &str) {
     let line = one_line(text);
     match SPOOL.get() {
         Some(spool) => spool.push(stream, line.as_bytes()),
-        None => drop(stream.write(line.as_bytes())),
+        None => {
+            let _best_effort = stream.write(line.as_bytes());
+        }
     }
 }
 

@@ -241,7 +241,8 @@ impl State {
                 effect.removed = members.iter().filter(|m| set.remove(*m)).count();
             }
             _ => {
-                (record.counter, set) = Default::default();
+                record.counter = None;
+                set.clear();
                 self.hashes.remove(&key);
             }
         }

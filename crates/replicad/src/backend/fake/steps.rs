@@ -86,13 +86,10 @@ impl State {
             return Err(RequestError::TimestampNeeded.into());
         }
         if self.impairments.contains(&Impairment::DiskFull) && request.steps.adds_data() {
-            let node = replica::NodeId(1);
-            let free = 0;
-            let reserve = 1;
             return Err(RequestError::NoRoom {
-                node,
-                free,
-                reserve,
+                node: replica::NodeId(1),
+                free: 0,
+                reserve: 1,
             }
             .into());
         }
@@ -129,8 +126,13 @@ impl State {
         (expired, self.deadlines) = deadlines.partition(|(_, at)| *at <= self.unix_ms);
         for ((space, key), _) in expired {
             match space {
-                Space::Strings => drop(self.values.remove(&key)),
-                Space::Types => drop((self.records.remove(&key), self.hashes.remove(&key))),
+                Space::Strings => {
+                    self.values.remove(&key);
+                }
+                Space::Types => {
+                    self.records.remove(&key);
+                    self.hashes.remove(&key);
+                }
             }
         }
     }

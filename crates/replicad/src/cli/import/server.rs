@@ -92,7 +92,9 @@ impl Server {
     }
 
     pub(super) fn error(&self, cause: String) -> ServerError {
-        let server = self.name.clone();
-        ServerError { server, cause }
+        ServerError {
+            server: self.name.clone(),
+            cause,
+        }
     }
 }

@@ -70,12 +70,18 @@ fn decide<'a>(
         (Found::Large, _) | (_, Found::Large) => Err(Outcome::Large),
         (_, Found::Unfit(reason)) => Err(Outcome::Skipped(format!("in the cluster, {reason}"))),
         (Found::Entry(new), Found::Absent) => Ok((new, false)),
-        (Found::Entry(new), Found::Entry(old)) => match old.is_part_of(new) {
-            true if old.items.len() == new.items.len() => Err(Outcome::Present),
-            true if has_whole_pieces(old, &commands(key, new, limits)) => Ok((new, false)),
-            _ if replaces => Ok((new, true)),
-            _ => Err(Outcome::Skipped(differs.into())),
-        },
+        (Found::Entry(new), Found::Entry(old)) => {
+            let is_part = old.is_part_of(new);
+            if is_part && old.items.len() == new.items.len() {
+                Err(Outcome::Present)
+            } else if is_part && has_whole_pieces(old, &commands(key, new, limits)) {
+                Ok((new, false))
+            } else if replaces {
+                Ok((new, true))
+            } else {
+                Err(Outcome::Skipped(differs.into()))
+            }
+        }
     }?;
     // The cluster would refuse the collection only after it has stored the first pieces.
     let limit = limits.collection_bytes;
@@ -116,7 +122,10 @@ fn queue(
             command.extend(deadline.into_iter().flat_map(|time| [&b"PXAT"[..], time]));
             block.push(command);
         } else {
-            block.extend(std::mem::take(&mut clears).then(|| vec![&b"DEL"[..], key]));
+            if clears {
+                block.push(vec![&b"DEL"[..], key]);
+                clears = false;
+            }
             block.push(command);
             block.extend(deadline.map(|time| vec![&b"PEXPIREAT"[..], key, time]));
         }

@@ -90,10 +90,12 @@ impl Place {
 
     /// Returns the addresses on which the node listens for clients, peers and metrics.
     pub(super) fn listen_addresses(&self) -> [String; 3] {
-        let hosts = match self.host.contains(':') {
-            _ if self.is_local() => [&*self.host; 3],
-            true => ["::", "::", "::1"],
-            false => ["0.0.0.0", "0.0.0.0", "127.0.0.1"],
+        let hosts = if self.is_local() {
+            [&*self.host; 3]
+        } else if self.host.contains(':') {
+            ["::", "::", "::1"]
+        } else {
+            ["0.0.0.0", "0.0.0.0", "127.0.0.1"]
         };
         std::array::from_fn(|at| join(hosts[at], self.port + OFFSETS[at]))
     }

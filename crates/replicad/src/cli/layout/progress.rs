@@ -175,14 +175,17 @@ impl Report {
         if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos:>3} % {elapsed}, {msg}") {
             bar.set_style(style);
         }
-        let silent = BTreeSet::new();
-        Self { bar, silent }
+        Self {
+            bar,
+            silent: BTreeSet::new(),
+        }
     }
 
     fn show(&mut self, status: &LayoutStatus) {
-        let copying = status.copying;
-        let switched = status.switched;
-        let message = format!("{copying} partitions copying, {switched} switched");
+        let message = format!(
+            "{} partitions copying, {} switched",
+            status.copying, status.switched
+        );
         self.bar.set_message(message);
         self.bar.set_position(status.percent.into());
         let before = std::mem::take(&mut self.silent);

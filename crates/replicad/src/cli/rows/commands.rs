@@ -27,7 +27,7 @@ pub(super) fn read(
     let mut is_resp = false;
     while let Some(&first) = lines.input.fill_buf()?.first() {
         if first == b'*' {
-            number = number + 1;
+            number += 1;
             is_resp = true;
             let words = resp_command(&mut lines.input, lines.max_bytes);
             script.command(number, words.map_err(|error| at(number, error))?)?;
@@ -105,10 +105,15 @@ fn length(input: &mut impl BufRead, sign: u8) -> io::Result<usize> {
         .strip_prefix(&[sign])
         .and_then(|rest| rest.strip_suffix(b"\r\n"));
     let length = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-    length.ok_or_else(|| match line.ends_with(b"\n") {
-        false if (read as u64) < LENGTH_BYTES => invalid(TRUNCATED),
-        true if !line.ends_with(b"\r\n") => invalid("a RESP line ends with LF instead of CRLF"),
-        _ => invalid("expected a RESP array of bulk strings"),
+    length.ok_or_else(|| {
+        let has_line_feed = line.ends_with(b"\n");
+        if !has_line_feed && (read as u64) < LENGTH_BYTES {
+            invalid(TRUNCATED)
+        } else if has_line_feed && !line.ends_with(b"\r\n") {
+            invalid("a RESP line ends with LF instead of CRLF")
+        } else {
+            invalid("expected a RESP array of bulk strings")
+        }
     })
 }
 

@@ -39,15 +39,15 @@ pub(super) fn read(
     let mut next = || top.next().map_or_else(&mut next, |record| Ok(Some(record)));
     let mut record = next()?;
     if let Some(Record { line, .. }) = table.header {
-        let advice = match is_header_promised(options) {
-            true => "",
+        let advice = if is_header_promised(options) {
+            ""
+        } else if record.is_none() && sample == b"key\tvalue\n" {
             // A dump of the single key `key` and an empty table are the same bytes.
-            false if record.is_none() && sample == b"key\tvalue\n" => {
-                return Err(invalid(
-                    "the only row could be a header or data; pass --header or --no-header",
-                ));
-            }
-            false => "; pass --no-header to load every row",
+            return Err(invalid(
+                "the only row could be a header or data; pass --header or --no-header",
+            ));
+        } else {
+            "; pass --no-header to load every row"
         };
         let above = if line > 1 {
             " and the lines above it"
@@ -139,7 +139,7 @@ struct Tally {
 impl Tally {
     /// Counts a row and returns the new count.
     fn add(&mut self, line: u64) -> u64 {
-        self.rows = self.rows + 1;
+        self.rows += 1;
         self.line = line;
         self.rows
     }

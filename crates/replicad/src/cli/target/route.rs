@@ -126,10 +126,12 @@ impl Configured {
         };
         let (settings, password_file) = arguments.load_as_client().map_err(CliError::other)?;
         let listen = &settings.listen.clients;
-        let local = match host(listen).contains(':') {
-            _ if !is_wildcard(listen) => listen.clone(),
-            true => join("::1", port(listen)),
-            false => join("127.0.0.1", port(listen)),
+        let local = if !is_wildcard(listen) {
+            listen.clone()
+        } else if host(listen).contains(':') {
+            join("::1", port(listen))
+        } else {
+            join("127.0.0.1", port(listen))
         };
         let listed = settings.own_entry().and_then(|own| own.client.clone());
         let name = node_name(settings.node_id(), &settings.cluster.name);

@@ -37,11 +37,12 @@ impl Notice {
         let mut asker = asker.clone();
         asker.has_read = false;
         let member = Bytes::copy_from_slice(&RandomState::new().hash_one(()).to_le_bytes());
-        let expiry = Expiry::After(LIFETIME_MS);
-        let condition = DeadlineCondition::Always;
         let steps = vec![
             RecordStep::SetAdd(vec![member.clone()]),
-            RecordStep::SetDeadline { expiry, condition },
+            RecordStep::SetDeadline {
+                expiry: Expiry::After(LIFETIME_MS),
+                condition: DeadlineCondition::Always,
+            },
         ];
         let posted = asker.record_steps(&key, steps, Floor::default()).await;
         Some(Self {

@@ -119,12 +119,12 @@ impl RecordRead {
             }
             Self::Whole(asked) => {
                 let answer = asked.answer().await?;
-                (summary.kinds, summary.counter) = match &answer {
-                    StoreAnswer::Record { record, .. } => {
-                        (record.contents().into(), record.counter)
-                    }
-                    _ => (asker.shared.backend.kinds(key), None),
-                };
+                if let StoreAnswer::Record { record, .. } = &answer {
+                    summary.kinds = record.contents().into();
+                    summary.counter = record.counter;
+                } else {
+                    summary.kinds = asker.shared.backend.kinds(key);
+                }
                 Ok((summary, answer.seen().clone()))
             }
             Self::Probed(_) => Err(errors::mismatch()),

@@ -50,7 +50,8 @@ impl WriteQueue {
     }
 
     pub(super) fn join(&self) -> Ticket {
-        let (mut writes, woken) = (self.lock(), Arc::default());
+        let mut writes = self.lock();
+        let woken = Arc::default();
         let number = writes.next;
         writes.next += 1;
         writes.waiting.insert(number, Arc::clone(&woken));
@@ -124,10 +125,10 @@ impl Ticket {
         let mut writes = self.queue.lock();
         writes.waiting.remove(&self.number);
         if is_reading {
-            writes.reading.insert(self.number, Arc::clone(&self.woken))
+            writes.reading.insert(self.number, Arc::clone(&self.woken));
         } else {
-            writes.reading.remove(&self.number)
-        };
+            writes.reading.remove(&self.number);
+        }
         for next in writes
             .waiting
             .values()

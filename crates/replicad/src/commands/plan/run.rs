@@ -141,8 +141,13 @@ impl KeyRun {
             Path::Read => self.read(Repeats::default()),
             Path::Survey => {
                 // A guess may miss, so the command keeps its place in the write queue meanwhile.
-                let guess = entry.is_first_write().then(|| self.steps_for_string());
-                let guess = guess.flatten().map(|steps| self.ask_strings(steps, None));
+                let guess = if entry.is_first_write()
+                    && let Some(steps) = self.steps_for_string()
+                {
+                    Some(self.ask_strings(steps, None))
+                } else {
+                    None
+                };
                 let share = self.asker.share.upgrade();
                 let survey = guess.is_none().then(|| self.survey());
                 return detached(async move {
@@ -212,8 +217,11 @@ impl KeyRun {
         {
             steps.push(RecordStep::Describe);
         }
-        let expects_string = kinds.string;
-        let early = (!expects_string).then(|| self.ask_records(std::mem::take(&mut steps)));
+        let early = if kinds.string {
+            None
+        } else {
+            Some(self.ask_records(std::mem::take(&mut steps)))
+        };
         Box::pin(async move {
             let Executed { results, seen, .. } = strings.await?;
             if results.last().is_some_and(|exists| exists.applied) {
@@ -224,11 +232,9 @@ impl KeyRun {
             let is_absent =
                 matches!(records.last(), Some(Ok(RecordReply::Summary(it))) if it.kinds.is_empty());
             let is_ruled_out = probe.is_some_and(|it| it.absence().is_some());
-            let asker = &self.asker;
-            let key = &self.key;
             if is_absent
                 && repeats
-                    .is_needed(asker, key, seen.time, is_ruled_out)
+                    .is_needed(&self.asker, &self.key, seen.time, is_ruled_out)
                     .await?
             {
                 return self.read(repeats).await;
@@ -341,10 +347,10 @@ impl KeyRun {
         let is_absent = !has_string && record.kinds.is_empty();
         let all_need_key = self.ops.iter().all(|op| op.step().is_some_and(needs_key));
         if is_absent && all_need_key {
-            let asker = &self.asker;
-            let key = &self.key;
-            let time = string.seen.time;
-            if repeats.is_needed(asker, key, time, is_ruled_out).await? {
+            if repeats
+                .is_needed(&self.asker, &self.key, string.seen.time, is_ruled_out)
+                .await?
+            {
                 return Ok(Vec::new());
             }
             return Ok(self.ops.iter().map(|_| Ok(Outcome::default())).collect());

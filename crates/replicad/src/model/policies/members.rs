@@ -90,10 +90,10 @@ impl Members {
         };
         for member in touched() {
             if set.contains(member) {
-                sorted.insert(member.clone())
+                sorted.insert(member.clone());
             } else {
-                sorted.remove(member)
-            };
+                sorted.remove(member);
+            }
         }
         if sorted.len() > 2 * set.len() {
             index.0.take();

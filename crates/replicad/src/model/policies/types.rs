@@ -66,8 +66,10 @@ pub(crate) type Told = Aside<Arc<OnceLock<Effect>>>;
 
 impl From<TypedWrite> for MadeWrite {
     fn from(write: TypedWrite) -> Self {
-        let told = Aside::default();
-        Self { write, told }
+        Self {
+            write,
+            told: Aside::default(),
+        }
     }
 }
 
@@ -135,25 +137,28 @@ impl TypedWrite {
             Self::Increment(by) => {
                 let mut counter = record.first();
                 let sum = counter::value(&counter).unwrap_or(0);
-                let does = *by != 0 && sum.checked_add(*by).is_some();
-                match (does, is_upgraded) {
-                    (true, true) => counter::add(&mut counter, *by),
-                    (true, false) => counter::Count::add(&mut counter, *by),
-                    (false, _) => {}
+                if *by == 0 || sum.checked_add(*by).is_none() {
+                    return false;
                 }
-                does
+                if is_upgraded {
+                    counter::add(&mut counter, *by);
+                } else {
+                    counter::Count::add(&mut counter, *by);
+                }
+                true
             }
             Self::Add(members) => {
                 let mut set = record.second();
-                let max_set_bytes = (!is_upgraded).then_some(MAX_SET_BYTES);
-                let fits = max_set_bytes.is_none_or(|limit| {
+                if members.is_empty() {
+                    return false;
+                }
+                if !is_upgraded {
                     let new = members.iter().filter(|member| !set.contains(*member));
                     let new: BTreeSet<&Bytes> = new.collect();
                     let more = new.iter().map(|member| member.len() + MEMBER_BYTES);
-                    set.bytes() + more.sum::<usize>() <= limit
-                });
-                if members.is_empty() || !fits {
-                    return false;
+                    if set.bytes() + more.sum::<usize>() > MAX_SET_BYTES {
+                        return false;
+                    }
                 }
                 effect.added = Members::add_all(&mut set, members);
                 true

@@ -62,9 +62,10 @@ impl StoreSession {
         text: &[u8],
     ) -> Result<Self, InvalidSession> {
         if text.len() > Self::MAX_TEXT_BYTES {
-            let bytes = text.len();
-            let limit = Self::MAX_TEXT_BYTES;
-            return Err(InvalidSession::TooLong { bytes, limit });
+            return Err(InvalidSession::TooLong {
+                bytes: text.len(),
+                limit: Self::MAX_TEXT_BYTES,
+            });
         }
         let point = text.iter().position(|byte| *byte == b'.');
         let (first, second) = text.split_at(point.ok_or(InvalidSession::NotText)?);
@@ -133,9 +134,13 @@ impl StoreSession {
         operation: &Operation,
         answer: &StoreAnswer,
     ) -> Result<(), TokenTooLarge> {
-        let space = operation.space();
-        let is_write = operation.is_write();
-        self.note_seen(space, key, is_write, answer.seen(), answer.stable())
+        self.note_seen(
+            operation.space(),
+            key,
+            operation.is_write(),
+            answer.seen(),
+            answer.stable(),
+        )
     }
 
     /// Records what a read or write of `key` has observed, like [`note`](Self::note).

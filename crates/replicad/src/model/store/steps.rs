@@ -198,8 +198,10 @@ impl Steps {
             Self::String(steps) => steps.len(),
             Self::Record(steps) => steps.len(),
         };
-        let space = self.space();
-        Shape { space, count }
+        Shape {
+            space: self.space(),
+            count,
+        }
     }
 }
 

@@ -112,10 +112,9 @@ impl Shared {
         for (&node, metrics) in &self.metrics {
             let inbox = self.inbox(node).ok_or(NodeState::Failed);
             let report = Ok(report(inbox, self.store(node), metrics, self.started).await);
-            let address = self.address(node);
             rows.push(Row {
                 node,
-                address,
+                address: self.address(node),
                 report,
             });
         }

@@ -128,7 +128,7 @@ impl Cluster {
     }
 
     fn execute(&mut self, node: usize, job: Job) -> Result<Done, RequestError> {
-        self.requests = self.requests + 1;
+        self.requests += 1;
         self.stored_bytes = 0;
         self.frames.clear();
         let admission = Admission::at(Self::at(self.elapsed_ms));

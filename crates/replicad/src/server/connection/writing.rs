@@ -122,7 +122,7 @@ impl<W: AsyncWrite + Unpin> Output<W> {
         if self.buffer.is_empty() {
             self.buffer = encoded;
         } else {
-            self.buffer.extend_from_slice(&encoded)
+            self.buffer.extend_from_slice(&encoded);
         }
     }
 
@@ -153,16 +153,20 @@ impl<W: AsyncWrite + Unpin> Output<W> {
     /// Writes what the client takes now. Nothing is lost if the returned future is dropped.
     async fn advance(&mut self) -> io::Result<()> {
         let since = *self.still_since.get_or_insert_with(Instant::now);
-        let writer = &mut self.writer;
-        let buffer = &mut self.buffer;
         let patience = (since, self.stall_timeout);
-        if buffer.is_empty() {
-            in_time(writer.flush(), patience, &self.unread).await?;
+        if self.buffer.is_empty() {
+            in_time(self.writer.flush(), patience, &self.unread).await?;
             self.is_flushed = true;
         } else {
             // Set before the bytes go: whoever awaits this may not come back.
             self.is_flushed = false;
-            match in_time(writer.write_buf(buffer), patience, &self.unread).await? {
+            match in_time(
+                self.writer.write_buf(&mut self.buffer),
+                patience,
+                &self.unread,
+            )
+            .await?
+            {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 bytes => self.metrics.bytes_sent.inc_by(bytes as u64),
             };

@@ -45,7 +45,10 @@ impl Budget {
         let mut rest = Self { left, ..*self };
         let result = read(&mut rest);
         self.items = rest.items;
-        result.inspect(|_| self.left -= left - rest.left)
+        if result.is_ok() {
+            self.left -= left - rest.left;
+        }
+        result
     }
 
     /// Charges an item, and one byte for its length.

@@ -114,9 +114,12 @@ fn change(
             (RecordReply::Count(removed), removed > 0)
         }
         RecordStep::HashSet(pairs) => {
-            let set =
-                |(name, value): &(_, _)| hash::set(&mut values.second(), name, value, unix_ms);
-            let added = pairs.iter().map(set).filter(|is_new| *is_new).count();
+            let mut added = 0;
+            for (name, value) in pairs {
+                if hash::set(&mut values.second(), name, value, unix_ms) {
+                    added += 1;
+                }
+            }
             (RecordReply::Count(added), !pairs.is_empty())
         }
         RecordStep::HashSetIfAbsent { field, value } => {

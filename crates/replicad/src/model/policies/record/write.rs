@@ -55,13 +55,18 @@ impl RecordWrite {
     /// [`RecordResult`]s in postcard, with at most `max_reply_bytes` of members, fields and values.
     pub fn command(key: Bytes, steps: Vec<RecordStep>, max_reply_bytes: usize) -> Command<Self> {
         let mode = RecordStep::mode_of(&steps);
-        let max_reply_bytes = max_reply_bytes as u64;
         let form = Form::Steps {
             steps,
-            max_reply_bytes,
+            max_reply_bytes: max_reply_bytes as u64,
         };
-        let told = Aside(None);
-        Command::execute(key, Self { form, told }, mode)
+        Command::execute(
+            key,
+            Self {
+                form,
+                told: Aside(None),
+            },
+            mode,
+        )
     }
 
     /// Gives a [`TypedWrite`] the behaviour that needs an upgraded cluster.
@@ -179,7 +184,9 @@ impl From<TypedWrite> for RecordWrite {
             TypedWrite::Remove(members) => Form::Remove(members),
             TypedWrite::Drop => Form::Drop,
         };
-        let told = Aside(None);
-        Self { form, told }
+        Self {
+            form,
+            told: Aside(None),
+        }
     }
 }
