@@ -129,7 +129,7 @@ fn awkward() -> BTreeMap<Bytes, Bytes> {
 }
 
 #[tokio::test]
-async fn what_is_dumped_can_be_loaded() {
+async fn dumped_data_can_be_loaded() {
     for (dumped, loaded) in [
         (Format::Tsv, "tsv"),
         (Format::Jsonl, "jsonl"),
@@ -250,7 +250,7 @@ async fn rows_leave_out_what_commands_carry_and_a_dump_says_so() {
 }
 
 #[tokio::test]
-async fn what_is_loaded_fits_the_conflict_policy_of_its_store() {
+async fn loaded_rows_fit_the_conflict_policy_of_their_store() {
     let caller = ConflictPolicy::Caller;
     let hybrid = ConflictPolicy::Hybrid;
     for (before, after, time) in [(caller, hybrid, None), (hybrid, caller, Some(Timestamp(7)))] {

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_option_is_refused_with_those_that_are() {
+    fn unknown_option_is_refused_with_the_valid_options() {
         let kinds = [Kind::Level, Kind::Timeout];
         for line in ["TIMESTAMP 7", "LEVEL", "x y", "LEVEL ONE TIMEOUT"] {
             let Err(Reply::Error(message)) = Options::parse(b"k", &words(line), &kinds) else {

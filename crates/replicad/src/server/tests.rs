@@ -170,7 +170,7 @@ async fn commands_overlap_and_those_behind_a_deletion_wait_for_it() {
 }
 
 #[tokio::test]
-async fn what_would_be_seen_too_early_or_too_late_waits() {
+async fn command_that_would_be_seen_out_of_order_waits() {
     for (mode, reads) in [(Upgraded, 1), (Legacy, 2)] {
         // How many requests the first command makes, and the second one, which has to wait for it.
         let pairs: [(&str, usize, &str); 6] = [

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_counted_and_gives_back_its_room() {
+    fn unwritable_line_is_counted_and_frees_its_buffer_space() {
         let full = |_, _: &[u8]| Err(io::ErrorKind::StorageFull.into());
         let spool = Spool::start(4, full).expect("a thread");
         spool.push(Stream::Output, b"a line");

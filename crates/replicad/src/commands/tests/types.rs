@@ -50,7 +50,7 @@ fn counters_count() {
 }
 
 #[test]
-fn what_is_no_increment_is_refused() {
+fn invalid_increment_is_refused() {
     for mode in [Upgraded, Legacy] {
         let mut c = Connection::in_mode(mode);
         for word in [

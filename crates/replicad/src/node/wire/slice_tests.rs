@@ -79,7 +79,7 @@ fn put_forwarded() -> WireMessage<Lww> {
 }
 
 #[test]
-fn what_is_no_message_is_not_read() {
+fn malformed_frame_is_not_decoded() {
     let message = put_forwarded();
     let whole = message.encode();
     for end in 0..whole.len() {

@@ -158,7 +158,7 @@ async fn a_client_that_sends_everything_before_it_reads_does_not_wait_for_itself
 }
 
 #[tokio::test]
-async fn who_reads_nothing_goes_soon_where_it_takes_too_much_and_who_reads_waits_for_nobody() {
+async fn stalled_client_over_the_unread_limit_is_disconnected_early_and_blocks_no_other_client() {
     const BYTES: usize = 16 << 20;
     let deaf = async |max_unread_bytes| {
         let served = Served::new(Limits {

@@ -191,7 +191,7 @@ async fn hundreds_of_connections_name_the_password_without_waiting_for_each_othe
 }
 
 #[tokio::test]
-async fn who_forgets_the_password_has_time_to_name_it_again() {
+async fn client_that_resets_has_time_to_authenticate_again() {
     let limits = Limits {
         handshake_timeout: Duration::from_millis(300),
         ..Limits::default()
