@@ -11,3 +11,34 @@ fn modules_import_only_from_lower_modules() {
     ];
     layers::assert_layers("", &order);
 }
+
+#[test]
+fn coordinator_modules_import_only_from_lower_modules() {
+    let order = [
+        "attempt",
+        "timer",
+        "turns",
+        "hedging",
+        "operations",
+        "sessions",
+        "limits",
+        "responder",
+        "sending",
+        "requests",
+        "jobs",
+        "retries",
+        "write_backs",
+        "pending_writes",
+        "pending_reads",
+        "sloppy",
+        "reads",
+        "writes",
+        "resending",
+        "expiry",
+        "ballots",
+        "reissuing",
+        "executions",
+        "flows",
+    ];
+    layers::assert_layers("protocol/partition/coordinator", &order);
+}

@@ -23,6 +23,8 @@ mod pending_reads;
 mod pending_writes;
 mod reads;
 mod reissuing;
+mod requests;
+mod resending;
 mod responder;
 mod retries;
 mod sending;
@@ -42,24 +44,16 @@ use crate::api::{
 };
 use crate::protocol::message::Message;
 use expiry::Sweep;
-use jobs::{Job, Jobs};
+pub(super) use flows::Coordinator;
+use jobs::Jobs;
 pub(super) use operations::Operations;
-use pending_reads::{PendingReads, Reader};
+use pending_reads::PendingReads;
 use pending_writes::PendingWrites;
-pub(super) use responder::{Query, answer_write};
+use requests::{Job, NewWrite, Reader};
+pub(super) use responder::{Query, answer_write, answer_write_back};
 use sending::CatchUps;
 use timer::Timer;
-pub(super) use write_backs::answer_write_back;
-use writes::{NewWrite, Writes};
-
-/// The requests in flight at this node, and the idempotency keys that the node remembers.
-#[derive(Debug)]
-pub(super) struct Coordinator<P: Policy> {
-    pub(super) writes: Writes<P>,
-    pub(super) reads: PendingReads<P>,
-    pub(super) jobs: Jobs<P>,
-    sweep: Sweep,
-}
+use writes::Writes;
 
 impl<P: Policy> Coordinator<P> {
     pub(super) fn new(config: &Config, random: u64) -> Self {
@@ -235,26 +229,4 @@ impl<P: Policy> Coordinator<P> {
         let started = self.writes.pending.drain().chain(self.reads.drain());
         started.chain(self.jobs.drain())
     }
-}
-
-/// Returns how many replicas `level` requires, given the size of the read or write quorum.
-const fn replicas_needed(config: &Config, level: Level, quorum: u32) -> usize {
-    match level {
-        Level::One => 1,
-        Level::Quorum | Level::Linearizable | Level::Sloppy => quorum as usize,
-        Level::All => config.replication_factor as usize,
-    }
-}
-
-/// Rejects a request that cannot succeed because fewer than `needed` replicas are reachable.
-fn check_reachable<P: Policy>(cx: &Context<P>, needed: usize) -> Result<(), RequestError> {
-    if cx.reachable_replicas() >= needed {
-        return Ok(());
-    }
-    // No other replica was asked, so only this node knows of the request.
-    Err(RequestError::NoMajority {
-        acknowledged: 1,
-        needed,
-        may_take_effect: false,
-    })
 }

@@ -15,13 +15,16 @@ use crdt::store::{Claim, KeyListing, Listing};
 use crdt::{Edit, ReplicaId, Timestamp};
 use std::sync::Arc;
 
-use super::jobs::{Executed, Job, Jobs};
+use super::jobs::{Executed, Jobs};
+use super::requests::Job;
 use super::responder::{Query, judge_below_fence, send_state};
+use super::sessions;
 use super::writes::reply_written;
-use super::{Context, clock_skew, sessions};
 use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::Waiter;
+use crate::protocol::partition::clock_skew;
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::fences::Fence;
 use crate::protocol::partition::membership::Role;
 

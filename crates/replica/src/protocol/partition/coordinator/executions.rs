@@ -4,13 +4,17 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use std::collections::VecDeque;
 
+use super::ballots;
 use super::expiry::removes_expired;
-use super::jobs::{Executed, Job, Jobs, Round};
+use super::jobs::{Executed, Jobs, Round};
+use super::limits::{check_reachable, replicas_needed};
 use super::pending_reads::Purpose;
+use super::requests::Job;
+use super::sessions;
 use super::timer::Timer;
 use super::writes::Writes;
-use super::{Context, ballots, check_reachable, replicas_needed, sessions};
 use crate::api::{Floor, Level, Met, Mode, Policy, RequestError};
+use crate::protocol::partition::context::Context;
 
 /// What the first operation of a queue does next.
 pub(super) enum Next {

@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use crdt::causal::DotStore as _;
 
-use super::Context;
 use super::sending::broadcast;
 use super::writes::Writes;
 use crate::api::{Execution, NodeId, Policy};
+use crate::protocol::partition::context::Context;
 
 /// The number of keys that one call examines, so that requests do not wait for long.
 const BATCH_KEYS: usize = 256;

@@ -4,30 +4,9 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
 
-use super::pending_reads::Reader;
-use super::pending_writes::PendingWrite;
-use super::timer::Timer;
+use super::requests::Job;
 use super::turns::{Turns, Yielding};
-use super::writes::NewWrite;
-use crate::api::{Floor, Met, Mode, Policy, RequestId};
-
-/// An operation that has not completed.
-#[derive(Debug)]
-pub(super) struct Job<W> {
-    pub(super) request: RequestId,
-    /// The operation, or `None` for a read of the whole cell.
-    pub(super) write: Option<W>,
-    pub(super) mode: Mode,
-    pub(super) is_atomic: bool,
-    pub(super) floor: Floor,
-    pub(super) met: Met,
-    pub(super) timer: Timer,
-    /// The reply of an execution that has changed the key. The operation may then take effect even
-    /// if it fails.
-    pub(super) first_reply: Option<Bytes>,
-    /// The write whose event this operation looks for, instead of reading the cell.
-    pub(super) doubted: Option<Box<PendingWrite<W>>>,
-}
+use crate::api::{Policy, RequestId};
 
 /// The queues of all keys that have operations.
 #[derive(Debug)]
@@ -80,62 +59,6 @@ type Removed<P> = (
 impl<C> Executed<C> {
     pub(super) const fn took_effect(&self) -> bool {
         matches!(self, Self::Reply { took_effect, .. } if *took_effect)
-    }
-}
-
-impl<W: Clone> Job<W> {
-    /// Returns whether the operation is a read that needs no round.
-    pub(super) fn is_plain_read(&self) -> bool {
-        self.mode == Mode::Read && !self.is_atomic
-    }
-
-    /// Creates the atomic repetition of a linearizable read.
-    pub(super) fn of_read(reader: Reader<W>, met: Met, timer: Timer) -> Self {
-        Self {
-            request: reader.request,
-            write: reader.query.map(|query| *query),
-            mode: Mode::Read,
-            is_atomic: true,
-            floor: Floor::default(),
-            met,
-            timer,
-            first_reply: None,
-            doubted: None,
-        }
-    }
-
-    /// Creates the atomic repetition of an operation that has been executed with this `reply`.
-    pub(super) fn of_fallback(write: &NewWrite<W>, reply: Bytes) -> Self {
-        Self {
-            write: Some(write.write.clone()),
-            mode: Mode::AfterRead,
-            first_reply: Some(reply),
-            ..Self::of_read(
-                Reader {
-                    request: write.request,
-                    query: None,
-                },
-                write.met,
-                write.timer,
-            )
-        }
-    }
-
-    /// Creates an atomic operation that completes `write` if its event is the latest of the key.
-    pub(super) fn of_doubted(write: PendingWrite<W>) -> Self {
-        let read = Self::of_read(
-            Reader {
-                request: write.id,
-                query: None,
-            },
-            write.met,
-            write.timer,
-        );
-        Self {
-            first_reply: Some(Bytes::new()),
-            doubted: Some(Box::new(write)),
-            ..read
-        }
     }
 }
 

@@ -1,9 +1,10 @@
-//! The checks that reject a request before it starts.
+//! The checks that reject a request before it starts, and the replicas that its level needs.
 
 use super::operations::Operations;
-use super::{Context, clock_skew};
 use crate::api::panics::caught;
 use crate::api::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
+use crate::protocol::partition::clock_skew;
+use crate::protocol::partition::context::Context;
 
 /// Checks `request` at a coordinator that has `pending` other requests.
 pub(super) fn check_limits<P: Policy>(
@@ -100,4 +101,29 @@ fn check_linearizable<P: Policy>(config: &Config) -> Result<(), RequestError> {
     } else {
         Ok(())
     }
+}
+
+/// Returns how many replicas `level` requires, given the size of the read or write quorum.
+pub(super) const fn replicas_needed(config: &Config, level: Level, quorum: u32) -> usize {
+    match level {
+        Level::One => 1,
+        Level::Quorum | Level::Linearizable | Level::Sloppy => quorum as usize,
+        Level::All => config.replication_factor as usize,
+    }
+}
+
+/// Rejects a request that cannot succeed because fewer than `needed` replicas are reachable.
+pub(super) fn check_reachable<P: Policy>(
+    cx: &Context<P>,
+    needed: usize,
+) -> Result<(), RequestError> {
+    if cx.reachable_replicas() >= needed {
+        return Ok(());
+    }
+    // No other replica was asked, so only this node knows of the request.
+    Err(RequestError::NoMajority {
+        acknowledged: 1,
+        needed,
+        may_take_effect: false,
+    })
 }

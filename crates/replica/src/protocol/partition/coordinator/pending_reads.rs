@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::hedging::{Hedge, Hedging};
+use super::requests::{NewWrite, Reader};
 use super::retries::Retry;
-use super::sloppy::SloppyRead;
 use super::timer::Timer;
 use super::write_backs::WriteBack;
-use super::writes::NewWrite;
-use crate::api::{Floor, Met, NodeId, OperationId, Policy, RequestId};
+use crate::api::{Floor, Level, Met, NodeId, OperationId, Policy, RequestId};
 use crate::protocol::message::Message;
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Membership;
 
 /// The reads that this node coordinates, by number.
@@ -62,6 +62,14 @@ pub(super) struct PendingRead<P: Policy> {
     pub(super) timer: Timer,
 }
 
+/// What a sloppy read waits for besides replicas.
+#[derive(Debug, Default)]
+pub(super) struct SloppyRead {
+    /// The stand-ins that have yet to reply; `None` until they have been asked.
+    pub(super) stand_ins: Option<BTreeSet<NodeId>>,
+    pub(super) resends: u8,
+}
+
 /// What happens once enough replicas have replied to a read.
 #[derive(Debug)]
 pub(super) enum Purpose<P: Policy> {
@@ -79,14 +87,6 @@ pub(super) enum Purpose<P: Policy> {
     Write(Box<NewWrite<P::Write>>),
     /// Find out whether a write was executed, and complete or execute it.
     Retry(Box<Retry<P::Write>>),
-}
-
-/// A client that waits for a read.
-#[derive(Debug)]
-pub(super) struct Reader<W> {
-    pub(super) request: RequestId,
-    /// The query to reply to, or `None` to return the cell.
-    pub(super) query: Option<Box<W>>,
 }
 
 impl<P: Policy> Purpose<P> {
@@ -153,14 +153,6 @@ impl<P: Policy> PendingReads<P> {
 
     pub(super) fn get_mut(&mut self, read: u64) -> Option<&mut PendingRead<P>> {
         self.reads.get_mut(&read)
-    }
-
-    /// Returns a read together with the hedging state, which learns from its replies.
-    pub(super) fn with_hedging(
-        &mut self,
-        read: u64,
-    ) -> Option<(&mut PendingRead<P>, &mut Hedging)> {
-        Some((self.reads.get_mut(&read)?, &mut self.hedging))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
@@ -309,5 +301,14 @@ impl<P: Policy> PendingRead<P> {
                 operation: self.operation(),
             },
         }
+    }
+
+    /// Returns whether any quorum of replies completes the read. A session may need events that
+    /// only one replica has, and the other purposes involve all replicas anyway.
+    pub(super) fn may_hedge(&self, cx: &Context<P>) -> bool {
+        matches!(self.purpose, Some(Purpose::Reply(_) | Purpose::Write(_)))
+            && (2..=cx.peers().ids().len()).contains(&self.needed)
+            && self.met.level != Level::Sloppy
+            && self.floor.context.is_empty()
     }
 }

@@ -9,9 +9,8 @@ use smallvec::SmallVec;
 use std::collections::{BTreeSet, VecDeque};
 
 use super::attempt::{Attempt, EventStatus, Objection};
-use super::jobs::Job;
-use super::{NewWrite, Timer};
-use crate::api::{Level, Met, Mode, NodeId, OperationId, RequestId};
+use super::requests::{NewWrite, PendingWrite};
+use crate::api::{Level, NodeId, OperationId, RequestId};
 use crate::protocol::Now;
 use crate::protocol::partition::membership::Membership;
 
@@ -44,28 +43,6 @@ struct KeyWrites<W, C> {
     /// Never empty: a key without requests is removed.
     requests: VecDeque<PendingWrite<W>>,
     attempts: SmallVec<[Attempt<C>; 1]>,
-}
-
-/// A write that waits until enough replicas hold an event.
-#[derive(Debug)]
-pub(super) struct PendingWrite<W> {
-    pub(super) id: RequestId,
-    /// The event that was issued for the write, or the event that won over it.
-    pub(super) dot: Dot,
-    pub(super) timestamp: Timestamp,
-    pub(super) needed: usize,
-    pub(super) took_effect: bool,
-    /// The write to reissue if the event cannot complete it. `None` if that is never allowed.
-    pub(super) reissue: Option<NewWrite<W>>,
-    /// Whether the write is reported as having had no effect if it loses at any replica.
-    pub(super) has_no_effect_if_lost: bool,
-    pub(super) operation: Option<OperationId>,
-    /// The mode and the reply, if the request is an execution.
-    pub(super) executed: Option<(Mode, Bytes)>,
-    /// The operation to repeat atomically if a fence stops the event.
-    pub(super) fallback: Option<Box<Job<W>>>,
-    pub(super) met: Met,
-    pub(super) timer: Timer,
 }
 
 /// The requests that an event has completed.

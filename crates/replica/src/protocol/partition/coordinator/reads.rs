@@ -11,13 +11,17 @@ use std::sync::Arc;
 
 use super::hedging::Hedge;
 use super::jobs::Jobs;
-use super::pending_reads::{PendingRead, PendingReads, Purpose, Reader};
+use super::limits::{check_reachable, replicas_needed};
+use super::pending_reads::{PendingRead, PendingReads, Purpose};
+use super::requests::{NewWrite, Reader};
+use super::responder::confirms;
+use super::sessions;
 use super::timer::Timer;
-use super::writes::NewWrite;
-use super::{Context, check_reachable, replicas_needed, sessions};
+use super::write_backs::WriteBack;
 use crate::api::panics::caught;
 use crate::api::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy, RequestError};
 use crate::protocol::message::{Message, StoreListing};
+use crate::protocol::partition::context::Context;
 
 /// What follows the query phase of a read that does more than reply to a client.
 pub(super) enum NextPhase<P: Policy> {
@@ -75,7 +79,9 @@ impl<P: Policy> PendingReads<P> {
             met,
             ..PendingRead::new(purpose, key, needed, timer)
         };
-        pending.hedge = self.hedging.choose(cx, &pending);
+        if self.hedging.is_on && pending.may_hedge(cx) {
+            pending.hedge = self.hedging.choose(cx, needed);
+        }
         let first = pending.hedge.as_ref().map(|hedge| hedge.queried.clone());
         let (read, query) = self.insert(pending);
         let is_first = |peer: &NodeId| first.as_ref().is_none_or(|first| first.contains(peer));
@@ -101,7 +107,8 @@ impl<P: Policy> PendingReads<P> {
         listing: Option<&StoreListing<P::Cell>>,
         operation: Option<(OperationAnswer, bool)>,
     ) -> bool {
-        let Some((pending, hedging)) = self.with_hedging(read) else {
+        let is_hedging = self.hedging.is_on;
+        let Some(pending) = self.get_mut(read) else {
             return false;
         };
         let digest = match listing {
@@ -123,7 +130,9 @@ impl<P: Policy> PendingReads<P> {
         // Only the reply that completes the quorum is a sample. Any longer wait has another cause.
         if is_first && pending.replies.len() + 1 == pending.needed {
             cx.response_time.record(pending.timer.elapsed_ms(cx.now));
-            hedging.note_quorum(cx, pending);
+            if is_hedging && pending.hedge.is_none() && pending.may_hedge(cx) {
+                self.hedging.fastest = pending.replies.keys().copied().collect();
+            }
         }
         true
     }
@@ -271,6 +280,30 @@ impl<P: Policy> PendingReads<P> {
             _ => replicas_needed(config, level, config.read_quorum),
         };
         is_confirmed
+    }
+
+    /// Fixes the result of a linearizable read, and returns whether this node confirms it.
+    pub(super) fn start_write_back(
+        &mut self,
+        cx: &Context<P>,
+        read: u64,
+        jobs: &Jobs<P>,
+    ) -> Option<bool> {
+        let pending = self.get_mut(read)?;
+        let Some(Purpose::Linearize(reader)) = pending.purpose.take() else {
+            return None;
+        };
+        let outcome = reader.outcome(cx, &pending.key, pending.replies.len() + 1, pending.met);
+        // The causal context lets the listing say that the key is absent.
+        let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
+        // This write-back must not overtake that of a round, because it would end the reservations.
+        let round = jobs.round(&pending.key);
+        let is_confirmed = confirms(cx, &listing) && round.is_none_or(|r| r.results.is_empty());
+        let mut back = WriteBack::new(reader.request, listing);
+        back.read = Some((reader, outcome));
+        pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
+        pending.needed = cx.config.write_quorum as usize;
+        Some(is_confirmed)
     }
 }
 

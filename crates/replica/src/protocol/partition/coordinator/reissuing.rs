@@ -8,14 +8,14 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::causal::Dot;
 
-use super::Context;
 use super::attempt::{Attempt, Objection};
 use super::ballots::PATIENCE_DIVISOR;
-use super::jobs::Job;
+use super::requests::Job;
 use super::responder::{fate, is_live};
 use super::writes::Writes;
 use crate::api::{Policy, Verdict};
 use crate::protocol::partition::ballot_log::Fate;
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
 use crate::protocol::partition::membership::Role;
 

@@ -3,14 +3,13 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::causal::{CausalContext, Dot, DotStore as _};
-use crdt::store::KeyListing;
+use crdt::store::{KeyListing, Listing};
 use std::sync::Arc;
 
-use super::Context;
-use super::write_backs::confirms_cell;
 use crate::api::{NodeId, OperationAnswer, OperationId, Policy, Verdict, node_of};
-use crate::protocol::message::Message;
+use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::{Fate, Waiter};
+use crate::protocol::partition::context::Context;
 
 /// The fence that a replica reports if it cannot tell whether a ballot has seen a write.
 pub(super) const ANY_FENCE: Timestamp = Timestamp(u64::MAX);
@@ -165,4 +164,49 @@ fn fenced<P: Policy>(
     let held = cx.local.time_of(key);
     let time = held.max(cx.fences.bound(key)).max(cx.local.clock().last());
     Message::Fenced { dot, fence, time }
+}
+
+/// Confirms a write-back that this replica has joined, unless a fence forbids that.
+pub(crate) fn answer_write_back<P: Policy>(
+    cx: &mut Context<P>,
+    from: NodeId,
+    read: u64,
+    listing: &StoreListing<P::Cell>,
+) {
+    // Another node's write-back of the event does not spare its coordinator this confirmation.
+    if let Listing::Key(written) = listing
+        && let Some(fence) = cx.fences.of_key(written.key())
+        && node_of(fence.owner) == from
+        && let Some(time) = P::time_of(written.cell())
+    {
+        cx.fences.release(written.key(), time, fence.owner);
+    }
+    let answer = match listing {
+        Listing::Key(written) if !confirms(cx, listing) => {
+            cx.counters.fenced_writes += 1;
+            let fence = cx.fences.bound(written.key());
+            Message::Refused { read, fence }
+        }
+        _ => Message::WrittenBack { read },
+    };
+    cx.send(from, answer);
+}
+
+/// Returns whether this replica may confirm the entry in a listing that it has joined.
+pub(super) fn confirms<P: Policy>(cx: &Context<P>, listing: &StoreListing<P::Cell>) -> bool {
+    match listing {
+        Listing::Key(listing) => confirms_cell(cx, listing.key(), listing.cell()),
+        Listing::Interval(_) => true,
+    }
+}
+
+/// Returns whether this replica may confirm `cell` as the state of `key`.
+pub(super) fn confirms_cell<P: Policy>(cx: &Context<P>, key: &Bytes, cell: &P::Cell) -> bool {
+    if cx.fences.highest() == Timestamp::default() {
+        return true;
+    }
+    let writer = cell.dots().next().map(|dot| dot.replica);
+    let is_live = cx.local.live_digest(key) == crdt::causal::live_digest(cell);
+    let time = P::time_of(cell).unwrap_or_default();
+    cx.fences.confirms(key, (time, writer), is_live)
 }

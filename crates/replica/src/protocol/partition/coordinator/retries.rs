@@ -12,10 +12,10 @@ use crdt::causal::{CausalContext, Dot, Knows as _};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
-use super::Context;
 use super::operations::{Operations, Record};
-use super::writes::NewWrite;
+use super::requests::NewWrite;
 use crate::api::{NodeId, OperationAnswer, OperationId, Policy, RequestError};
+use crate::protocol::partition::context::Context;
 
 /// A write that waits for the other replicas to report whether it was executed.
 #[derive(Debug)]

@@ -1,121 +1,25 @@
 //! Sending writes to the other replicas: as a whole value, or as a delta if the value is large.
 
 use bytes::Bytes;
-use crdt::causal::{CausalContext, Dot};
-use std::collections::{BTreeMap, BTreeSet};
+use crdt::causal::Dot;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::attempt::Attempt;
-use super::writes::Writes;
-use super::{Context, sloppy};
 use crate::api::{NodeId, OperationId, Policy};
 use crate::protocol::message::Message;
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
 
 /// The latest catch-up of each replica and key.
 ///
 /// A replica that has missed one delta refuses all later ones. One catch-up covers them all.
-#[derive(Debug, Default)]
-pub(super) struct CatchUps(BTreeMap<(NodeId, Bytes), CatchUp>);
+pub(super) type CatchUps = BTreeMap<(NodeId, Bytes), CatchUp>;
 
 #[derive(Debug)]
-struct CatchUp {
+pub(super) struct CatchUp {
     /// Refusals of this node's events up to this counter are ignored until the time `until_ms`.
-    counter: u64,
-    until_ms: u64,
-}
-
-impl CatchUps {
-    pub(super) fn forget_old(&mut self, now_ms: u64) {
-        self.0.retain(|_, sent| sent.until_ms > now_ms);
-    }
-}
-
-impl<P: Policy> Writes<P> {
-    /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
-    pub(super) fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
-        send_to_all(cx, dot, update, &self.pending.operations_completed_by(dot));
-    }
-
-    /// Sends a replica that has refused the delta `dot` everything that it lacks of `key`.
-    pub(crate) fn handle_delta_refused(
-        &mut self,
-        cx: &mut Context<P>,
-        from: NodeId,
-        (dot, key): (Dot, Bytes),
-        known: Arc<CausalContext>,
-    ) {
-        let now_ms = cx.now.elapsed_ms;
-        let place = (from, key.clone());
-        let is_covered = |sent: &CatchUp| dot.counter <= sent.counter && now_ms < sent.until_ms;
-        let is_known = cx
-            .local
-            .knowledge()
-            .of_key(&key)
-            .includes(&[dot].into_iter().collect());
-        if !is_known || self.catch_ups.0.get(&place).is_some_and(is_covered) {
-            return;
-        }
-        let mut pending = self
-            .pending
-            .newest_attempts(&key)
-            .map(|attempt| attempt.dot);
-        let dot = pending
-            .find(|newest| newest.replica == dot.replica)
-            .unwrap_or(dot);
-        let (update, counter) = match cx.local.changes_since(&key, &known, false) {
-            Some(delta) => (
-                Update {
-                    listing: Arc::new(delta),
-                    requires: Some(known),
-                },
-                cx.local.replica().own_counter(),
-            ),
-            // Later deltas may overtake a whole value, so their refusals say nothing for a while.
-            None => (whole_value(cx, &key, dot), u64::MAX),
-        };
-        let until_ms = now_ms.saturating_add(cx.config.resend_ms);
-        self.catch_ups
-            .0
-            .insert(place, CatchUp { counter, until_ms });
-        let operations = self.pending.operations_completed_by(dot);
-        send(cx, from, dot, &update, operations);
-    }
-
-    /// Sends each writer's newest pending event of `key` to the replicas that have not replied.
-    ///
-    /// If a write waits to be repeated, all replicas are asked again. One that has acknowledged the
-    /// event may have become a witness that no ballot can see it.
-    pub(super) fn resend(&self, cx: &mut Context<P>, key: &Bytes) {
-        let is_sloppy = self.pending.has_sloppy(key);
-        let mut to_all = BTreeSet::new();
-        for attempt in self.pending.decisive_attempts(key) {
-            if let Some(update) = original(attempt).filter(|_| !is_sloppy) {
-                to_all.insert(attempt.dot);
-                self.send_pending(cx, attempt.dot, &update);
-            }
-        }
-        let newest = self.pending.newest_attempts(key);
-        for attempt in newest.filter(|attempt| !to_all.contains(&attempt.dot)) {
-            let dot = attempt.dot;
-            let delta = original(attempt).or_else(|| cx.local.empty_delta(key));
-            let update = delta.unwrap_or_else(|| whole_value(cx, key, dot));
-            if is_sloppy {
-                sloppy::send_hints(cx, dot, &update.listing, usize::MAX);
-            }
-            let operations = self.pending.operations_completed_by(dot);
-            for peer in cx.peers().all().filter(|n| !attempt.has_reply_from(*n)) {
-                send(cx, peer, dot, &update, operations.clone());
-            }
-        }
-    }
-}
-
-fn original<C>(attempt: &Attempt<C>) -> Option<Update<C>> {
-    Some(Update {
-        listing: attempt.original.clone()?,
-        requires: None,
-    })
+    pub(super) counter: u64,
+    pub(super) until_ms: u64,
 }
 
 /// Sends a write that needs no acknowledgement.
@@ -141,7 +45,7 @@ pub(super) fn send_to_all<P: Policy>(
     }
 }
 
-fn send<P: Policy>(
+pub(super) fn send<P: Policy>(
     cx: &mut Context<P>,
     to: NodeId,
     dot: Dot,
@@ -163,16 +67,4 @@ fn send<P: Policy>(
         },
     };
     cx.send(to, message);
-}
-
-/// Returns the current state of `key`, which includes the event `dot`.
-fn whole_value<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> Update<P::Cell> {
-    let replica = cx.local.replica();
-    // Another writer's event may be known only for this key, or may be lost.
-    let written = (dot.replica == replica.id()).then(|| replica.list_written(key.clone(), dot));
-    Update::whole(
-        written
-            .flatten()
-            .unwrap_or_else(|| replica.list_known(key.clone())),
-    )
 }

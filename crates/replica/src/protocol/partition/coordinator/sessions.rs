@@ -5,9 +5,9 @@ use crdt::Timestamp;
 use crdt::causal::{CausalContext, DotRange};
 use std::sync::Arc;
 
-use super::Context;
 use crate::api::session::EPOCHS;
 use crate::api::{Floor, Met, Mode, Outcome, Policy, RequestError};
+use crate::protocol::partition::context::Context;
 
 /// Returns the events that stand for the epochs up to `last`.
 fn epochs(last: u64) -> CausalContext {

@@ -10,22 +10,14 @@ use crdt::store::Listing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Context;
-use super::pending_reads::{PendingRead, PendingReads};
+use super::pending_reads::{PendingRead, PendingReads, SloppyRead};
 use crate::api::{Level, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
+use crate::protocol::partition::context::Context;
 
 /// After this many retransmissions, a sloppy read returns what it has.
 const MAX_RESENDS: u8 = 3;
-
-/// What a sloppy read waits for besides replicas.
-#[derive(Debug, Default)]
-pub(super) struct SloppyRead {
-    /// The stand-ins that have yet to reply; `None` until they have been asked.
-    stand_ins: Option<BTreeSet<NodeId>>,
-    resends: u8,
-}
 
 impl SloppyRead {
     /// Records a stand-in's reply, and returns whether the read was waiting for it.

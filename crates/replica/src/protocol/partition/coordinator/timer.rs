@@ -1,8 +1,8 @@
 //! The deadline of a request, and when its messages are retransmitted.
 
-use super::Context;
 use crate::api::Policy;
 use crate::protocol::Now;
+use crate::protocol::partition::context::Context;
 
 /// The deadline and the retransmission timer of one request.
 #[derive(Debug, Clone, Copy)]

@@ -3,17 +3,15 @@
 //! The result is that of a linearizable read, or the event of a round of atomic operations.
 
 use bytes::Bytes;
-use crdt::causal::DotStore as _;
-use crdt::store::Listing;
-use crdt::{ReplicaId, Timestamp};
+use crdt::ReplicaId;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-use super::Context;
-use super::jobs::Jobs;
-use super::pending_reads::{PendingReads, Purpose, Reader};
-use crate::api::{NodeId, Outcome, Policy, RequestError, RequestId, node_of};
+use super::requests::Reader;
+use super::responder::confirms;
+use crate::api::{Outcome, Policy, RequestError, RequestId, node_of};
 use crate::protocol::message::{Message, StoreListing};
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Membership;
 
 type ReadResult<P> = (
@@ -83,75 +81,4 @@ impl<P: Policy> WriteBack<P> {
         self.confirmed.retain(|id| !members.is_fenced(*id));
         (before - self.confirmed.len()) as u64
     }
-}
-
-impl<P: Policy> PendingReads<P> {
-    /// Fixes the result of a linearizable read, and returns whether this node confirms it.
-    pub(super) fn start_write_back(
-        &mut self,
-        cx: &Context<P>,
-        read: u64,
-        jobs: &Jobs<P>,
-    ) -> Option<bool> {
-        let pending = self.get_mut(read)?;
-        let Some(Purpose::Linearize(reader)) = pending.purpose.take() else {
-            return None;
-        };
-        let outcome = reader.outcome(cx, &pending.key, pending.replies.len() + 1, pending.met);
-        // The causal context lets the listing say that the key is absent.
-        let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
-        // This write-back must not overtake that of a round, because it would end the reservations.
-        let round = jobs.round(&pending.key);
-        let is_confirmed = confirms(cx, &listing) && round.is_none_or(|r| r.results.is_empty());
-        let mut back = WriteBack::new(reader.request, listing);
-        back.read = Some((reader, outcome));
-        pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
-        pending.needed = cx.config.write_quorum as usize;
-        Some(is_confirmed)
-    }
-}
-
-/// Confirms a write-back that this replica has joined, unless a fence forbids that.
-pub(crate) fn answer_write_back<P: Policy>(
-    cx: &mut Context<P>,
-    from: NodeId,
-    read: u64,
-    listing: &StoreListing<P::Cell>,
-) {
-    // Another node's write-back of the event does not spare its coordinator this confirmation.
-    if let Listing::Key(written) = listing
-        && let Some(fence) = cx.fences.of_key(written.key())
-        && node_of(fence.owner) == from
-        && let Some(time) = P::time_of(written.cell())
-    {
-        cx.fences.release(written.key(), time, fence.owner);
-    }
-    let answer = match listing {
-        Listing::Key(written) if !confirms(cx, listing) => {
-            cx.counters.fenced_writes += 1;
-            let fence = cx.fences.bound(written.key());
-            Message::Refused { read, fence }
-        }
-        _ => Message::WrittenBack { read },
-    };
-    cx.send(from, answer);
-}
-
-/// Returns whether this replica may confirm the entry in a listing that it has joined.
-pub(super) fn confirms<P: Policy>(cx: &Context<P>, listing: &StoreListing<P::Cell>) -> bool {
-    match listing {
-        Listing::Key(listing) => confirms_cell(cx, listing.key(), listing.cell()),
-        Listing::Interval(_) => true,
-    }
-}
-
-/// Returns whether this replica may confirm `cell` as the state of `key`.
-pub(super) fn confirms_cell<P: Policy>(cx: &Context<P>, key: &Bytes, cell: &P::Cell) -> bool {
-    if cx.fences.highest() == Timestamp::default() {
-        return true;
-    }
-    let writer = cell.dots().next().map(|dot| dot.replica);
-    let is_live = cx.local.live_digest(key) == crdt::causal::live_digest(cell);
-    let time = P::time_of(cell).unwrap_or_default();
-    cx.fences.confirms(key, (time, writer), is_live)
 }

@@ -2,23 +2,23 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
-use crdt::causal::{CausalContext, Dot, DotStore};
+use crdt::causal::{Dot, DotStore};
 use std::sync::Arc;
 
 use super::attempt::{Attempt, EventStatus};
-use super::jobs::Job;
+use super::limits::{check_reachable, replicas_needed};
 use super::operations::Operations;
-use super::pending_writes::{PendingWrite, PendingWrites};
+use super::pending_writes::PendingWrites;
+use super::requests::{Job, NewWrite, PendingWrite};
+use super::responder::confirms_cell;
 use super::sending::{CatchUps, broadcast, send_to_all};
-use super::sloppy::hinted_write;
+use super::sessions;
+use super::sloppy;
 use super::timer::Timer;
-use super::write_backs::confirms_cell;
-use super::{Context, check_reachable, clock_skew, replicas_needed, sessions, sloppy};
-use crate::api::{
-    Config, Level, Met, Mode, Operation, OperationId, Outcome, Policy, RequestError, RequestId,
-    Verdict,
-};
+use crate::api::{Config, Level, Mode, Outcome, Policy, RequestError, Verdict};
 use crate::protocol::message::StoreListing;
+use crate::protocol::partition::clock_skew;
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::{LocalWrite, Update};
 
 /// The writes that this node coordinates.
@@ -27,58 +27,6 @@ pub(crate) struct Writes<P: Policy> {
     pub(super) pending: PendingWrites<P::Write, P::Cell>,
     pub(super) catch_ups: CatchUps,
     pub(super) operations: Operations,
-}
-
-/// A write that has not been issued yet, or that may have to be reissued.
-#[derive(Debug, Clone)]
-pub(super) struct NewWrite<W> {
-    pub(super) request: RequestId,
-    /// The idempotency key, combined with the key as the replicas store it.
-    pub(super) operation: Option<Operation>,
-    /// Whether every replica has reported the operation as not executed.
-    pub(super) is_cleared: bool,
-    pub(super) key: Bytes,
-    pub(super) write: W,
-    pub(super) context: Option<CausalContext>,
-    pub(super) level: Level,
-    /// The mode, if the request is an execution.
-    pub(super) mode: Option<Mode>,
-    /// Whether the operation has read the key, and is complete if it changes nothing. A causal
-    /// value must be at a write quorum for that, because it may already hold the operation's
-    /// effect.
-    pub(super) is_stored: bool,
-    /// The guarantees to report to the client.
-    pub(super) met: Met,
-    /// The timestamp of the event must be above this one.
-    pub(super) above: Timestamp,
-    /// The counter of this node's last event when the query phase started, if there was one.
-    pub(super) queried_after: Option<u64>,
-    pub(super) timer: Timer,
-}
-
-impl<W> NewWrite<W> {
-    /// Creates a write at level `One` that no client waits for.
-    pub(super) fn unawaited(key: Bytes, write: W, timer: Timer) -> Self {
-        Self {
-            request: RequestId(0),
-            operation: None,
-            is_cleared: false,
-            key,
-            write,
-            context: None,
-            level: Level::One,
-            mode: None,
-            is_stored: false,
-            met: Met::default(),
-            above: Timestamp::default(),
-            queried_after: None,
-            timer,
-        }
-    }
-
-    pub(super) fn operation_id(&self) -> Option<OperationId> {
-        self.operation.map(|operation| operation.id)
-    }
 }
 
 /// The event that represents a write: a new one, or an existing one if the write changed nothing.
@@ -209,7 +157,7 @@ impl<P: Policy> Writes<P> {
         cx: &mut Context<P>,
         listing: &StoreListing<P::Cell>,
     ) -> Option<Bytes> {
-        let (key, write) = hinted_write::<P>(listing)?;
+        let (key, write) = sloppy::hinted_write::<P>(listing)?;
         if cx.config.placement().partition_of(key) != cx.config.partition {
             return None;
         }
@@ -235,14 +183,6 @@ impl<P: Policy> Writes<P> {
                 cx.reply(request.id, Err(error));
             }
         }
-    }
-
-    pub(super) fn expire(&mut self, cx: &mut Context<P>) {
-        let (expired, resend) = self.pending.run_timers(cx.now);
-        for key in expired {
-            self.fail_expired(cx, &key);
-        }
-        cx.retransmit(|cx| resend.iter().for_each(|key| self.resend(cx, key)));
     }
 
     pub(super) fn fail_expired(&mut self, cx: &mut Context<P>, key: &Bytes) {
@@ -350,6 +290,11 @@ impl<P: Policy> Writes<P> {
     /// Returns whether a timestamp from this node's clock decides if the write wins.
     fn takes_timestamp(write: &NewWrite<P::Write>) -> bool {
         P::BY_TIME && P::timestamp_of(&write.write).is_none()
+    }
+
+    /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
+    pub(super) fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
+        send_to_all(cx, dot, update, &self.pending.operations_completed_by(dot));
     }
 }
 

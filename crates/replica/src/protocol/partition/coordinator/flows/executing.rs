@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use super::super::ballots::answer_waiting;
 use super::super::executions::{Next, meets_fence, next_step};
-use super::super::jobs::Job;
-use super::super::pending_reads::{PendingRead, Purpose, Reader};
+use super::super::pending_reads::{PendingRead, Purpose};
+use super::super::requests::{Job, NewWrite, Reader};
+use super::super::sessions;
 use super::super::write_backs::WriteBack;
-use super::super::writes::NewWrite;
-use super::super::{Context, Coordinator, sessions};
+use super::Coordinator;
 use crate::api::{Mode, NodeId, Policy, node_of};
 use crate::protocol::message::StoreListing;
 use crate::protocol::partition::ballot_log::Ballot;
+use crate::protocol::partition::context::Context;
 
 impl<P: Policy> Coordinator<P> {
     /// Adds an operation to the queue of `key`, and starts it if it is the first.

@@ -8,11 +8,15 @@ use bytes::Bytes;
 use crdt::causal::Dot;
 use crdt::store::Listing;
 
+use super::super::limits::replicas_needed;
 use super::super::pending_reads::{PendingRead, Purpose};
 use super::super::responder::judge_write;
-use super::super::{Context, Coordinator, replicas_needed, sessions, sloppy};
+use super::super::sessions;
+use super::super::sloppy;
+use super::Coordinator;
 use crate::api::{Level, Policy, RequestError};
 use crate::protocol::message::Message;
+use crate::protocol::partition::context::Context;
 
 impl<P: Policy> Coordinator<P> {
     /// Fails the requests that are past their deadline, and retransmits for the others if due.
@@ -30,7 +34,9 @@ impl<P: Policy> Coordinator<P> {
         if self.sweep.due_ms.is_some_and(|due| due <= now_ms) {
             self.sweep(cx);
         }
-        self.writes.catch_ups.forget_old(now_ms);
+        self.writes
+            .catch_ups
+            .retain(|_, sent| sent.until_ms > now_ms);
         self.jobs.yielding.forget_old(now_ms);
     }
 

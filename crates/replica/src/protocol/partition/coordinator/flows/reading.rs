@@ -3,16 +3,19 @@
 use bytes::Bytes;
 use crdt::ReplicaId;
 
-use super::super::jobs::Job;
-use super::super::pending_reads::{Purpose, Reader};
+use super::super::limits::replicas_needed;
+use super::super::pending_reads::Purpose;
 use super::super::reads::NextPhase;
+use super::super::requests::{Job, Reader};
 use super::super::responder::{Query, send_state};
+use super::super::sessions;
 use super::super::sloppy::is_sloppy;
 use super::super::timer::Timer;
-use super::super::{Context, Coordinator, replicas_needed, sessions};
+use super::Coordinator;
 use crate::api::{ClockKind, Floor, Level, Met, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::Message;
+use crate::protocol::partition::context::Context;
 
 impl<P: Policy> Coordinator<P> {
     /// Starts a client's read. Replies at once if the local state suffices.

@@ -6,16 +6,18 @@ use crdt::{ReplicaId, Timestamp};
 
 use super::super::attempt::{EventStatus, Objection};
 use super::super::expiry::removes_expired;
-use super::super::jobs::Job;
 use super::super::operations::Record;
 use super::super::pending_reads::Purpose;
 use super::super::pending_writes::Completed;
 use super::super::reissuing::is_unseen;
+use super::super::requests::{Job, NewWrite};
 use super::super::responder::{ANY_FENCE, EARLIER_FENCE};
 use super::super::retries::{Resolution, Retry, has_arrived};
-use super::super::writes::{NewWrite, Writes, reply_written};
-use super::super::{Context, Coordinator, sessions};
+use super::super::sessions;
+use super::super::writes::{Writes, reply_written};
+use super::Coordinator;
 use crate::api::{Floor, Level, NodeId, OperationAnswer, OperationId, Policy, RequestError};
+use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Role;
 
 impl<P: Policy> Coordinator<P> {
