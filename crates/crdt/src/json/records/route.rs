@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 
-use super::node::{Array, Held, Node, Object};
+use super::node::{Array, Held, Object};
 use crate::causal::path::escape;
 use crate::json::node::Head;
 use crate::json::pointer::{Token, check_index, mismatch, parse_index, pointer_of};
@@ -104,10 +104,11 @@ impl<'a> Route<'a> {
     }
 
     fn follow_index(&mut self, index: usize) -> Result<(), JsonError> {
-        let item = self.array()?.and_then(|array| array.get(index));
-        check_index(&self.hops, item.is_some(), index, self.array_len()?)?;
+        let Some(item) = self.array()?.and_then(|array| array.get(index)) else {
+            return check_index(&self.hops, false, index, self.array_len()?);
+        };
         self.hops.push(Hop::Index(index));
-        self.held = item.map(Node::as_item);
+        self.held = Some(item.as_item());
         Ok(())
     }
 
