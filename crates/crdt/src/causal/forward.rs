@@ -132,6 +132,7 @@ macro_rules! __forward_store {
             }
         }
 
+        /// Compares the events. Two values that read the same can have different events.
         impl<T: PartialEq> PartialEq for $name<T> {
             fn eq(&self, other: &Self) -> bool {
                 self.store == other.store

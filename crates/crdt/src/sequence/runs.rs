@@ -251,7 +251,7 @@ impl Runs {
     }
 
     /// Removes at most `most` events from `dot` on, up to the end of their run. Returns the anchor
-    /// of the node `dot` and the number of removed events, or `None` if `dot` is not live.
+    /// of the node `dot`, or `None` if `dot` is not live.
     pub(super) fn cut(&mut self, dot: Dot, most: u16) -> Option<Anchor> {
         let (chunk, index) = self.floor(dot)?;
         let run = &mut self.chunks[chunk][index];
