@@ -17,6 +17,13 @@ pub struct Now {
     pub unix_ms: u64,
 }
 
+impl Now {
+    /// Returns whether a timer is set and has run out.
+    pub(crate) fn has_reached(self, due_ms: Option<u64>) -> bool {
+        due_ms.is_some_and(|ms| ms <= self.elapsed_ms)
+    }
+}
+
 /// The clock that gives a node's timestamps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Clock {

@@ -26,7 +26,7 @@ use crate::api::{Config, MAX_NODES, NodeId, PartitionId};
 use crate::layout::Layout;
 use crate::policies::register::RegisterCell;
 use crate::protocol::node::Source;
-use crate::protocol::{Envelope, Header, Now, Start};
+use crate::protocol::{Envelope, Header, Now, Partition, Start};
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
 pub(crate) use known::Known;
 use plans::Plans;
@@ -136,7 +136,13 @@ impl LayoutAgent {
         let doubt_ends_ms = patience_ms.map(|ms| now.elapsed_ms.saturating_add(ms));
         let mut store = Store::new(config, random);
         if let Some(storage) = storage {
-            store.load((start, storage), is_doubted, now)?;
+            store.partition = Partition::open(
+                store.config.clone(),
+                (start, storage),
+                is_doubted,
+                random,
+                now,
+            )?;
         }
         let mut agent = Self {
             config: config.clone(),
@@ -144,7 +150,7 @@ impl LayoutAgent {
             is_unsaved: false,
             is_lost,
             is_marked,
-            is_upgraded: is_upgraded || store.partition().is_some(),
+            is_upgraded: is_upgraded || store.partition.is_some(),
             has_failed: false,
             store,
             plans: Plans::default(),
@@ -167,14 +173,12 @@ impl LayoutAgent {
 
     /// Returns the history of the layout key's partition, if this node has a seat in it.
     pub(crate) fn history(&self) -> Option<Source<'_>> {
-        Some(self.store.partition()?.history())
+        Some(self.store.partition.as_ref()?.history())
     }
 
     #[cfg(feature = "sim")]
-    pub(crate) const fn partition(
-        &self,
-    ) -> Option<&crate::protocol::Partition<impl crate::api::Policy>> {
-        self.store.partition()
+    pub(crate) const fn partition(&self) -> Option<&Partition<impl crate::api::Policy>> {
+        self.store.partition.as_ref()
     }
 
     /// Returns whether no node runs version 0.1.0. Until then the agent sends and stores nothing.
@@ -255,14 +259,18 @@ impl LayoutAgent {
         } else {
             self.unreachable.insert(node);
         }
-        self.store.handle_reachable(node, reachable, now);
+        if let Some(partition) = &mut self.store.partition {
+            partition.handle_reachable(node, reachable, now);
+        }
         self.collect(now);
     }
 
     /// Lets the replica of the layout key recover from fewer sources than normal.
     pub(crate) fn handle_accept_loss(&mut self, now: Now) {
         self.is_lost = false;
-        self.store.handle_accept_loss(now);
+        if let Some(partition) = &mut self.store.partition {
+            partition.handle_accept_loss(now);
+        }
         self.collect(now);
     }
 

@@ -22,7 +22,7 @@ use std::fmt;
 use crate::api::{
     Config, Lww, NodeId, Outcome, PartitionId, Placement, Policy, Request, RequestError, RequestId,
 };
-use crate::protocol::{Envelope, Now, Output, Partition, StandIn};
+use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
 use forwarding::Forwards;
@@ -74,7 +74,7 @@ pub struct Node<P: Policy = Lww> {
     stand_in: StandIn<P>,
     histories: Histories,
     /// The stand-in's messages to other nodes.
-    hints: Vec<(NodeId, PartitionId, Envelope<P::Cell>)>,
+    hints: Vec<NodeOutput<P>>,
     /// The origin of each request that a local partition coordinates.
     origins: HashMap<RequestId, Origin, FixedState>,
     next_request: u64,
@@ -362,10 +362,7 @@ impl<P: Policy> Node<P> {
     pub fn handle_timeout(&mut self, now: Now) {
         self.now = now;
         for partition in self.partitions.values_mut() {
-            if partition
-                .deadline()
-                .is_some_and(|due| due <= now.elapsed_ms)
-            {
+            if now.has_reached(partition.deadline()) {
                 partition.handle_timeout(now);
             }
         }
@@ -454,12 +451,6 @@ impl<P: Policy> Node<P> {
     /// Returns whether the node has a layout that can change, and all nodes are upgraded.
     fn has_active_layout(&self) -> bool {
         self.layouts.as_ref().is_some_and(|l| l.is_upgraded)
-    }
-
-    fn release_any(&mut self, now: Now) {
-        if !self.waiting.is_empty() {
-            self.release_waiting(now);
-        }
     }
 
     fn send(&mut self, to: NodeId, message: MessageOf<P>) {

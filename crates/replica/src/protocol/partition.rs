@@ -4,7 +4,7 @@
 //! with the current time, then takes what is [`Ready`]: first the changes to make durable, then the
 //! outputs to send.
 //!
-//! The state is split into parts. Each part keeps its fields private.
+//! The state is split into parts, which expose methods and smaller parts.
 //!
 //! | Part | Owns |
 //! |---|---|
@@ -91,7 +91,7 @@ pub struct Partition<P: Policy = Lww> {
     anti_entropy: AntiEntropy,
     lifecycle: Lifecycle,
     gc: TombstoneGc,
-    switch: Switch<P>,
+    switch: Switch<P::Cell>,
 }
 
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
@@ -328,12 +328,12 @@ impl<P: Policy> Partition<P> {
     /// When a request can use any replica, this node prefers replicas that are not suspected.
     /// Suspicion never causes a request to fail.
     pub fn handle_suspected(&mut self, node: NodeId, suspected: bool) {
-        self.cx.members.peers_mut().set_suspected(node, suspected);
+        self.cx.members.peers.set_suspected(node, suspected);
     }
 
     pub(crate) fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
         if self.cx.is_gossip() && node != self.cx.config.node {
-            self.cx.members.peers_mut().set_peer(node, is_peer);
+            self.cx.members.peers.set_peer(node, is_peer);
         }
     }
 
@@ -375,7 +375,8 @@ impl<P: Policy> Partition<P> {
         for request in replies.chain(self.coordinator.drain()) {
             self.cx.reply(request, Err(failed.clone()));
         }
-        self.discard_unsaved();
+        // The changes since the previous batch are never saved.
+        self.take_unsaved();
         self.lifecycle.fail(error.clone());
     }
 }

@@ -123,7 +123,7 @@ impl<P: Policy> StandIn<P> {
 
     /// Offers hints to the replicas that have not confirmed them, once per sync interval.
     pub fn handle_timeout(&mut self, now: Now) {
-        if self.deadline().is_none_or(|due| due > now.elapsed_ms) {
+        if !now.has_reached(self.deadline()) {
             return;
         }
         self.next_handoff_ms = now.elapsed_ms + self.interval_ms;

@@ -115,7 +115,7 @@ impl LayoutAgent {
         if let Some(assignment) = own.filter(|a| !a.is_settled())
             && let Some(seat) = assignment.seat_of(config.node)
         {
-            let report = self.store.partition().map(|p| p.seat_report());
+            let report = self.store.partition.as_ref().map(|p| p.seat_report());
             let report = report.unwrap_or_else(|| SeatReport::without_replica(assignment, seat));
             seats.insert(PartitionId::LAYOUT, report);
         }

@@ -7,8 +7,8 @@ use crate::api::{Command, Config, Level, Mode, NodeId, Outcome, Request, Request
 use crate::layout::Layout;
 use crate::policies::register::{Condition, Expiry, Register, RegisterCell, RegisterWrite, Step};
 use crate::protocol::partition::Placing;
-use crate::protocol::{Envelope, Header, Now, Output, Partition, Start, State};
-use crate::storage::{Storage, StorageError, WriteBatch};
+use crate::protocol::{Envelope, Header, Now, Output, Partition, State};
+use crate::storage::{StorageError, WriteBatch};
 
 /// The only key of the partition.
 const KEY: Bytes = Bytes::from_static(b"layout");
@@ -16,9 +16,9 @@ const KEY: Bytes = Bytes::from_static(b"layout");
 /// The partition that holds the layout key, if this node has a seat in it.
 #[derive(Debug)]
 pub(super) struct Store {
-    config: Config,
+    pub(super) config: Config,
     random: u64,
-    partition: Option<Partition<Register>>,
+    pub(super) partition: Option<Partition<Register>>,
     /// The changes that remove the rows of a seat that the node has given up.
     removal: Option<WriteBatch>,
     /// The request in flight, and the value that it writes if its condition holds.
@@ -55,26 +55,13 @@ impl Store {
 
     /// Returns whether this node can change the key.
     pub(super) fn is_serving(&self) -> bool {
-        self.partition().is_some_and(|p| p.state() == State::Up)
-    }
-
-    pub(super) const fn partition(&self) -> Option<&Partition<Register>> {
-        self.partition.as_ref()
+        self.partition
+            .as_ref()
+            .is_some_and(|p| p.state() == State::Up)
     }
 
     pub(super) fn deadline(&self) -> Option<u64> {
         self.partition.as_ref()?.deadline()
-    }
-
-    pub(super) fn load(
-        &mut self,
-        source: (Start, &dyn Storage),
-        is_doubted: bool,
-        now: Now,
-    ) -> Result<(), StorageError> {
-        self.partition =
-            Partition::open(self.config.clone(), source, is_doubted, self.random, now)?;
-        Ok(())
     }
 
     /// Starts, changes or drops the replica. The caller must have taken its messages.
@@ -111,25 +98,13 @@ impl Store {
     }
 
     pub(super) fn handle_timeout(&mut self, now: Now) {
-        let is_due = self.deadline().is_some_and(|due| due <= now.elapsed_ms);
+        let is_due = now.has_reached(self.deadline());
         if let Some(partition) = &mut self.partition {
             // The key is small, so no rate limit applies to its copy.
             partition.request_chunk(now);
             if is_due {
                 partition.handle_timeout(now);
             }
-        }
-    }
-
-    pub(super) fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
-        if let Some(partition) = &mut self.partition {
-            partition.handle_reachable(node, reachable, now);
-        }
-    }
-
-    pub(super) fn handle_accept_loss(&mut self, now: Now) {
-        if let Some(partition) = &mut self.partition {
-            partition.handle_accept_loss(now);
         }
     }
 

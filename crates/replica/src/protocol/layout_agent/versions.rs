@@ -16,7 +16,7 @@ impl LayoutAgent {
     }
 
     pub(super) fn tick(&mut self, now: Now) {
-        if self.doubt_ends_ms.is_some_and(|ms| now.elapsed_ms >= ms) {
+        if now.has_reached(self.doubt_ends_ms) {
             self.stop_doubting(now);
         }
         if self.known.is_doubted {

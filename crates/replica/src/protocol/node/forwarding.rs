@@ -201,17 +201,20 @@ impl<P: Policy> Forwards<P> {
         }
         let limit_ms = config.request_timeout_ms;
         let timeout_ms = forwarded.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
-        let first = owners.iter().position(|o| !self.avoided.contains(*o));
+        let asked = owners
+            .iter()
+            .position(|o| !self.avoided.contains(*o))
+            .unwrap_or(0);
         let number = self.next;
         self.next = self.next.wrapping_add(1);
-        let epoch = self.epochs.get(&owners[first.unwrap_or(0)]).copied();
+        let epoch = self.epochs.get(&owners[asked]).copied();
         let pending = Pending {
             request,
             epoch,
             partition,
             forwarded,
             owners,
-            asked: first.unwrap_or(0),
+            asked,
             refusals: 0,
             is_doubtful: false,
             has_moved: false,
@@ -300,7 +303,7 @@ impl<P: Policy> Forwards<P> {
     pub(super) fn expire(&mut self, now: Now) -> Vec<Next<P>> {
         let mut next = Vec::new();
         let now_ms = now.elapsed_ms;
-        if self.due_ms.is_none_or(|due| due > now_ms) {
+        if !now.has_reached(self.due_ms) {
             return next;
         }
         let expired = self.pending.iter();

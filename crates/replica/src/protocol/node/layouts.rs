@@ -203,8 +203,7 @@ impl<P: Policy> Node<P> {
 
     /// Runs the timers of the agent and of the copies.
     pub(super) fn handle_layout_timeout(&mut self, now: Now) {
-        let is_due = |due: Option<u64>| due.is_some_and(|due| due <= now.elapsed_ms);
-        if is_due(self.agent().and_then(LayoutAgent::deadline)) {
+        if now.has_reached(self.agent().and_then(LayoutAgent::deadline)) {
             self.with_agent(now, |agent| agent.handle_timeout(now));
         }
         let is_report_due = self.is_report_due(now);
@@ -215,7 +214,7 @@ impl<P: Policy> Node<P> {
         let reports = is_report_due
             && std::mem::replace(&mut layouts.has_skipped_report, true)
             && !layouts.is_leading;
-        if is_due(layouts.pace.due_ms()) {
+        if now.has_reached(layouts.pace.due_ms()) {
             // Partitions are copied one after the other, so that each can switch early.
             let is_requested = self.partitions.values_mut().any(|p| p.request_chunk(now));
             layouts.pace.note_check(is_requested, &self.config, now);
@@ -303,8 +302,7 @@ impl<P: Policy> Node<P> {
     }
 
     fn is_report_due(&self, now: Now) -> bool {
-        let due_ms = self.agent().and_then(LayoutAgent::report_due_ms);
-        due_ms.is_some_and(|due| due <= now.elapsed_ms)
+        now.has_reached(self.agent().and_then(LayoutAgent::report_due_ms))
     }
 
     /// Returns the state of this node's seats in the partitions that are changing.

@@ -80,11 +80,7 @@ impl<P: Policy> Node<P> {
             }
         }
         self.taken = taken;
-        let hints = std::mem::take(&mut self.hints).into_iter();
-        outputs.extend(hints.map(|(to, id, envelope)| NodeOutput::Send {
-            to,
-            message: message_of::<P>(id, None, envelope),
-        }));
+        outputs.extend(std::mem::take(&mut self.hints));
         for (origin, result) in answers {
             self.reply_to(origin, result);
         }
@@ -95,7 +91,8 @@ impl<P: Policy> Node<P> {
     pub(super) fn take_stand_in_outputs(&mut self, now: Now) {
         for (to, id, envelope) in self.stand_in.take_outputs() {
             if to != self.config.node {
-                self.hints.push((to, id, envelope));
+                let message = message_of::<P>(id, None, envelope);
+                self.hints.push(NodeOutput::Send { to, message });
             } else if let Some(partition) = self.partitions.get_mut(&id) {
                 partition.handle_message(to, envelope, now);
             }

@@ -64,10 +64,6 @@ impl<P: Policy> Default for Waiting<P> {
 }
 
 impl<P: Policy> Waiting<P> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
-    }
-
     /// Records that the node has become a replica of `partition`, or has stopped being one.
     pub(super) fn note_new_role(&mut self, partition: PartitionId, config: &Config, now: Now) {
         let until_ms = now.elapsed_ms + config.sync_interval_ms;
@@ -297,6 +293,12 @@ impl<P: Policy> Node<P> {
             deadline_ms: now.elapsed_ms + timeout_ms,
             paused_until_ms: 0,
             follows_forwards,
+        }
+    }
+
+    pub(super) fn release_any(&mut self, now: Now) {
+        if !self.waiting.queue.is_empty() {
+            self.release_waiting(now);
         }
     }
 }

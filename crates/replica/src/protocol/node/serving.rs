@@ -184,10 +184,9 @@ impl<P: Policy> Serving<P> {
         };
         *kept = Some(answer.clone());
         self.answered.push_back(asked);
-        while self.answered.len() > self.max_kept {
-            let Some(oldest) = self.answered.pop_front() else {
-                return;
-            };
+        while self.answered.len() > self.max_kept
+            && let Some(oldest) = self.answered.pop_front()
+        {
             self.served.remove(&oldest);
             let (from, _, number) = oldest;
             if let Some(known) = self.forwarders.get_mut(&from) {

@@ -8,9 +8,6 @@ use crate::protocol::layout_agent::LayoutAgent;
 use crate::protocol::{Now, Partition, StandIn};
 use crate::storage::{Storage, StorageError};
 
-/// A function that starts a partition from its storage, or returns `None` if that is empty.
-type Load<P> = fn(Config, &dyn Storage, u64, Now) -> Result<Option<Partition<P>>, StorageError>;
-
 /// What a node may assume about its storage. See [`Node::open`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -143,7 +140,7 @@ impl<P: Policy> Node<P> {
         random: u64,
         now: Now,
     ) -> Result<Self, StorageError> {
-        Self::load(config, storage, random, now, Partition::restore)
+        Self::load(config, storage, random, now, Start::Restore)
     }
 
     /// Starts a node from storage that may be incomplete or out of date.
@@ -161,7 +158,7 @@ impl<P: Policy> Node<P> {
         random: u64,
         now: Now,
     ) -> Result<Self, StorageError> {
-        Self::load(config, storage, random, now, Partition::recover_with)
+        Self::load(config, storage, random, now, Start::Recover)
     }
 
     /// Checks a configuration whose node may have been added after layout 0.
@@ -210,18 +207,19 @@ impl<P: Policy> Node<P> {
         Ok(node)
     }
 
-    /// Starts each partition with `load`, or recovers it from other replicas if it has no data.
+    /// Starts each partition from storage, or recovers it from other replicas if it has no data.
     fn load<'s>(
         config: Config,
         storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
         random: u64,
         now: Now,
-        load: Load<P>,
+        start: Start,
     ) -> Result<Self, StorageError> {
         config.check_durable()?;
         Self::start(config, random, now, |config, random| {
             if let Some(storage) = storage(config.partition)
-                && let Some(partition) = load(config.clone(), storage, random, now)?
+                && let Some(partition) =
+                    Partition::load(config.clone(), (start, storage), random, now)?
             {
                 return Ok(partition);
             }

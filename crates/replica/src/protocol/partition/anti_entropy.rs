@@ -90,7 +90,7 @@ impl AntiEntropy {
                 cx.send(peer, Message::Probe { digest });
             }
         } else {
-            if let Some(peer) = cx.members.peers_mut().next_round_robin() {
+            if let Some(peer) = cx.members.peers.next_round_robin() {
                 cx.request_entries_unless_pending(peer);
             }
             for leaver in cx.members.leavers() {
@@ -186,7 +186,7 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
 pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base: &CausalContext) {
     if !cx.is_gossip() {
         let node = node_of(sender);
-        cx.members.peers_mut().note_base(node, sender, base);
+        cx.members.peers.note_base(node, sender, base);
         cx.members.note_learner(node, base);
     }
 }

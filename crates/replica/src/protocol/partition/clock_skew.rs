@@ -96,7 +96,7 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
     let now_ms = cx.now.elapsed_ms;
     let next_ms = now_ms.saturating_add(cx.config.resend_ms.min(bound_ms));
     for node in cx.peers().all() {
-        if let Some(clock) = cx.members.peers_mut().clock_mut(node)
+        if let Some(clock) = cx.members.peers.clock_mut(node)
             && clock.next_refresh_ms <= now_ms
         {
             clock.next_refresh_ms = next_ms;

@@ -72,7 +72,7 @@ impl<P: Policy> Context<P> {
     }
 
     pub(super) const fn peers(&self) -> &Peers {
-        self.members.peers()
+        &self.members.peers
     }
 
     /// Returns the number of reachable replicas, including this node.
@@ -101,7 +101,9 @@ impl<P: Policy> Context<P> {
 
     /// Advances the local clock to a peer's, unless the peer is ahead by more than the drift bound.
     pub(super) fn observe_clock(&mut self, clock: Timestamp) {
-        self.local.observe(clock, self.now, &mut self.counters);
+        if !self.local.observe(clock, self.now) {
+            self.counters.times_ahead += 1;
+        }
     }
 
     pub(super) fn send(&mut self, to: NodeId, message: Message<P::Cell>) {
@@ -145,7 +147,7 @@ impl<P: Policy> Context<P> {
     /// Sends the local causal context to a peer and asks for the entries that are missing here.
     pub(super) fn request_entries(&mut self, node: NodeId) {
         self.members
-            .peers_mut()
+            .peers
             .note_entries_request(node, self.now.elapsed_ms);
         self.send_sync_request(node, true);
     }
@@ -169,7 +171,7 @@ impl<P: Policy> Context<P> {
     }
 
     fn send_sync_request(&mut self, node: NodeId, want_entries: bool) {
-        if let Some(clock) = self.members.peers_mut().clock_mut(node) {
+        if let Some(clock) = self.members.peers.clock_mut(node) {
             clock.note_request(self.now.elapsed_ms);
         }
         let request = Message::SyncRequest {

@@ -46,11 +46,11 @@ use crate::protocol::message::Message;
 use expiry::Sweep;
 pub(super) use flows::Coordinator;
 use jobs::Jobs;
-pub(super) use operations::Operations;
+use operations::Operations;
 use pending_reads::PendingReads;
 use pending_writes::PendingWrites;
 use requests::{Job, NewWrite, Reader};
-pub(super) use responder::{Query, answer_write, answer_write_back};
+pub(super) use responder::{Query, answer_write_back, judge_write};
 use sending::CatchUps;
 use timer::Timer;
 use writes::Writes;
@@ -108,14 +108,6 @@ impl<P: Policy> Coordinator<P> {
         self.reads.hedging.is_on = is_on;
     }
 
-    pub(super) const fn operations(&self) -> &Operations {
-        &self.writes.operations
-    }
-
-    pub(super) const fn operations_mut(&mut self) -> &mut Operations {
-        &mut self.writes.operations
-    }
-
     /// Returns the pending request for which this node sends `message` to another replica.
     ///
     /// If one event completes several requests, the result is the one that it was issued for.
@@ -148,7 +140,9 @@ impl<P: Policy> Coordinator<P> {
 
     /// Starts a client request. The node must be serving.
     pub(super) fn start(&mut self, cx: &mut Context<P>, id: RequestId, request: Request<P::Write>) {
-        if let Err(error) = limits::check_limits(cx, &request, self.operations(), self.pending()) {
+        if let Err(error) =
+            limits::check_limits(cx, &request, &self.writes.operations, self.pending())
+        {
             if let RequestError::ClockAhead { bound_ms, .. } = error {
                 cx.counters.refused_by_clock += 1;
                 clock_skew::refresh(cx, bound_ms);

@@ -4,7 +4,9 @@ mod sync;
 mod upgraded;
 
 use crdt::causal::{Dot, DotStore as _};
-use crdt::store::Listing;
+use crdt::store::{Listing, OwnerView};
+use crdt::{ReplicaId, Timestamp};
+use std::sync::Arc;
 
 use super::anti_entropy::{self, Corrupt};
 use super::coordinator::{self, Query};
@@ -13,7 +15,16 @@ use super::{Partition, State};
 use crate::api::identity::position_of;
 use crate::api::{NodeId, OperationId, Policy, node_of};
 use crate::protocol::message::{Envelope, Message, StoreListing};
-use sync::Origin;
+
+/// What a message says about the sender of an anti-entropy reply.
+struct Origin<'m> {
+    sender: ReplicaId,
+    clock: Timestamp,
+    view: &'m Arc<OwnerView>,
+    /// The sender's wall-clock time, or zero if it is unknown.
+    unix_ms: u64,
+    is_sealed: bool,
+}
 
 impl<P: Policy> Partition<P> {
     /// Merges the header of a message. Returns `false` if the message must be dropped.
@@ -69,7 +80,7 @@ impl<P: Policy> Partition<P> {
             self.coordinator.forget_fenced(&mut self.cx);
             let own = self.incarnation();
             if own.is_some_and(|own| self.cx.members.is_fenced(own))
-                || self.lifecycle.copied_id().was_fenced(&self.cx)
+                || self.lifecycle.copied_id.was_fenced(&self.cx)
             {
                 self.give_up_identity();
             }
@@ -109,6 +120,13 @@ impl<P: Policy> Partition<P> {
         let Some(sender) = envelope.from else { return };
         let cx = &mut self.cx;
         let is_ready = self.lifecycle.is_ready();
+        let origin = Origin {
+            sender,
+            clock: envelope.clock,
+            view: &envelope.view,
+            unix_ms: 0,
+            is_sealed: false,
+        };
         match envelope.message {
             Message::Write {
                 dot,
@@ -129,7 +147,7 @@ impl<P: Policy> Partition<P> {
             }
             Message::Read { .. } | Message::Audit { .. } if !is_ready => {}
             message if message.needs_upgrade() => {
-                self.dispatch_upgraded(sender, message, envelope.clock, &envelope.view);
+                self.dispatch_upgraded(origin, message);
             }
             Message::Read {
                 read,
@@ -187,7 +205,6 @@ impl<P: Policy> Partition<P> {
                 want_entries,
             } => self.handle_sync_request(sender, life, &knowledge, want_entries),
             Message::SyncAnswer(answer) => {
-                let origin = Origin::new(sender, envelope.clock, &envelope.view);
                 self.handle_sync_answer(&origin, &answer);
             }
             Message::TransferRequest { from: cut }
@@ -249,7 +266,7 @@ impl<P: Policy> Partition<P> {
     ///
     /// The request carries the local causal context, so the peer also asks for what it lacks.
     pub(super) fn greet(&mut self, node: NodeId) {
-        self.cx.members.peers_mut().reset_backoff(node);
+        self.cx.members.peers.reset_backoff(node);
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.sources.reset_backoff();
             self.advance_recovery();
@@ -291,13 +308,17 @@ impl<P: Policy> Partition<P> {
         });
         for (id, dot) in operations {
             self.coordinator
-                .operations_mut()
+                .writes
+                .operations
                 .record_event(&self.cx, *id, *dot);
         }
         if let (Listing::Key(listing), Some(verdict)) = (listing, verdict)
             && self.lifecycle.is_ready()
         {
-            coordinator::answer_write(&mut self.cx, from, dot, listing, verdict);
+            let answer = coordinator::judge_write(&mut self.cx, from, dot, listing, verdict);
+            if let Some(answer) = answer {
+                self.cx.send(from, answer);
+            }
         }
     }
 }

@@ -35,7 +35,7 @@ const MIN_ID_INTERVALS: u64 = 10;
 pub(super) struct Lifecycle {
     phase: Phase,
     tenure: Tenure,
-    copied_id: CopiedId,
+    pub(super) copied_id: CopiedId,
     /// Whether the node certainly has everything that it acknowledged under its replica ID. That is
     /// so if this process chose the ID, or if peers have confirmed the data since the restart.
     is_confirmed: bool,

@@ -138,12 +138,7 @@ impl<P: Policy> LocalState<P> {
     /// Returns whether `remote` has an event with this node's replica ID that this node did not
     /// issue.
     pub(super) fn lacks_own_events_of(&self, remote: &Knowledge<Bytes>) -> bool {
-        let own = self.id();
-        let last = self.replica.own_counter();
-        let mut beyond = remote.exceptions().map(|(_, beyond)| beyond);
-        own != NO_ID
-            && (remote.base().last_counter(own) > last
-                || beyond.any(|events| events.last_counter(own) > last))
+        self.id() != NO_ID && remote.last_counter(self.id()) > self.replica.own_counter()
     }
 
     /// Returns a hash of the causal context.
@@ -221,9 +216,9 @@ impl<P: Policy> LocalState<P> {
         joined.knowledge_grew
     }
 
-    /// Advances the clock to `time`, unless `time` is ahead by more than the drift bound.
-    pub(super) fn observe(&mut self, time: Timestamp, now: Now, counters: &mut Counters) {
-        counters.times_ahead += u64::from(self.clock.observe(time, now).is_err());
+    /// Advances the clock to `time`. Returns `false` if `time` is beyond the drift bound.
+    pub(super) fn observe(&mut self, time: Timestamp, now: Now) -> bool {
+        self.clock.observe(time, now).is_ok()
     }
 
     /// Durably advances the clock to `time`, regardless of the drift bound.

@@ -36,7 +36,7 @@ pub(super) struct Membership {
     included: Arc<OwnerView>,
     retired: Retired,
     /// The other replicas that count in quorums.
-    peers: Peers,
+    pub(super) peers: Peers,
     seating: Option<Seating>,
     /// The nodes of the layout. Empty while the configuration determines them.
     cluster: Arc<[NodeId]>,
@@ -80,14 +80,6 @@ impl Membership {
 
     pub(super) const fn view(&self) -> &Arc<OwnerView> {
         &self.view
-    }
-
-    pub(super) const fn peers(&self) -> &Peers {
-        &self.peers
-    }
-
-    pub(super) const fn peers_mut(&mut self) -> &mut Peers {
-        &mut self.peers
     }
 
     pub(super) const fn stable(&self) -> &Arc<CausalContext> {

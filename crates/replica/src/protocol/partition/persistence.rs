@@ -54,13 +54,6 @@ const FORMAT: u32 = 6;
 /// The oldest format that is read. It lacks the number of partitions.
 const FORMAT_WITHOUT_PARTITIONS: u32 = 5;
 
-/// Whether a node continues under the replica ID in the storage that it reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Identity {
-    Kept,
-    GivenUp,
-}
-
 /// The stored form of everything except the cells, the event log and the operations.
 #[derive(Serialize, Deserialize)]
 struct Stored<'p> {
@@ -117,7 +110,7 @@ impl<P: Policy> Partition<P> {
             changes.push((Table::Meta, name, row));
         }
         for id in operations {
-            let stored = self.coordinator.operations().stored(id);
+            let stored = self.coordinator.writes.operations.stored(id);
             let stored = stored.map(|stored| encode(&stored, 0));
             changes.push((Table::Meta, operation_key(id), stored));
         }
@@ -132,7 +125,7 @@ impl<P: Policy> Partition<P> {
             );
             changes.push((Table::Meta, SEAT.to_vec(), Some(encode(&seat, 0))));
         }
-        if let Some(copied) = self.lifecycle.copied_id_mut().take_unsaved() {
+        if let Some(copied) = self.lifecycle.copied_id.take_unsaved() {
             let row = (!copied.is_empty()).then(|| encode(copied, 0));
             changes.push((Table::Meta, COPIED_ID.to_vec(), row));
         }
@@ -147,9 +140,14 @@ impl<P: Policy> Partition<P> {
     /// Discards all data, and returns the batch that removes every row of this partition.
     pub(super) fn take_removal(&mut self) -> Option<WriteBatch> {
         self.cx.local.reset(0);
-        self.lifecycle.copied_id_mut().set(false);
+        self.lifecycle.copied_id.set(false);
         let mut batch = self.take_batch()?;
-        let operations = self.coordinator.operations().latest(usize::MAX).into_iter();
+        let operations = self
+            .coordinator
+            .writes
+            .operations
+            .latest(usize::MAX)
+            .into_iter();
         let rows = operations.map(|(id, _)| operation_key(id));
         let rows = rows.chain([STATE.to_vec(), SEAT.to_vec()]);
         batch.changes.retain(|(_, _, value)| value.is_none());
@@ -159,19 +157,14 @@ impl<P: Policy> Partition<P> {
         Some(batch)
     }
 
-    /// Forgets the changes since the previous batch without saving them.
-    pub(super) fn discard_unsaved(&mut self) {
-        self.take_unsaved();
-    }
-
     /// Collects the changes of all parts: the local state's, and the IDs of changed operations.
-    fn take_unsaved(&mut self) -> (Unsaved, BTreeSet<OperationId>) {
+    pub(super) fn take_unsaved(&mut self) -> (Unsaved, BTreeSet<OperationId>) {
         let mut unsaved = self.cx.local.take_unsaved();
         unsaved.metadata |= self.cx.members.take_unsaved();
         unsaved.metadata |= self.lifecycle.take_unsaved();
         unsaved.metadata |= self.gc.take_unsaved();
         unsaved.metadata |= self.cx.fences.take_unsaved();
-        (unsaved, self.coordinator.operations_mut().take_unsaved())
+        (unsaved, self.coordinator.writes.operations.take_unsaved())
     }
 
     fn encode_state(&self) -> Vec<u8> {
@@ -195,7 +188,7 @@ impl<P: Policy> Partition<P> {
             promises: Cow::Borrowed(self.gc.promises()),
             retired: Cow::Borrowed(cx.members.retired()),
             closed: Arc::clone(cx.local.replica().closed()),
-            remembers_since: self.coordinator.operations().since(),
+            remembers_since: self.coordinator.writes.operations.since(),
         };
         if self.is_upgraded() {
             encode(
@@ -208,10 +201,12 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Reads the state from `storage`. Returns `false` if the storage holds none.
+    ///
+    /// `keeps_id` says whether the node continues under the stored replica ID.
     pub(super) fn restore_from(
         &mut self,
         storage: &dyn Storage,
-        identity: Identity,
+        keeps_id: bool,
     ) -> Result<bool, StorageError> {
         let mut stored = None;
         let mut seat = None;
@@ -239,7 +234,7 @@ impl<P: Policy> Partition<P> {
             return Ok(false);
         };
         let tenure = self.restore_seat(seat)?;
-        self.check_stored(&stored, partitions, identity)?;
+        self.check_stored(&stored, partitions, keeps_id)?;
         let mut entries = Vec::new();
         storage.scan(Table::Cells, &mut |key, bytes| {
             let cell = deltas.apply(key, decode("cell", bytes)?)?;
@@ -275,10 +270,12 @@ impl<P: Policy> Partition<P> {
         cx.members
             .restore(stored.view.into_owned(), stored.retired.into_owned());
         self.gc = TombstoneGc::restored(stored.promises.into_owned());
-        let table = self.coordinator.operations_mut();
-        table.restore(operations, stored.remembers_since);
+        self.coordinator
+            .writes
+            .operations
+            .restore(operations, stored.remembers_since);
         self.lifecycle = Lifecycle::restored(cx, stored.reconciled, tenure);
-        *self.lifecycle.copied_id_mut() = copied.unwrap_or_default();
+        self.lifecycle.copied_id = copied.unwrap_or_default();
         Ok(true)
     }
 
@@ -316,7 +313,7 @@ impl<P: Policy> Partition<P> {
         &self,
         stored: &Stored<'_>,
         partitions: u32,
-        identity: Identity,
+        keeps_id: bool,
     ) -> Result<(), StorageError> {
         let config = &self.cx.config;
         // A layout may have changed the replication factor.
@@ -349,7 +346,7 @@ impl<P: Policy> Partition<P> {
             let owners = config.placement().owners(config.partition);
             self.cx.members.seating().is_none() && !owners.contains(&config.node)
         };
-        let skipped = usize::from(identity == Identity::GivenUp || is_foreign());
+        let skipped = usize::from(!keeps_id || is_foreign());
         for (what, is, expected) in checked.into_iter().skip(skipped) {
             if is != expected {
                 return Err(differs(what, is, expected));

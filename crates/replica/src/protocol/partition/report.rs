@@ -6,165 +6,137 @@ use crdt::ReplicaId;
 use super::Partition;
 use crate::api::NodeId;
 
-/// Counts of the less common protocol events at one partition.
-///
-/// The counts are used for metrics. Tests also use them to confirm that a code path was exercised.
-#[doc(alias = "metrics")]
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Counters {
+/// Declares [`Counters`] and its sum from one list of fields.
+macro_rules! counters {
+    ($($(#[$doc:meta])* $field:ident,)*) => {
+        /// Counts of the less common protocol events at one partition.
+        ///
+        /// The counts are used for metrics. Tests also use them to confirm that a code path was
+        /// exercised.
+        #[doc(alias = "metrics")]
+        #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub struct Counters {
+            $($(#[$doc])* pub $field: u64,)*
+        }
+
+        impl Counters {
+            /// Returns the field-by-field sum of `self` and `other`.
+            #[must_use]
+            pub const fn plus(self, other: Self) -> Self {
+                Self { $($field: self.$field + other.$field,)* }
+            }
+        }
+    };
+}
+
+counters! {
     /// Number of times this node reissued a write with a higher timestamp because the write had
     /// lost to another one.
-    pub writes_minted_again: u64,
+    writes_minted_again,
     /// Number of writes for which this replica told the coordinator that another write had
     /// superseded them.
-    pub superseded_answers: u64,
+    superseded_answers,
     /// Number of read repairs that this node sent to out-of-date replicas.
-    pub read_repairs: u64,
+    read_repairs,
     /// Number of messages rejected because a newer incarnation has replaced the sender, or because
     /// the message was invalid.
-    pub fenced_messages: u64,
+    fenced_messages,
     /// Number of anti-entropy requests that this node could not serve from its event log. The peer
     /// then needs a full state transfer.
-    pub truncated_answers: u64,
+    truncated_answers,
     /// Number of anti-entropy replies that reached their size limit and held only part of the
     /// missing data.
-    pub cut_answers: u64,
+    cut_answers,
     /// Number of chunks that this node merged during full state transfers.
-    pub transfer_chunks: u64,
+    transfer_chunks,
     /// Number of tombstones garbage-collected.
-    pub tombstones_purged: u64,
+    tombstones_purged,
     /// Number of times this node took a new replica ID.
-    pub incarnations: u64,
+    incarnations,
     /// Number of times this node gave up its replica ID and rejoined without a full recovery,
     /// because it had lost no data. The node does this when a message attributes to it a write that
     /// it did not issue, or a later incarnation than its current one.
-    pub names_given_up: u64,
+    names_given_up,
     /// Number of merged deltas that increased [`Status::exceptions`]: the number of key ranges for
     /// which this node has seen dots that it has not yet seen for the whole partition.
-    pub exceptions_left: u64,
+    exceptions_left,
     /// Number of linearizable reads that wrote their result back to a quorum before replying.
-    pub write_backs: u64,
+    write_backs,
     /// Number of times a gossip peer sent a digest of its causal context (a *probe*) that differed
     /// from this node's digest. The node then requests the entries that it lacks from that peer.
-    pub probes_differed: u64,
+    probes_differed,
     /// Number of times this node established that it holds all surviving writes of the replicas'
     /// previous incarnations.
-    pub incarnations_retired: u64,
+    incarnations_retired,
     /// Number of previous incarnations sealed. An incarnation is sealed once every replica holds
     /// all of its surviving writes.
-    pub incarnations_closed: u64,
+    incarnations_closed,
     /// Number of checksum comparisons in which a peer with the same causal context also had the
     /// same data.
-    pub audits_passed: u64,
+    audits_passed,
     /// Number of checksum comparisons in which a peer with the same causal context had different
     /// data. One of the two replicas is then corrupt.
-    pub audits_failed: u64,
+    audits_failed,
     /// Number of times this node discarded all its data because a majority of the replicas agreed
     /// on a different checksum.
-    pub damages_given_up: u64,
+    damages_given_up,
     /// Number of times this node discarded all its data because it had started from an outdated
     /// disk. Such a disk holds writes that the cluster has since declared permanently lost, for
     /// example because the disk was thought to be destroyed.
-    pub old_disks_given_up: u64,
+    old_disks_given_up,
     /// Number of acknowledgements discarded because the replica that sent them has since lost its
     /// data.
-    pub acknowledgements_dropped: u64,
+    acknowledgements_dropped,
     /// Number of write requests whose idempotency key showed that the write had already been
     /// executed.
-    pub operations_found: u64,
+    operations_found,
     /// Number of write requests for which this node first asked the other replicas whether they
     /// knew the idempotency key.
-    pub operations_asked_about: u64,
+    operations_asked_about,
     /// Number of retried writes that this node executed, after every replica confirmed that the
     /// first attempt had not been executed.
-    pub operations_begun: u64,
+    operations_begun,
     /// Number of times this node rejoined with its stored data and peers confirmed that the data
     /// was current.
-    pub returns_confirmed: u64,
+    returns_confirmed,
     /// Number of times this node rejoined with its stored data, timed out waiting for peers to
     /// confirm the data, and began to serve anyway.
-    pub returns_unconfirmed: u64,
+    returns_unconfirmed,
     /// Number of requests that had to wait because this node had not yet received the session's
     /// causal dependencies.
-    pub session_waits: u64,
+    session_waits,
     /// Number of request messages retransmitted because no reply arrived in time.
-    pub messages_sent_again: u64,
+    messages_sent_again,
     /// Number of received timestamps, from peers' clocks or from entries, that were ahead of this
     /// node's wall clock by more than the [drift bound](crate::ClockKind::Hybrid). The local clock
     /// did not advance to them.
-    pub times_ahead: u64,
+    times_ahead,
     /// Number of writes rejected because this node's clock was too far ahead of a majority of the
     /// replicas.
-    pub refused_by_clock: u64,
+    refused_by_clock,
     /// Number of consensus rounds for [atomic operations](crate::Mode::Atomic), such as
     /// compare-and-set, that this node completed as the coordinator. One round can serve several
     /// operations on the same key.
-    pub atomic_rounds: u64,
+    atomic_rounds,
     /// Number of consensus rounds for [atomic operations](crate::Mode::Atomic), such as
     /// compare-and-set, that this node restarted as the coordinator, usually because of competing
     /// operations.
-    pub ballots_refused: u64,
+    ballots_refused,
     /// Number of writes and write-backs that this replica did not acknowledge because it had
     /// promised an [atomic operation](crate::Mode::Atomic), such as a compare-and-set, to
     /// acknowledge no write ordered before that operation.
-    pub fenced_writes: u64,
+    fenced_writes,
     /// Number of writes to large values that this node sent as a delta.
-    pub deltas_sent: u64,
+    deltas_sent,
     /// Number of writes to large values that arrived as a delta, and that this replica rejected
     /// because it lacked an earlier write on which the delta depends.
-    pub deltas_refused: u64,
+    deltas_refused,
     /// Number of expired keys that this node removed.
-    pub keys_expired: u64,
+    keys_expired,
     /// Number of deleted keys whose leftover metadata ([remains](crate::Policy::has_remains)) this
     /// node removed.
-    pub remains_forgotten: u64,
-}
-
-impl Counters {
-    /// Returns the field-by-field sum of `self` and `other`.
-    #[must_use]
-    pub const fn plus(self, other: Self) -> Self {
-        Self {
-            atomic_rounds: self.atomic_rounds + other.atomic_rounds,
-            ballots_refused: self.ballots_refused + other.ballots_refused,
-            fenced_writes: self.fenced_writes + other.fenced_writes,
-            deltas_sent: self.deltas_sent + other.deltas_sent,
-            deltas_refused: self.deltas_refused + other.deltas_refused,
-            keys_expired: self.keys_expired + other.keys_expired,
-            remains_forgotten: self.remains_forgotten + other.remains_forgotten,
-            writes_minted_again: self.writes_minted_again + other.writes_minted_again,
-            superseded_answers: self.superseded_answers + other.superseded_answers,
-            read_repairs: self.read_repairs + other.read_repairs,
-            fenced_messages: self.fenced_messages + other.fenced_messages,
-            truncated_answers: self.truncated_answers + other.truncated_answers,
-            cut_answers: self.cut_answers + other.cut_answers,
-            transfer_chunks: self.transfer_chunks + other.transfer_chunks,
-            tombstones_purged: self.tombstones_purged + other.tombstones_purged,
-            incarnations: self.incarnations + other.incarnations,
-            names_given_up: self.names_given_up + other.names_given_up,
-            exceptions_left: self.exceptions_left + other.exceptions_left,
-            incarnations_retired: self.incarnations_retired + other.incarnations_retired,
-            incarnations_closed: self.incarnations_closed + other.incarnations_closed,
-            probes_differed: self.probes_differed + other.probes_differed,
-            write_backs: self.write_backs + other.write_backs,
-            audits_passed: self.audits_passed + other.audits_passed,
-            audits_failed: self.audits_failed + other.audits_failed,
-            damages_given_up: self.damages_given_up + other.damages_given_up,
-            old_disks_given_up: self.old_disks_given_up + other.old_disks_given_up,
-            acknowledgements_dropped: self.acknowledgements_dropped
-                + other.acknowledgements_dropped,
-            operations_found: self.operations_found + other.operations_found,
-            operations_asked_about: self.operations_asked_about + other.operations_asked_about,
-            operations_begun: self.operations_begun + other.operations_begun,
-            returns_confirmed: self.returns_confirmed + other.returns_confirmed,
-            returns_unconfirmed: self.returns_unconfirmed + other.returns_unconfirmed,
-            session_waits: self.session_waits + other.session_waits,
-            messages_sent_again: self.messages_sent_again + other.messages_sent_again,
-            times_ahead: self.times_ahead + other.times_ahead,
-            refused_by_clock: self.refused_by_clock + other.refused_by_clock,
-        }
-    }
+    remains_forgotten,
 }
 
 /// The lifecycle state of a partition on one node.

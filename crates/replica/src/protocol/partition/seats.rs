@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::lifecycle::Transition;
 use super::membership::{Admission, Role};
-use super::persistence::Identity;
 use super::switch::Early;
 use super::{Output, Partition, Ready, State};
 use crate::api::{Config, NodeId, Policy};
@@ -67,7 +66,7 @@ impl<P: Policy> Partition<P> {
     /// Reads a replica from `storage`, or returns `None` if that holds no state.
     ///
     /// The stored assignment may be newer or older than the node's layout. The caller must have
-    /// checked `config`, and must call [`follow`](Self::follow) next.
+    /// checked `config`, and under a layout must call [`follow`](Self::follow) next.
     pub(crate) fn open(
         config: Config,
         (start, storage): (Start, &dyn Storage),
@@ -77,19 +76,17 @@ impl<P: Policy> Partition<P> {
     ) -> Result<Option<Self>, StorageError> {
         let mut partition = Self::unchecked(config, random, now);
         partition.cx.doubts_layout = is_doubted;
-        let identity = match start {
-            Start::Restore | Start::Copied => Identity::Kept,
-            Start::Bootstrap | Start::Recover => Identity::GivenUp,
-        };
-        if !partition.restore_from(storage, identity)? {
+        let keeps_id = matches!(start, Start::Restore | Start::Copied);
+        if !partition.restore_from(storage, keeps_id)? {
             return Ok(None);
         }
         if start == Start::Copied {
-            partition.lifecycle.copied_id_mut().set(true);
+            partition.lifecycle.copied_id.set(true);
         }
-        match identity {
-            Identity::Kept => partition.request_confirmation(),
-            Identity::GivenUp => partition.start_over(),
+        if keeps_id {
+            partition.request_confirmation();
+        } else {
+            partition.start_over();
         }
         Ok(Some(partition))
     }
@@ -265,7 +262,7 @@ impl<P: Policy> Partition<P> {
             }
             Transition::Entered => {
                 // A write may have reached the new replicas without its idempotency key.
-                self.coordinator.operations_mut().note_data_loss();
+                self.coordinator.writes.operations.note_data_loss();
                 self.coordinator.resume(&mut self.cx);
             }
             Transition::StaleCopy => {

@@ -1,10 +1,9 @@
 //! Starting a partition, and starting over under a new replica ID.
 
 use super::lifecycle::RestartedAfterLoss;
-use super::persistence::Identity;
 use super::{AntiEntropy, Context, Coordinator, Lifecycle, Partition, State, Switch, TombstoneGc};
 use crate::api::{ClockKind, Config, ConfigError, Policy};
-use crate::protocol::Now;
+use crate::protocol::{Now, Start};
 use crate::storage::{Storage, StorageError};
 
 impl<P: Policy> Partition<P> {
@@ -63,14 +62,7 @@ impl<P: Policy> Partition<P> {
         random: u64,
         now: Now,
     ) -> Result<Option<Self>, StorageError> {
-        config.check_durable()?;
-        let mut partition = Self::empty(config, random, now)?;
-        if !partition.restore_from(storage, Identity::GivenUp)? {
-            return Ok(None);
-        }
-        partition.check_fixed()?;
-        partition.start_over();
-        Ok(Some(partition))
+        Self::load(config, (Start::Recover, storage), random, now)
     }
 
     /// Restarts a replica from the state in its storage. Returns `None` if the storage holds no
@@ -97,12 +89,25 @@ impl<P: Policy> Partition<P> {
         random: u64,
         now: Now,
     ) -> Result<Option<Self>, StorageError> {
+        Self::load(config, (Start::Restore, storage), random, now)
+    }
+
+    /// Starts a replica from storage, unless the configuration no longer describes its replicas.
+    pub(crate) fn load(
+        config: Config,
+        source: (Start, &dyn Storage),
+        random: u64,
+        now: Now,
+    ) -> Result<Option<Self>, StorageError> {
         config.check_durable()?;
-        let mut partition = Self::empty(config, random, now)?;
-        let restored = partition.restore_from(storage, Identity::Kept)?;
-        partition.check_fixed()?;
-        partition.request_confirmation();
-        Ok(restored.then_some(partition))
+        Self::check_config(&config)?;
+        match Self::open(config, source, false, random, now)? {
+            Some(partition) if partition.cx.members.seating().is_some() => Err(StorageError::new(
+                "layout of the store",
+                "it has changed since the cluster was created; start the node with `Node::open`",
+            )),
+            partition => Ok(partition),
+        }
     }
 
     /// Checks that `config` is valid and suits the policy.
@@ -132,17 +137,6 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Rejects stored state whose replicas the configuration no longer describes.
-    fn check_fixed(&self) -> Result<(), StorageError> {
-        match self.cx.members.seating() {
-            None => Ok(()),
-            Some(_) => Err(StorageError::new(
-                "layout of the store",
-                "it has changed since the cluster was created; start the node with `Node::open`",
-            )),
-        }
-    }
-
     /// Ends a recovery that has caught up, and lets the other parts follow.
     pub(super) fn check_reconciled(&mut self) {
         if let Some(transition) = self.lifecycle.check_reconciled(&mut self.cx) {
@@ -153,7 +147,7 @@ impl<P: Policy> Partition<P> {
     /// Takes the next step of a recovery, if one is running.
     pub(super) fn advance_recovery(&mut self) {
         if let Some(RestartedAfterLoss) = self.lifecycle.advance(&mut self.cx) {
-            self.coordinator.operations_mut().note_data_loss();
+            self.coordinator.writes.operations.note_data_loss();
         }
     }
 
@@ -195,7 +189,7 @@ impl<P: Policy> Partition<P> {
     fn forget_identity(&mut self) {
         self.coordinator.abort_all(&mut self.cx);
         self.cx.local.set_id(None);
-        self.lifecycle.copied_id_mut().set(false);
+        self.lifecycle.copied_id.set(false);
         self.cx.members.forget_progress();
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::{Config, NodeId, Policy};
+use crate::api::{Config, NodeId};
 use crate::protocol::Now;
 use crate::protocol::message::Envelope;
 
@@ -19,11 +19,11 @@ pub(super) struct Early<C> {
 }
 
 /// The messages that wait for a new epoch, and the progress of a leaver's handover.
-#[derive(Debug)]
-pub(super) struct Switch<P: Policy> {
+#[derive(Debug, Default)]
+pub(super) struct Switch<C> {
     /// The replicas switch at slightly different times. Keeping these messages for a moment spares
     /// the requests behind them a retransmission timeout.
-    early: Vec<Early<P::Cell>>,
+    early: Vec<Early<C>>,
     /// When the first request in flight times out. Only used while the node enters an epoch.
     pub(super) deadline_ms: Option<u64>,
     /// The replicas that had all events of this leaver when its own counter was `handed_counter`.
@@ -31,18 +31,7 @@ pub(super) struct Switch<P: Policy> {
     handed_counter: u64,
 }
 
-impl<P: Policy> Default for Switch<P> {
-    fn default() -> Self {
-        Self {
-            early: Vec::new(),
-            deadline_ms: None,
-            handed_to: BTreeSet::new(),
-            handed_counter: 0,
-        }
-    }
-}
-
-impl<P: Policy> Switch<P> {
+impl<C> Switch<C> {
     /// Returns the replicas that have all events of a leaver whose own counter is `counter`.
     pub(super) fn handed_to(&self, counter: u64) -> Vec<NodeId> {
         let nodes = self.handed_to.iter().copied();
@@ -56,13 +45,13 @@ impl<P: Policy> Switch<P> {
         self.handed_to.insert(node);
     }
 
-    pub(super) fn keep(&mut self, message: Early<P::Cell>) {
+    pub(super) fn keep(&mut self, message: Early<C>) {
         if self.early.len() < MAX_EARLY {
             self.early.push(message);
         }
     }
 
-    pub(super) fn take_early(&mut self) -> Vec<Early<P::Cell>> {
+    pub(super) fn take_early(&mut self) -> Vec<Early<C>> {
         std::mem::take(&mut self.early)
     }
 

@@ -45,7 +45,7 @@ impl<P: Policy> Jobs<P> {
         let first = jobs.front()?;
         let size = round_size(cx, key, jobs);
         let in_round = || jobs.iter().take(size);
-        let deadline_ms = in_round().map(|job| job.timer.deadline_ms()).max();
+        let deadline_ms = in_round().map(|job| job.timer.deadline_ms).max();
         let above = in_round().map(|job| job.floor.time).max();
         let timeout_ms = deadline_ms.map(|ms| ms.saturating_sub(cx.now.elapsed_ms));
         let request = first.request;
@@ -87,7 +87,7 @@ impl<P: Policy> Jobs<P> {
         let mut index = 0;
         while let Some(job) = self.job(key, index) {
             if !job.timer.has_expired(cx.now) {
-                self.wake_at(job.timer.deadline_ms());
+                self.wake_at(job.timer.deadline_ms);
                 index += 1;
                 continue;
             }

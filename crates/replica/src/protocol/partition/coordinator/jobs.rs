@@ -187,7 +187,7 @@ impl<P: Policy> Jobs<P> {
 
     fn queue_for(&mut self, key: &Bytes, job: &Job<P::Write>) -> &mut Queue<P> {
         self.count += 1;
-        self.wake_at(job.timer.deadline_ms());
+        self.wake_at(job.timer.deadline_ms);
         self.queues.entry(key.clone()).or_default()
     }
 }

@@ -260,16 +260,16 @@ impl<P: Policy> PendingRead<P> {
     /// Returns the operation that a retry asks about.
     pub(super) fn operation(&self) -> Option<OperationId> {
         match &self.purpose {
-            Some(Purpose::Retry(retry)) => retry.id(),
+            Some(Purpose::Retry(retry)) => retry.write.operation_id(),
             _ => None,
         }
     }
 
-    /// Returns how many replicas have replied in the current phase, and how many must.
-    pub(super) fn progress(&self) -> (usize, usize) {
+    /// Returns how many replicas have replied in the current phase, including this node.
+    pub(super) fn answered(&self) -> usize {
         match &self.purpose {
-            Some(Purpose::WriteBack(back)) => (back.holders(), self.needed),
-            _ => (self.replies.len() + 1, self.needed),
+            Some(Purpose::WriteBack(back)) => back.holders(),
+            _ => self.replies.len() + 1,
         }
     }
 
@@ -310,5 +310,10 @@ impl<P: Policy> PendingRead<P> {
             && (2..=cx.peers().ids().len()).contains(&self.needed)
             && self.met.level != Level::Sloppy
             && self.floor.context.is_empty()
+    }
+
+    /// Returns whether this is a sloppy read that is not completed.
+    pub(super) fn is_sloppy(&self) -> bool {
+        self.met.level == Level::Sloppy && self.purpose.is_some()
     }
 }

@@ -214,7 +214,8 @@ impl<P: Policy> PendingReads<P> {
     pub(super) fn run_timers(&mut self, cx: &mut Context<P>) -> DueReads<P::Cell> {
         let mut due = DueReads::default();
         let mut due_ms = None;
-        due.sloppy = self.overdue_sloppy_reads(cx);
+        due.sloppy =
+            self.select(|read| read.is_sloppy() && cx.now.elapsed_ms >= read.timer.next_ms());
         for (read, pending) in self.iter_mut() {
             if pending.timer.has_expired(cx.now) {
                 due.expired.push(read);
@@ -317,19 +318,19 @@ impl<P: Policy> PendingRead<P> {
         if let Some(Purpose::Retry(retry)) = &self.purpose {
             return retry.failure(cx.config.replication_factor);
         }
-        let (answered, needed) = self.progress();
+        let answered = self.answered();
         let known = cx.local.replica().events_of_key(&self.key);
         let missing = self.floor.context.difference(&known);
         let lost = sessions::check_nothing_lost(cx, &self.floor);
         match (lost, missing.ranges().next()) {
             (Err(lost), _) => lost,
-            (Ok(()), Some(first)) if answered >= needed => RequestError::SessionUnmet {
+            (Ok(()), Some(first)) if answered >= self.needed => RequestError::SessionUnmet {
                 partition: cx.config.partition,
                 missing: missing.event_count(),
                 first: Dot::new(first.replica, first.first).to_string(),
                 answered,
             },
-            _ => too_few(answered, needed),
+            _ => too_few(answered, self.needed),
         }
     }
 }

@@ -60,25 +60,12 @@ pub(super) fn send_state<P: Policy>(
     cx.send(from, answer);
 }
 
-/// Tells the coordinator `from` whether its event `dot` took effect here or lost to another.
+/// Returns this replica's reply to the event `dot`, which it has joined with `listing`. Returns
+/// `None` if the reply waits for the outcome of a ballot.
 ///
 /// If a later event of the same writer has replaced `dot`, the acknowledgement names that event. An
 /// event that has lost stays superseded even after the winner has been purged.
-pub(crate) fn answer_write<P: Policy>(
-    cx: &mut Context<P>,
-    from: NodeId,
-    dot: Dot,
-    listing: &KeyListing<Bytes, P::Cell>,
-    verdict: Verdict,
-) {
-    if let Some(answer) = judge_write(cx, from, dot, listing, verdict) {
-        cx.send(from, answer);
-    }
-}
-
-/// Returns this replica's reply to the event `dot`, which it has joined with `listing`. Returns
-/// `None` if the reply waits for the outcome of a ballot.
-pub(super) fn judge_write<P: Policy>(
+pub(crate) fn judge_write<P: Policy>(
     cx: &mut Context<P>,
     from: NodeId,
     dot: Dot,

@@ -43,10 +43,6 @@ impl<W> Retry<W> {
         }
     }
 
-    pub(super) fn id(&self) -> Option<OperationId> {
-        self.write.operation_id()
-    }
-
     /// Returns the error for a retry that could not be resolved.
     pub(super) fn failure(&self, replicas: u32) -> RequestError {
         RequestError::OutcomeUnknown {
@@ -102,7 +98,7 @@ impl Operations {
         cx: &Context<P>,
         retry: &Retry<P::Write>,
     ) -> Option<Resolution> {
-        let own = self.event_of(retry.id()?);
+        let own = self.event_of(retry.write.operation_id()?);
         let mut found = own.into_iter().chain(retry.found.iter().copied());
         if let Some(dot) = found.find(|dot| has_arrived(cx, &retry.write.key, *dot)) {
             return Some(Resolution::Executed(dot));

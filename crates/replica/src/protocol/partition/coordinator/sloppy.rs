@@ -10,7 +10,7 @@ use crdt::store::Listing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::pending_reads::{PendingRead, PendingReads, SloppyRead};
+use super::pending_reads::{PendingReads, SloppyRead};
 use crate::api::{Level, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
@@ -42,12 +42,6 @@ impl<P: Policy> PendingReads<P> {
             cx.send(*node, Message::Hint(HintMessage::Read { read, key }));
         }
         pending.sloppy.stand_ins = Some(nodes);
-    }
-
-    /// Returns the sloppy reads whose timer has fired.
-    pub(super) fn overdue_sloppy_reads(&self, cx: &Context<P>) -> Vec<u64> {
-        let now_ms = cx.now.elapsed_ms;
-        self.select(|read| is_sloppy(read) && now_ms >= read.timer.next_ms())
     }
 
     /// Makes a sloppy read wait for fewer nodes, because some have not replied in time.
@@ -97,11 +91,6 @@ pub(super) fn send_hints<P: Policy>(
         let listing = Arc::clone(listing);
         cx.send(node, Message::Hint(HintMessage::Keep { dot, listing }));
     }
-}
-
-/// Returns whether `read` is a sloppy read that is not completed.
-pub(super) fn is_sloppy<P: Policy>(read: &PendingRead<P>) -> bool {
-    read.met.level == Level::Sloppy && read.purpose.is_some()
 }
 
 pub(super) fn hinted_write<P: Policy>(

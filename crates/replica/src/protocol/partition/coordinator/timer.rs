@@ -7,8 +7,8 @@ use crate::protocol::partition::context::Context;
 /// The deadline and the retransmission timer of one request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timer {
-    started_ms: u64,
-    deadline_ms: u64,
+    pub(super) started_ms: u64,
+    pub(super) deadline_ms: u64,
     resend_ms: u64,
     resend_after_ms: u64,
 }
@@ -28,14 +28,6 @@ impl Timer {
 
     pub(super) const fn elapsed_ms(&self, now: Now) -> u64 {
         now.elapsed_ms.saturating_sub(self.started_ms)
-    }
-
-    pub(super) const fn started_ms(&self) -> u64 {
-        self.started_ms
-    }
-
-    pub(super) const fn deadline_ms(&self) -> u64 {
-        self.deadline_ms
     }
 
     pub(super) const fn has_expired(&self, now: Now) -> bool {

@@ -26,7 +26,7 @@ use crate::protocol::partition::local_state::{LocalWrite, Update};
 pub(crate) struct Writes<P: Policy> {
     pub(super) pending: PendingWrites<P::Write, P::Cell>,
     pub(super) catch_ups: CatchUps,
-    pub(super) operations: Operations,
+    pub(crate) operations: Operations,
 }
 
 /// The event that represents a write: a new one, or an existing one if the write changed nothing.
@@ -141,16 +141,6 @@ impl<P: Policy> Writes<P> {
         self.send_pending(cx, dot, &update);
     }
 
-    /// Applies a write that no client waits for. A write at or below the horizon is dropped.
-    fn write_unawaited(&mut self, cx: &mut Context<P>, key: Bytes, write: P::Write) {
-        let write = NewWrite::unawaited(key, write, Timer::new(cx, None));
-        if let Ok(issued) = self.issue(cx, &write, 1)
-            && let Some(update) = &issued.update
-        {
-            broadcast(cx, issued.attempt.dot, update);
-        }
-    }
-
     /// Applies a hinted write and returns its key, unless it is not a write to this partition.
     pub(super) fn apply_hint(
         &mut self,
@@ -163,7 +153,13 @@ impl<P: Policy> Writes<P> {
         }
         let held = cx.local.cell(key).and_then(P::write_of);
         if held.as_ref() != Some(&write) {
-            self.write_unawaited(cx, key.clone(), write);
+            let write = NewWrite::unawaited(key.clone(), write, Timer::new(cx, None));
+            // A write at or below the horizon is dropped.
+            if let Ok(issued) = self.issue(cx, &write, 1)
+                && let Some(update) = &issued.update
+            {
+                broadcast(cx, issued.attempt.dot, update);
+            }
         }
         Some(key.clone())
     }

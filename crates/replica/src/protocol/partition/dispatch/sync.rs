@@ -1,11 +1,12 @@
 //! Handling the requests and replies of anti-entropy and of full state transfers.
 
 use bytes::Bytes;
-use crdt::store::{Closed, Cut, Knowledge, Listing, OwnerView};
-use crdt::{ReplicaId, Timestamp};
+use crdt::ReplicaId;
+use crdt::store::{Closed, Cut, Knowledge, Listing};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::Origin;
 use crate::api::{NodeId, Policy, node_of};
 use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
 use crate::protocol::partition::lifecycle::old_disks;
@@ -15,28 +16,6 @@ use crate::protocol::partition::{Partition, State, anti_entropy};
 /// What each copied key counts against a learner's rate limit besides its key and value, in bytes.
 /// Small keys cost more to store than their size suggests.
 const BYTES_PER_KEY: usize = 128;
-
-/// What a message says about the sender of an anti-entropy reply.
-pub(super) struct Origin<'m> {
-    sender: ReplicaId,
-    clock: Timestamp,
-    view: &'m Arc<OwnerView>,
-    /// The sender's wall-clock time, or zero if it is unknown.
-    pub(super) unix_ms: u64,
-    pub(super) is_sealed: bool,
-}
-
-impl<'m> Origin<'m> {
-    pub(super) const fn new(sender: ReplicaId, clock: Timestamp, view: &'m Arc<OwnerView>) -> Self {
-        Self {
-            sender,
-            clock,
-            view,
-            unix_ms: 0,
-            is_sealed: false,
-        }
-    }
-}
 
 impl<P: Policy> Partition<P> {
     /// Sends a peer what it lacks, and asks in turn if the peer has events that are missing here.
@@ -72,7 +51,7 @@ impl<P: Policy> Partition<P> {
         if extent == Extent::Complete && is_ready && !cx.is_gossip() {
             promises = Some(self.gc.promise(cx));
         }
-        let operations = self.coordinator.operations();
+        let operations = &self.coordinator.writes.operations;
         let answer = SyncAnswer {
             to: sender,
             life: boot_id,
@@ -108,7 +87,7 @@ impl<P: Policy> Partition<P> {
     /// Returns whether `remote` has an event of this node that the local data lacks.
     fn lacks_own_events_of(&self, remote: &Knowledge<Bytes>) -> bool {
         self.cx.local.lacks_own_events_of(remote)
-            || self.lifecycle.copied_id().lacks_events_of(remote)
+            || self.lifecycle.copied_id.lacks_events_of(remote)
     }
 
     /// Adds what the requester needs besides `answer`, as far as all nodes understand it.
@@ -162,7 +141,7 @@ impl<P: Policy> Partition<P> {
         if answer.to != cx.local.id() || answer.life != cx.boot_id() {
             return;
         }
-        if let Some(clock) = cx.members.peers_mut().clock_mut(from) {
+        if let Some(clock) = cx.members.peers.clock_mut(from) {
             clock.note_reply(answer.unix_ms.max(origin.unix_ms));
         }
         if self.lacks_own_events_of(&answer.knowledge) {
@@ -170,14 +149,14 @@ impl<P: Policy> Partition<P> {
         }
         let cx = &mut self.cx;
         if answer.extent != Extent::KnowledgeOnly {
-            cx.members.peers_mut().reset_backoff(from);
+            cx.members.peers.reset_backoff(from);
         }
         anti_entropy::note_base(cx, sender, answer.knowledge.base());
         self.merge_closed(&answer.closed);
         if self.lifecycle.may_have_old_disk(&self.cx) {
             self.discard_old_disk(&old_disks::possibly_closed(&self.cx, answer));
         }
-        let peers = self.cx.members.peers_mut();
+        let peers = &mut self.cx.members.peers;
         peers.note_retired(from, sender, &answer.retired);
         let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer.extent);
         // The reply may contain deltas that build on data that this node has just discarded.
@@ -209,12 +188,10 @@ impl<P: Policy> Partition<P> {
         }
         // A rejoining peer may know less than it did before its restart.
         if answer.extent == Extent::Complete && !answer.returning {
-            cx.members
-                .peers_mut()
-                .note_complete(from, sender, origin.view);
+            cx.members.peers.note_complete(from, sender, origin.view);
         }
         if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
-            cx.members.peers_mut().note_copied(
+            cx.members.peers.note_copied(
                 from,
                 sender,
                 Copied {
@@ -227,7 +204,8 @@ impl<P: Policy> Partition<P> {
             recovery.note_peer_state(from, answer.reconciled || answer.returning);
             if recovery.note_source(cx, sender, answer, (origin.clock, origin.is_sealed)) {
                 self.coordinator
-                    .operations_mut()
+                    .writes
+                    .operations
                     .import_all(cx, &answer.operations);
             }
         }

@@ -1,8 +1,7 @@
 //! Routing the messages that version 0.1.0 lacks.
 
 use crdt::causal::{CausalContext, Dot};
-use crdt::store::{Listing, OwnerView};
-use crdt::{ReplicaId, Timestamp};
+use crdt::store::Listing;
 use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};
@@ -10,19 +9,12 @@ use crate::api::{NodeId, OperationId, Policy, node_of};
 use crate::protocol::message::{Message, StoreListing, batch_dots};
 
 impl<P: Policy> Partition<P> {
-    /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its
-    /// header.
-    pub(super) fn dispatch_upgraded(
-        &mut self,
-        sender: ReplicaId,
-        message: Message<P::Cell>,
-        clock: Timestamp,
-        view: &Arc<OwnerView>,
-    ) {
+    /// Handles a message that only an upgraded cluster uses.
+    pub(super) fn dispatch_upgraded(&mut self, mut origin: Origin<'_>, message: Message<P::Cell>) {
+        let Origin { sender, clock, .. } = origin;
         let cx = &mut self.cx;
         let from = node_of(sender);
         let state = self.lifecycle.state();
-        let mut origin = Origin::new(sender, clock, view);
         let query = |read, key, held, with_knowledge, known| Query {
             read,
             key,

@@ -72,14 +72,6 @@ impl CopiedId {
 }
 
 impl Lifecycle {
-    pub(crate) const fn copied_id(&self) -> &CopiedId {
-        &self.copied_id
-    }
-
-    pub(crate) const fn copied_id_mut(&mut self) -> &mut CopiedId {
-        &mut self.copied_id
-    }
-
     /// Takes a new replica ID if the node is about to serve under a copied one.
     pub(super) fn replace_copied_id<P: Policy>(&mut self, cx: &mut Context<P>) {
         if !self.is_ready() || !std::mem::take(&mut self.copied_id.is_current) {

@@ -43,7 +43,7 @@ impl Copying {
     /// Fetches the writes since the transfer, and trims the event log.
     pub(crate) fn tick<P: Policy>(&self, cx: &mut Context<P>) {
         if self.transfer.is_none()
-            && let Some(peer) = cx.members.peers_mut().next_round_robin()
+            && let Some(peer) = cx.members.peers.next_round_robin()
         {
             cx.request_entries_unless_pending(peer);
         }

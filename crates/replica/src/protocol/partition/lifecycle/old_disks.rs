@@ -22,11 +22,23 @@ use crate::protocol::partition::membership::is_retired;
 /// that no replica has heard of is never closed explicitly. If the sender has not retired a writer,
 /// it has made no such report, and will not make one before it has all the data of this node.
 pub(crate) fn possibly_closed<P: Policy>(cx: &Context<P>, answer: &SyncAnswer<P::Cell>) -> Closed {
+    as_closed(
+        cx,
+        |id| is_retired(&answer.retired, *id),
+        answer.knowledge.base(),
+    )
+}
+
+/// Returns the selected writers, as if they were closed with the events in `surviving`.
+fn as_closed<P: Policy>(
+    cx: &Context<P>,
+    is_selected: impl Fn(&ReplicaId) -> bool,
+    surviving: &CausalContext,
+) -> Closed {
     let writers = cx.members.writers(cx.local.knowledge());
-    let retired = writers.filter(|id| is_retired(&answer.retired, *id));
     let mut closed = Closed::default();
-    for writer in retired.collect::<BTreeSet<_>>() {
-        closed.record(writer, answer.knowledge.base());
+    for writer in writers.filter(is_selected).collect::<BTreeSet<_>>() {
+        closed.record(writer, surviving);
     }
     closed
 }
@@ -36,12 +48,7 @@ pub(crate) fn possibly_closed<P: Policy>(cx: &Context<P>, answer: &SyncAnswer<P:
 /// The replica that supplied the event may have lost its data since. The others may then have
 /// purged a tombstone above the event.
 pub(super) fn is_stale_copy<P: Policy>(cx: &Context<P>, reported: &CausalContext) -> bool {
-    let writers = cx.members.writers(cx.local.knowledge());
-    let fenced = writers.filter(|id| cx.members.is_fenced(*id));
-    let mut closed = Closed::default();
-    for writer in fenced.collect::<BTreeSet<_>>() {
-        closed.record(writer, reported);
-    }
+    let closed = as_closed(cx, |id| cx.members.is_fenced(*id), reported);
     holds_lost_events(cx, &closed)
 }
 

@@ -134,7 +134,7 @@ impl Sources {
         } else {
             &helpful
         };
-        let next = cx.members.peers_mut().next_round_robin();
+        let next = cx.members.peers.next_round_robin();
         let mut choices = self.transfer_source.into_iter().chain(next);
         let source = choices.find(|n| sources.contains(n)).unwrap_or(sources[0]);
         cx.send(source, Message::TransferRequest { from: cut });

@@ -22,16 +22,16 @@ impl<P: Policy> Coordinator<P> {
     /// Fails the requests that are past their deadline, and retransmits for the others if due.
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context<P>) {
         let now_ms = cx.now.elapsed_ms;
-        if self.writes.pending.due_ms.is_some_and(|due| due <= now_ms) {
+        if cx.now.has_reached(self.writes.pending.due_ms) {
             self.writes.expire(cx);
         }
-        if self.reads.due_ms.is_some_and(|due| due <= now_ms) {
+        if cx.now.has_reached(self.reads.due_ms) {
             self.expire_reads(cx);
         }
-        if self.jobs.due_ms.is_some_and(|due| due <= now_ms) {
+        if cx.now.has_reached(self.jobs.due_ms) {
             self.expire_jobs(cx);
         }
-        if self.sweep.due_ms.is_some_and(|due| due <= now_ms) {
+        if cx.now.has_reached(self.sweep.due_ms) {
             self.sweep(cx);
         }
         self.writes
@@ -85,16 +85,16 @@ impl<P: Policy> Coordinator<P> {
         for key in self.writes.pending.keys() {
             self.writes.fail_expired(cx, &key);
             let writes = self.writes.pending.requests(&key);
-            deadlines.extend(writes.map(|write| write.timer.deadline_ms()));
+            deadlines.extend(writes.map(|write| write.timer.deadline_ms));
         }
         for read in self.reads.select(|read| read.timer.has_expired(now)) {
             self.fail_read(cx, read, timed_out);
         }
-        deadlines.extend(self.reads.iter_mut().map(|(_, r)| r.timer.deadline_ms()));
+        deadlines.extend(self.reads.iter_mut().map(|(_, r)| r.timer.deadline_ms));
         for key in self.jobs.keys() {
             self.jobs.fail_expired(cx, &key);
             let jobs = self.jobs.get(&key).into_iter().flat_map(|q| q.jobs());
-            deadlines.extend(jobs.map(|job| job.timer.deadline_ms()));
+            deadlines.extend(jobs.map(|job| job.timer.deadline_ms));
         }
         deadlines.into_iter().min()
     }
@@ -108,7 +108,7 @@ impl<P: Policy> Coordinator<P> {
             _ => request.needed > reachable,
         });
         self.redirect_sloppy_reads(cx);
-        let reads = self.reads.select(|r| r.progress().1 > reachable);
+        let reads = self.reads.select(|r| r.needed > reachable);
         self.abort_reads(cx, &reads);
     }
 

@@ -9,7 +9,6 @@ use super::super::reads::NextPhase;
 use super::super::requests::{Job, Reader};
 use super::super::responder::{Query, send_state};
 use super::super::sessions;
-use super::super::sloppy::is_sloppy;
 use super::super::timer::Timer;
 use super::Coordinator;
 use crate::api::{ClockKind, Floor, Level, Met, NodeId, Policy};
@@ -102,14 +101,12 @@ impl<P: Policy> Coordinator<P> {
 
     /// Sends a write-back, and completes it at once if no confirmation is needed.
     pub(super) fn send_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get(read) else {
-            return;
-        };
-        let Some(Purpose::WriteBack(back)) = &pending.purpose else {
-            return;
-        };
-        back.send(cx, read, &pending.key);
-        self.finish_write_back(cx, read);
+        if let Some(pending) = self.reads.get(read)
+            && let Some(Purpose::WriteBack(back)) = &pending.purpose
+        {
+            back.send(cx, read, &pending.key);
+            self.finish_write_back(cx, read);
+        }
     }
 
     pub(crate) fn handle_written_back(&mut self, cx: &mut Context<P>, from: ReplicaId, read: u64) {
@@ -121,8 +118,10 @@ impl<P: Policy> Coordinator<P> {
     }
 
     fn finish_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let progress = self.reads.get(read).map(|pending| pending.progress());
-        if progress.is_some_and(|(holders, needed)| holders >= needed)
+        if self
+            .reads
+            .get(read)
+            .is_some_and(|it| it.answered() >= it.needed)
             && let Some(pending) = self.reads.remove(read)
             && let Some(Purpose::WriteBack(back)) = pending.purpose
         {
@@ -184,7 +183,7 @@ impl<P: Policy> Coordinator<P> {
     /// Makes the sloppy reads wait for stand-ins instead of replicas that have become unreachable.
     pub(super) fn redirect_sloppy_reads(&mut self, cx: &mut Context<P>) {
         let reachable = cx.reachable_replicas();
-        for read in self.reads.select(|r| is_sloppy(r) && r.needed > reachable) {
+        for read in self.reads.select(|r| r.is_sloppy() && r.needed > reachable) {
             if let Some(pending) = self.reads.get_mut(read) {
                 pending.needed = reachable;
             }
