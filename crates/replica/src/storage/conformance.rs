@@ -15,6 +15,7 @@ mod contents;
 
 use std::fmt;
 
+use super::memory::apply;
 use super::{Storage, StorageError, Table, WriteBatch};
 use contents::{Change, Contents, shown};
 
@@ -86,23 +87,22 @@ const MANY_CHANGES: u32 = 5_000;
 /// # Errors
 /// Returns one [`Breach`] for each test case that failed.
 pub fn check<S: Storage>(
-    make: impl FnMut() -> S,
-    reopen: impl FnMut(S) -> S,
+    mut make: impl FnMut() -> S,
+    mut reopen: impl FnMut(S) -> S,
 ) -> Result<(), Breaches> {
-    let mut subject = Subject { make, reopen };
-    let cases = [
-        Subject::a_new_store_is_empty,
-        Subject::changes_apply_in_order,
-        Subject::scans_ascend,
-        Subject::tables_are_apart,
-        Subject::any_bytes_are_kept,
-        Subject::the_visitors_error_stops_a_scan,
-        Subject::the_last_batches_survive,
-        Subject::every_commit_survives,
-        Subject::many_small_commits_survive,
-        Subject::a_large_batch_survives,
-    ];
-    collect(cases.into_iter().map(|case| case(&mut subject)))
+    let mut case = |name| Case::new(name, make());
+    collect([
+        case("a new store").a_new_store_is_empty(&mut reopen),
+        case("overwriting and removing").changes_apply_in_order(),
+        case("a scan of keys that are prefixes of each other").scans_ascend(),
+        case("one key in all tables").tables_are_apart(),
+        case("empty, long and binary keys and values").any_bytes_are_kept(),
+        case("a visitor that fails").the_visitors_error_stops_a_scan(),
+        case("batches before a crash").the_last_batches_survive(&mut reopen),
+        case("a crash after each commit").every_commit_survives(&mut reopen),
+        case("many small commits before a crash").many_small_commits_survive(&mut reopen),
+        case("a large batch before a crash").a_large_batch_survives(&mut reopen),
+    ])
 }
 
 /// Checks rule S4: a failed commit must be invisible until the storage is reopened, and must then
@@ -135,7 +135,7 @@ pub fn check_failed_commit<S: Storage>(
         }
         let before = case.expected.clone();
         let mut after = case.expected.clone();
-        after.apply(&second);
+        apply(&mut after.0, &second);
         case.name = "a scan after a failed commit";
         let shown = case.read()?;
         if shown != before {
@@ -242,27 +242,21 @@ impl<S: Storage> Case<S> {
 
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), Breach> {
         let batch = WriteBatch { changes };
-        self.expected.apply(&batch);
+        apply(&mut self.expected.0, &batch);
         let committed = self.storage.commit(&batch);
         committed.map_err(|error| self.breach(Rule::AnyBytes, error.to_string()))
     }
 }
 
-struct Subject<M, R> {
-    make: M,
-    reopen: R,
-}
-
-impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
-    fn a_new_store_is_empty(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("a new store", (self.make)());
-        case.expect(Rule::Scan)?;
-        case.storage = (self.reopen)(case.storage);
-        case.expect(Rule::Scan)
+/// The cases of [`check`].
+impl<S: Storage> Case<S> {
+    fn a_new_store_is_empty(mut self, reopen: &mut impl FnMut(S) -> S) -> Result<(), Breach> {
+        self.expect(Rule::Scan)?;
+        self.storage = reopen(self.storage);
+        self.expect(Rule::Scan)
     }
 
-    fn changes_apply_in_order(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("overwriting and removing", (self.make)());
+    fn changes_apply_in_order(mut self) -> Result<(), Breach> {
         let batches = [
             vec![put("a", "1"), put("b", "1"), put("c", "1")],
             vec![put("a", "2"), remove("b"), remove("never there")],
@@ -271,17 +265,13 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             vec![remove("a"), put("a", "3"), put("e", "1"), remove("e")],
         ];
         for changes in batches {
-            case.commit(changes)?;
-            case.expect(Rule::AnyBytes)?;
+            self.commit(changes)?;
+            self.expect(Rule::AnyBytes)?;
         }
         Ok(())
     }
 
-    fn scans_ascend(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new(
-            "a scan of keys that are prefixes of each other",
-            (self.make)(),
-        );
+    fn scans_ascend(mut self) -> Result<(), Breach> {
         let keys: [&[u8]; 12] = [
             b"b",
             b"",
@@ -298,13 +288,12 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
         ];
         for table in Table::ALL {
             let changes = keys.map(|key| (table, key.to_vec(), Some(key.to_vec())));
-            case.commit(changes.into())?;
+            self.commit(changes.into())?;
         }
-        case.expect(Rule::Scan)
+        self.expect(Rule::Scan)
     }
 
-    fn tables_are_apart(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("one key in all tables", (self.make)());
+    fn tables_are_apart(mut self) -> Result<(), Breach> {
         let entry = |table, value: Option<&str>| {
             (table, b"key".to_vec(), value.map(|v| v.as_bytes().to_vec()))
         };
@@ -314,15 +303,14 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             entry(Table::Meta, Some("meta")),
         ];
         for last in Table::ALL {
-            case.commit(changes)?;
-            case.expect(Rule::Tables)?;
+            self.commit(changes)?;
+            self.expect(Rule::Tables)?;
             changes = vec![entry(last, None)];
         }
         Ok(())
     }
 
-    fn any_bytes_are_kept(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("empty, long and binary keys and values", (self.make)());
+    fn any_bytes_are_kept(mut self) -> Result<(), Breach> {
         let all_bytes: Vec<u8> = (0..=u8::MAX).collect();
         let entries = [
             (Vec::new(), Vec::new()),
@@ -332,19 +320,18 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             (b"long value".to_vec(), vec![0xa5; LONG_VALUE_BYTES]),
         ];
         for (key, value) in entries {
-            case.commit(vec![(Table::Cells, key, Some(value))])?;
+            self.commit(vec![(Table::Cells, key, Some(value))])?;
         }
-        case.expect(Rule::AnyBytes)?;
-        case.commit(vec![(Table::Cells, Vec::new(), None)])?;
-        case.expect(Rule::AnyBytes)
+        self.expect(Rule::AnyBytes)?;
+        self.commit(vec![(Table::Cells, Vec::new(), None)])?;
+        self.expect(Rule::AnyBytes)
     }
 
-    fn the_visitors_error_stops_a_scan(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("a visitor that fails", (self.make)());
-        case.commit(["a", "b", "c", "d"].map(|key| put(key, "1")).into())?;
+    fn the_visitors_error_stops_a_scan(mut self) -> Result<(), Breach> {
+        self.commit(["a", "b", "c", "d"].map(|key| put(key, "1")).into())?;
         let error = StorageError::new("visiting", "enough");
         let mut visited = 0;
-        let result = case.storage.scan(Table::Cells, &mut |_, _| {
+        let result = self.storage.scan(Table::Cells, &mut |_, _| {
             visited += 1;
             match visited {
                 2 => Err(error.clone()),
@@ -355,21 +342,20 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             let detail = format!(
                 "expected the visitor's error after 2 entries, got {result:?} after {visited}"
             );
-            return Err(case.breach(Rule::Scan, detail));
+            return Err(self.breach(Rule::Scan, detail));
         }
         Ok(())
     }
 
     /// Each batch changes its own keys and one common key, so the contents after a crash show which
     /// batches were lost.
-    fn the_last_batches_survive(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("batches before a crash", (self.make)());
+    fn the_last_batches_survive(mut self, reopen: &mut impl FnMut(S) -> S) -> Result<(), Breach> {
         let batches: Vec<WriteBatch> = (1..=8).map(numbered).collect();
         for batch in &batches {
-            case.commit(batch.changes.clone())?;
+            self.commit(batch.changes.clone())?;
         }
-        case.storage = (self.reopen)(case.storage);
-        let left = case.read()?;
+        self.storage = reopen(self.storage);
+        let left = self.read()?;
         let found: Vec<usize> = batches
             .iter()
             .map(|batch| own_changes(batch).filter(|put| left.shows(put)).count())
@@ -380,19 +366,18 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             found => found != own_changes(batch).count(),
         };
         if found.iter().zip(&batches).any(is_torn) {
-            return Err(case.breach(Rule::Atomic, detail));
+            return Err(self.breach(Rule::Atomic, detail));
         }
         if found.windows(2).any(|pair| pair[0] == 0 && pair[1] != 0) {
-            return Err(case.breach(Rule::Ordered, detail));
+            return Err(self.breach(Rule::Ordered, detail));
         }
         if found.contains(&0) {
-            return Err(case.breach(Rule::Durable, detail));
+            return Err(self.breach(Rule::Durable, detail));
         }
-        case.expect(Rule::Durable)
+        self.expect(Rule::Durable)
     }
 
-    fn every_commit_survives(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("a crash after each commit", (self.make)());
+    fn every_commit_survives(mut self, reopen: &mut impl FnMut(S) -> S) -> Result<(), Breach> {
         for n in 1..=10 {
             let mut batch = numbered(n);
             if n > 2 {
@@ -402,37 +387,35 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
                     .map(|(table, key, _)| (table, key, None));
                 batch.changes.extend(removals.skip(1));
             }
-            case.commit(batch.changes)?;
-            case.storage = (self.reopen)(case.storage);
-            case.expect(Rule::Durable)?;
+            self.commit(batch.changes)?;
+            self.storage = reopen(self.storage);
+            self.expect(Rule::Durable)?;
         }
         Ok(())
     }
 
-    fn many_small_commits_survive(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("many small commits before a crash", (self.make)());
+    fn many_small_commits_survive(mut self, reopen: &mut impl FnMut(S) -> S) -> Result<(), Breach> {
         for n in 0..MANY_COMMITS {
             let table = Table::ALL[n as usize % Table::ALL.len()];
             let value = (n % 7 != 6).then(|| n.to_be_bytes().to_vec());
             let key = (n % 50).to_be_bytes().to_vec();
-            case.commit(vec![(table, key, value)])?;
+            self.commit(vec![(table, key, value)])?;
         }
-        case.expect(Rule::Scan)?;
-        case.storage = (self.reopen)(case.storage);
-        case.expect(Rule::Durable)
+        self.expect(Rule::Scan)?;
+        self.storage = reopen(self.storage);
+        self.expect(Rule::Durable)
     }
 
-    fn a_large_batch_survives(&mut self) -> Result<(), Breach> {
-        let mut case = Case::new("a large batch before a crash", (self.make)());
+    fn a_large_batch_survives(mut self, reopen: &mut impl FnMut(S) -> S) -> Result<(), Breach> {
         let entry = |n: u32| {
             let table = Table::ALL[n as usize % Table::ALL.len()];
             let key = n.wrapping_mul(0x9e37_79b9).to_be_bytes().to_vec();
             (table, key, Some(vec![n as u8; 100]))
         };
-        case.commit((0..MANY_CHANGES).map(entry).collect())?;
-        case.storage = (self.reopen)(case.storage);
-        let left = case.read()?;
-        if left == case.expected {
+        self.commit((0..MANY_CHANGES).map(entry).collect())?;
+        self.storage = reopen(self.storage);
+        let left = self.read()?;
+        if left == self.expected {
             return Ok(());
         }
         let rule = if left.0.is_empty() {
@@ -440,7 +423,7 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
         } else {
             Rule::Atomic
         };
-        Err(case.breach(rule, left.differs_from(&case.expected)))
+        Err(self.breach(rule, left.differs_from(&self.expected)))
     }
 }
 

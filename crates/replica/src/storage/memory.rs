@@ -4,21 +4,19 @@ use std::collections::BTreeMap;
 
 use super::{Storage, StorageError, Table, Visitor, WriteBatch};
 
+/// The values by table and key.
+pub(super) type Entries = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
+
 /// An in-memory [`Storage`] for tests and simulations. Committed data lasts until the
 /// `MemoryStorage` is dropped.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryStorage {
-    entries: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
+    entries: Entries,
 }
 
 impl Storage for MemoryStorage {
     fn commit(&mut self, batch: &WriteBatch) -> Result<(), StorageError> {
-        for (table, key, value) in &batch.changes {
-            match value {
-                Some(value) => self.entries.insert((*table, key.clone()), value.clone()),
-                None => self.entries.remove(&(*table, key.clone())),
-            };
-        }
+        apply(&mut self.entries, batch);
         Ok(())
     }
 
@@ -28,6 +26,16 @@ impl Storage for MemoryStorage {
             visit(key, value)?;
         }
         Ok(())
+    }
+}
+
+/// Applies the changes of `batch` in order.
+pub(super) fn apply(entries: &mut Entries, batch: &WriteBatch) {
+    for (table, key, value) in &batch.changes {
+        match value {
+            Some(value) => entries.insert((*table, key.clone()), value.clone()),
+            None => entries.remove(&(*table, key.clone())),
+        };
     }
 }
 

@@ -1,26 +1,16 @@
 //! What a store should hold, and how it differs.
 
-use std::collections::BTreeMap;
+use crate::storage::Table;
+use crate::storage::memory::Entries;
 
-use super::super::{Table, WriteBatch};
-
-/// A change of a [`WriteBatch`].
+/// A change of a [`WriteBatch`](crate::storage::WriteBatch).
 pub(super) type Change = (Table, Vec<u8>, Option<Vec<u8>>);
 
 /// What a store should hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Contents(pub(super) BTreeMap<(Table, Vec<u8>), Vec<u8>>);
+pub(super) struct Contents(pub(super) Entries);
 
 impl Contents {
-    pub(super) fn apply(&mut self, batch: &WriteBatch) {
-        for (table, key, value) in &batch.changes {
-            match value {
-                Some(value) => self.0.insert((*table, key.clone()), value.clone()),
-                None => self.0.remove(&(*table, key.clone())),
-            };
-        }
-    }
-
     pub(super) fn shows(&self, (table, key, value): &Change) -> bool {
         value.is_some() && self.0.get(&(*table, key.clone())) == value.as_ref()
     }
