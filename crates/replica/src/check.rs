@@ -64,15 +64,17 @@ impl<V> Violations<V> {
 impl<V: fmt::Display> fmt::Display for Violations<V> {
     /// Writes one line for each violation.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, violation) in self.0.iter().enumerate() {
-            let end = if i == 0 { "" } else { "\n" };
-            write!(f, "{end}{violation}")?;
-        }
-        Ok(())
+        f.write_str(&joined(&self.0, "\n"))
     }
 }
 
 impl<V: fmt::Debug + fmt::Display> std::error::Error for Violations<V> {}
+
+/// Formats `items` with `separator` between them.
+fn joined(items: &[impl ToString], separator: &str) -> String {
+    let items: Vec<_> = items.iter().map(ToString::to_string).collect();
+    items.join(separator)
+}
 
 /// A value, or that there is none, readable.
 fn shown(value: Option<&Bytes>) -> String {

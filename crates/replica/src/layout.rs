@@ -124,6 +124,15 @@ impl Quorums {
         }
     }
 
+    /// Returns the configuration of a single replica set with these quorums.
+    pub(crate) fn config(self) -> Config {
+        Config {
+            write_quorum: self.write,
+            read_quorum: self.read,
+            ..Config::new(NodeId(1), self.replication_factor)
+        }
+    }
+
     /// Returns `K - W + 1`: the number of replicas that include a member of every write quorum.
     pub(crate) const fn meeting_writes(self) -> usize {
         (self.replication_factor - self.write + 1) as usize
@@ -261,6 +270,16 @@ impl Layout {
     /// Returns whether a layout change is still running in any partition.
     pub fn is_changing(&self) -> bool {
         self.assignments().any(|(_, a)| !a.is_settled())
+    }
+
+    /// Iterates over the IDs of the members, in ascending order.
+    pub(crate) fn member_ids(&self) -> impl Iterator<Item = NodeId> {
+        self.members.keys().copied()
+    }
+
+    /// Iterates over the assignments that are copying or have switched.
+    pub(crate) fn unsettled(&self) -> impl Iterator<Item = (PartitionId, &Assignment)> {
+        self.assignments().filter(|(_, a)| !a.is_settled())
     }
 
     pub(crate) const fn plan_id(&self) -> u64 {

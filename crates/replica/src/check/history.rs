@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufRead, Write};
 
-use super::shown;
+use super::{joined, shown};
 use crate::api::NodeId;
 
 /// Identifies a client session: a client that issues operations one at a time, with or without a
@@ -379,22 +379,19 @@ mod text {
     fn unescape(text: &str) -> Option<Bytes> {
         let mut bytes = Vec::with_capacity(text.len());
         let mut rest = text.as_bytes();
-        while let Some((first, after)) = rest.split_first() {
-            rest = after;
+        while let Some(first) = rest.split_off_first() {
             if *first != b'\\' {
                 bytes.push(*first);
                 continue;
             }
-            let (escape, after) = rest.split_first()?;
-            rest = after;
+            let escape = rest.split_off_first()?;
             bytes.push(match escape {
                 b'n' => b'\n',
                 b'r' => b'\r',
                 b't' => b'\t',
                 b'\\' | b'"' | b'\'' => *escape,
                 b'x' => {
-                    let (digits, after) = rest.split_at_checked(2)?;
-                    rest = after;
+                    let digits = rest.split_off(..2)?;
                     u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?
                 }
                 _ => return None,
@@ -472,8 +469,7 @@ impl fmt::Display for Operation {
                 write!(f, " having seen {seen}")?;
             }
             Call::ReadSiblings { siblings } => {
-                write!(f, " read {key} = ")?;
-                show_siblings(f, siblings)?;
+                write!(f, " read {key} = {{{}}}", joined(siblings, ", "))?;
             }
             Call::CompareAndSet {
                 expected,
@@ -510,9 +506,13 @@ impl fmt::Display for Operation {
 
 impl fmt::Display for FinalState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} shows {} = ", self.node, self.key.escape_ascii())?;
-        show_siblings(f, &self.siblings)?;
-        write!(f, " at the end")
+        write!(
+            f,
+            "{} shows {} = {{{}}} at the end",
+            self.node,
+            self.key.escape_ascii(),
+            joined(&self.siblings, ", ")
+        )
     }
 }
 
@@ -520,15 +520,6 @@ impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.operation, self.id)
     }
-}
-
-fn show_siblings(f: &mut fmt::Formatter<'_>, siblings: &[Sibling]) -> fmt::Result {
-    write!(f, "{{")?;
-    for (i, sibling) in siblings.iter().enumerate() {
-        let comma = if i == 0 { "" } else { ", " };
-        write!(f, "{comma}{sibling}")?;
-    }
-    write!(f, "}}")
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{Call, History, Operation, OperationId, Violations, Witness};
+use super::{Call, History, Operation, OperationId, Violations, Witness, joined};
 
 mod blocks;
 mod conditional;
@@ -94,15 +94,21 @@ pub fn check_within(
     let mut found = Vec::new();
     for (key, operations) in keys {
         if let Some(judged) = conditional::judge(&operations, max_configurations) {
-            let violation = |failure: Failure| failure.into_violation(key, |i| operations[i]);
-            found.extend(judged.err().map(violation));
+            if let Err(failure) = judged {
+                found.push(failure.into_violation(key, |i| operations[i]));
+            }
             continue;
         }
         let from_nowhere: Vec<Violation> = reads_from_nowhere(&operations).collect();
-        if from_nowhere.is_empty() {
-            found.extend(check_key(key, &operations, max_configurations).err());
-        } else {
+        if !from_nowhere.is_empty() {
             found.extend(from_nowhere);
+            continue;
+        }
+        let (steps, sources) = steps(&operations);
+        let judged = blocks::judge(&steps, max_configurations)
+            .unwrap_or_else(|| Search::new(&steps).run(max_configurations));
+        if let Err(failure) = judged {
+            found.push(failure.into_violation(key, |step| operations[sources[step]]));
         }
     }
     Violations::none_in(found)
@@ -124,17 +130,6 @@ fn reads_from_nowhere<'a>(
             read: Witness::new(*id, read),
         })
     })
-}
-
-fn check_key(
-    key: &Bytes,
-    operations: &[(OperationId, &Operation)],
-    max_configurations: usize,
-) -> Result<(), Violation> {
-    let (steps, sources) = steps(operations);
-    let judged = blocks::judge(&steps, max_configurations)
-        .unwrap_or_else(|| Search::new(&steps).run(max_configurations));
-    judged.map_err(|failure| failure.into_violation(key, |step| operations[sources[step]]))
 }
 
 /// An operation as the search sees it.
@@ -321,20 +316,16 @@ impl<'a> Search<'a> {
 
     fn lift(&mut self, step: usize) {
         for place in self.places(step) {
-            let previous = self.previous[place];
-            let next = self.next[place];
-            self.next[previous] = next;
-            self.previous[next] = previous;
+            self.next[self.previous[place]] = self.next[place];
+            self.previous[self.next[place]] = self.previous[place];
         }
     }
 
     /// Undoes the last [`lift`](Self::lift) that was not undone.
     fn put_back(&mut self, step: usize) {
         for place in self.places(step).rev() {
-            let previous = self.previous[place];
-            let next = self.next[place];
-            self.next[previous] = place;
-            self.previous[next] = place;
+            self.next[self.previous[place]] = place;
+            self.previous[self.next[place]] = place;
         }
     }
 
@@ -351,7 +342,7 @@ impl Step {
 }
 
 /// Which steps have taken effect, a bit for each.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Taken(Box<[u64]>);
 
 impl Taken {
@@ -395,16 +386,12 @@ impl fmt::Display for Violation {
                 let key = key.escape_ascii();
                 write!(f, "{key} is not linearizable: {stuck} cannot be ordered")?;
                 let left_out = linearized.len().saturating_sub(SHOWN);
+                let last = joined(&linearized[left_out..], ", ");
                 match (left_out, linearized.len()) {
-                    (_, 0) => write!(f, " first")?,
-                    (0, _) => write!(f, " after")?,
-                    _ => write!(f, " after {left_out} operations and")?,
+                    (_, 0) => write!(f, " first"),
+                    (0, _) => write!(f, " after {last}"),
+                    _ => write!(f, " after {left_out} operations and {last}"),
                 }
-                for (i, witness) in linearized[left_out..].iter().enumerate() {
-                    let comma = if i == 0 { "" } else { "," };
-                    write!(f, "{comma} {witness}")?;
-                }
-                Ok(())
             }
             Self::TooHard {
                 key,

@@ -112,10 +112,6 @@ pub fn check_only(
     for moment in moments(history) {
         checker.pass(moment);
     }
-    checker.found.retain(|violation| match violation {
-        Violation::Broken { guarantee, .. } => guarantees.contains(guarantee),
-        _ => true,
-    });
     Violations::none_in(checker.found)
 }
 
@@ -134,29 +130,17 @@ enum Moment<'a> {
 fn moments(history: &History) -> impl Iterator<Item = Moment<'_>> {
     let mut moments = Vec::new();
     for (id, operation) in history.operations() {
-        moments.push((
-            (operation.invoked, 3, id.0, 0),
-            Moment::Invoked(id, operation),
-        ));
+        moments.push(((operation.invoked, 3), Moment::Invoked(id, operation)));
         if let Some(completed) = operation.completed {
-            let place = if completed > operation.invoked {
-                (completed, 0, id.0, 1)
-            } else {
-                (completed, 3, id.0, 1)
-            };
-            moments.push((place, Moment::Completed(id, operation)));
+            let rank = if completed > operation.invoked { 0 } else { 3 };
+            moments.push(((completed, rank), Moment::Completed(id, operation)));
         }
     }
     for (i, hand_over) in history.hand_overs().iter().enumerate() {
-        moments.push((
-            (hand_over.given, 1, i as u64, 0),
-            Moment::Given(i, hand_over),
-        ));
-        moments.push((
-            (hand_over.taken, 2, i as u64, 0),
-            Moment::Taken(i, hand_over),
-        ));
+        moments.push(((hand_over.given, 1), Moment::Given(i, hand_over)));
+        moments.push(((hand_over.taken, 2), Moment::Taken(i, hand_over)));
     }
+    // The sort is stable, so an instant operation is invoked before it completes.
     moments.sort_by_key(|(place, _)| *place);
     moments.into_iter().map(|(_, moment)| moment)
 }
@@ -342,19 +326,17 @@ impl<'a> Checker<'a> {
         let Call::Read { value, version } = &read.call else {
             return;
         };
-        let Some(entry) = entry_of(read) else {
-            if value.is_none() && version.is_none() {
-                self.absent_read(id, read);
-            } else {
-                // A value without its version says no more than that somebody wrote it.
-                self.sources_or_violation(id, read, None);
-            }
-            return;
-        };
-        let sources = self.sources_or_violation(id, read, Some(&entry));
-        if sources.is_empty() {
-            return;
+        if value.is_none() && version.is_none() {
+            return self.absent_read(id, read);
         }
+        let entry = entry_of(read);
+        let sources = self.sources(read, value, entry.as_ref());
+        if sources.is_empty() {
+            let read = self.witness(id);
+            return self.found.push(Violation::NeverWritten { read });
+        }
+        // A value without its version says no more than that somebody wrote it.
+        let Some(entry) = entry else { return };
         self.demand(id, read, |earlier| earlier.allows(&entry));
         let known = self.sessions.entry(read.session).or_default();
         known.note(&read.key, Source::Read, Known::new(entry, id));
@@ -366,31 +348,25 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn sources_or_violation(
-        &mut self,
-        id: OperationId,
+    /// Iterates over the writes to the key of `read` that were invoked before it completed.
+    fn writes_before(
+        &self,
         read: &Operation,
-        entry: Option<&Entry>,
-    ) -> Vec<OperationId> {
-        let sources = self.sources(read, entry);
-        if sources.is_empty() {
-            let read = self.witness(id);
-            self.found.push(Violation::NeverWritten { read });
-        }
-        sources
+    ) -> impl Iterator<Item = &(OperationId, &'a Operation)> {
+        let writes = self.writes.get(&read.key).into_iter().flatten();
+        writes.filter(move |(_, write)| Some(write.invoked) <= read.completed)
     }
 
     /// The writes that a read may have seen: the one with its version, or else those of its value that may
     /// have had that version before they were minted again.
-    fn sources(&self, read: &Operation, entry: Option<&Entry>) -> Vec<OperationId> {
-        let Call::Read { value, .. } = &read.call else {
-            return Vec::new();
-        };
-        let started = |write: &Operation| read.completed.is_some_and(|at| write.invoked <= at);
-        let candidates = self.writes.get(&read.key).into_iter().flatten();
-        let candidates = candidates.filter(|(_, write)| started(write));
+    fn sources(
+        &self,
+        read: &Operation,
+        value: &Option<Bytes>,
+        entry: Option<&Entry>,
+    ) -> Vec<OperationId> {
         let mut same_value = Vec::new();
-        for (id, write) in candidates {
+        for (id, write) in self.writes_before(read) {
             let written = entry_of(write);
             let (Some(entry), Some(written)) = (entry, written) else {
                 if matches!(&write.call, Call::Write { value: v, .. } if v == value) {
@@ -412,12 +388,8 @@ impl<'a> Checker<'a> {
     /// to come after has then been deleted, and the session has seen that.
     fn absent_read(&mut self, id: OperationId, read: &Operation) {
         let deletes: Vec<Option<Entry>> = self
-            .writes
-            .get(&read.key)
-            .into_iter()
-            .flatten()
+            .writes_before(read)
             .filter(|(_, write)| matches!(write.call, Call::Write { value: None, .. }))
-            .filter(|(_, write)| read.completed.is_some_and(|at| write.invoked <= at))
             .map(|(_, write)| entry_of(write))
             .collect();
         let is_explained = |earlier: &Known| {
@@ -456,17 +428,18 @@ impl<'a> Checker<'a> {
             let mut own = known.iter().filter(|(s, _)| *s != Source::Inherited);
             source == Source::Inherited && own.any(|(_, own)| !inherited.is_beyond(own))
         };
-        let broken: Vec<(Source, OperationId)> = known
-            .iter()
-            .filter(|(source, known)| !holds(known) && !is_implied(*source, known))
-            .map(|(source, known)| (*source, known.shown_by))
-            .collect();
-        for (source, shown_by) in broken {
-            self.found.push(Violation::Broken {
-                guarantee: source.binds(operation),
-                earlier: self.witness(shown_by),
-                later: self.witness(id),
-            });
+        for &(source, earlier) in &known {
+            let guarantee = source.binds(operation);
+            if self.guarantees.contains(&guarantee)
+                && !holds(earlier)
+                && !is_implied(source, earlier)
+            {
+                self.found.push(Violation::Broken {
+                    guarantee,
+                    earlier: self.witness(earlier.shown_by),
+                    later: self.witness(id),
+                });
+            }
         }
     }
 

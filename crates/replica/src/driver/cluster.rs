@@ -26,7 +26,7 @@ use bytes::Bytes;
 use crdt::causal::DotStore as _;
 use crdt::store::{CausalMap, Cut, Interval};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,6 @@ use crate::api::{
 use crate::driver::threading::{JoinHandle, Moment};
 use crate::protocol::{Explanation, Partition, State, Status};
 use engine::Engine;
-use latency::Latency;
 
 /// A cluster whose nodes all run in this process and keep their data in memory.
 ///
@@ -162,22 +161,6 @@ impl Cluster {
 }
 
 impl<P: Policy> Cluster<P> {
-    fn start(
-        config: &Config,
-        peers: &BTreeMap<NodeId, Vec<NodeId>>,
-        seed: u64,
-        latency: Option<Latency>,
-    ) -> Result<Self, ClusterError> {
-        let engine = Arc::new(Engine::new(config, peers, seed, latency)?);
-        let background = background::spawn(&engine)?;
-        Ok(Self {
-            inner: Arc::new(Inner {
-                engine,
-                background: Some(background),
-            }),
-        })
-    }
-
     /// Returns the configuration that the nodes share. It describes layout 0.
     pub(crate) fn config(&self) -> &Config {
         &self.inner.engine.config
@@ -190,7 +173,7 @@ impl<P: Policy> Cluster<P> {
 
     /// Returns a handle to each node, including failed ones, and excluding removed ones.
     pub fn nodes(&self) -> impl Iterator<Item = NodeHandle<P>> + '_ {
-        let nodes: Vec<NodeId> = self.layout().members().map(|(node, _)| node).collect();
+        let nodes: Vec<NodeId> = self.layout().member_ids().collect();
         nodes.into_iter().map(|node| self.node(node))
     }
 
@@ -301,7 +284,10 @@ impl<P: Policy> Cluster<P> {
     /// # Panics
     /// Panics if either node does not exist.
     pub fn cut(&self, from: NodeId, to: NodeId) {
-        self.inner.engine.cut(from, to);
+        let engine = &self.inner.engine;
+        engine
+            .links
+            .cut(engine.machine(from).id, engine.machine(to).id);
     }
 
     /// Removes all network faults created by [`partition`](Self::partition) and [`cut`](Self::cut).
@@ -336,7 +322,10 @@ impl<P: Policy> Cluster<P> {
     /// [`Partition::handle_horizon`].
     #[doc(alias = "watermark", alias = "gc")]
     pub fn raise_horizon(&self, horizon: crdt::Timestamp) {
-        self.inner.engine.raise_horizon(horizon);
+        let engine = &self.inner.engine;
+        for cell in engine.cells() {
+            engine.input(cell, |p, now| p.handle_horizon(horizon, now));
+        }
     }
 
     /// Returns the mapping of keys to partitions, and of partitions to the nodes that the cluster
@@ -376,7 +365,7 @@ impl<P: Policy> Cluster<P> {
             if left.is_zero() {
                 return Err(WaitTimeout { what, timeout });
             }
-            engine.background().wait_for_progress(left);
+            engine.background.wait_for_progress(left);
         }
         Ok(())
     }
@@ -456,9 +445,7 @@ impl<P: Policy> NodeHandle<P> {
         let Some(cell) = engine.cell(self.node, partition) else {
             return engine.check_up(self.node).map(|()| None);
         };
-        engine.across_switch(None, |_| {
-            engine.look_at_owner(cell, &see)?.unwrap_or(Ok(None))
-        })
+        engine.across_switch(None, |_| cell.see_owner(&see)?.unwrap_or(Ok(None)))
     }
 
     /// Subscribes to changes on this node to keys that start with `prefix`. An empty prefix matches
@@ -485,7 +472,7 @@ impl<P: Policy> NodeHandle<P> {
     pub fn explain(&self, key: &Bytes) -> Option<Explanation<P::Cell>> {
         let engine = &self.inner.engine;
         let cell = engine.cell(self.node, engine.placement().partition_of(key))?;
-        engine.look_at_owner(cell, |p| p.explain(key)).ok()?
+        cell.see_owner(|p| p.explain(key)).ok()?
     }
 
     /// Shrinks a session token by removing the writes that all replicas already have.
@@ -500,9 +487,9 @@ impl<P: Policy> NodeHandle<P> {
         let named: BTreeSet<PartitionId> = token.partitions().collect();
         for partition in layout.partitions().filter(|p| named.contains(p)) {
             for owner in layout.owners(partition) {
-                let cell = engine.cell(owner, partition);
-                let stable = cell.and_then(|cell| engine.look(cell, |p| Arc::clone(p.stable())));
-                if let Some(stable) = stable {
+                if let Some(cell) = engine.cell(owner, partition)
+                    && let Some(stable) = cell.see(|p| Arc::clone(p.stable()))
+                {
                     token.prune(partition, &stable);
                 }
             }
@@ -564,7 +551,7 @@ impl<P: Policy> fmt::Debug for NodeHandle<P> {
 
 impl<P: Policy> Drop for Inner<P> {
     fn drop(&mut self) {
-        self.engine.background().stop();
+        self.engine.background.stop();
         if let Some(thread) = self.background.take() {
             // A panic there has failed a node, and been reported by the panic hook.
             let _panicked = thread.join();

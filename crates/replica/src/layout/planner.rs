@@ -50,7 +50,7 @@ impl Layout {
             next.quorums = self.quorums_after(change)?;
             let vacancies = next.place_keys(change, &self.rebalanced(&next, change))?;
             next.place_own(change);
-            next.affected = next.assignments().filter(|(_, a)| !a.is_settled()).count() as u32;
+            next.affected = next.unsettled().count() as u32;
             moves = next.moves();
             minimum_moves = net_moves(&moves).max(vacancies);
         }

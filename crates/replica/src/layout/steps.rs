@@ -166,13 +166,13 @@ impl Layout {
     }
 
     fn progress<'a, R>(&'a self, reports: &'a R) -> impl Iterator<Item = Progress<'a, R>> {
-        let changing = self.assignments().filter(|(_, a)| !a.is_settled());
-        changing.map(move |(partition, assignment)| Progress {
-            layout: self,
-            partition,
-            assignment,
-            reports,
-        })
+        self.unsettled()
+            .map(move |(partition, assignment)| Progress {
+                layout: self,
+                partition,
+                assignment,
+                reports,
+            })
     }
 }
 

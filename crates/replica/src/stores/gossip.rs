@@ -157,9 +157,8 @@ impl<P: Policy> Clone for GossipStore<P> {
 }
 
 impl<P: Policy> GossipNode<P> {
-    fn write(&self, key: &str, write: P::Write) -> Result<(), RequestError> {
-        let write = Command::write(bytes_of(key), write);
-        self.node.execute(Request::new(write, Level::One))?;
+    fn write(&self, command: Command<P::Write>) -> Result<(), RequestError> {
+        self.node.execute(Request::new(command, Level::One))?;
         Ok(())
     }
 }
@@ -170,9 +169,7 @@ impl GossipNode {
     /// # Errors
     /// Fails if the node has failed, or the value is too large.
     pub fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), RequestError> {
-        let value = Some(value.into());
-        let timestamp = None;
-        self.write(key, crate::api::LwwWrite { value, timestamp })
+        self.write(Command::put(bytes_of(key), value.into()))
     }
 
     /// Deletes `key` on this node, without waiting for other nodes.
@@ -180,9 +177,7 @@ impl GossipNode {
     /// # Errors
     /// Fails if the node has failed.
     pub fn delete(&self, key: &str) -> Result<(), RequestError> {
-        let value = None;
-        let timestamp = None;
-        self.write(key, crate::api::LwwWrite { value, timestamp })
+        self.write(Command::delete(bytes_of(key)))
     }
 
     /// Returns the latest value of `key` that has reached this node.
@@ -208,7 +203,8 @@ impl GossipNode<MultiValue> {
     /// # Errors
     /// Fails if the node has failed, or the value is too large.
     pub fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), RequestError> {
-        self.write(key, SiblingWrite::Put(value.into()))
+        let put = SiblingWrite::Put(value.into());
+        self.write(Command::write(bytes_of(key), put))
     }
 
     /// Returns all concurrent values of `key` that have reached this node. The result is empty if

@@ -203,11 +203,8 @@ impl MajorityNode {
     /// Fails if no majority replies, this node is not serving, or the value is not valid UTF-8.
     pub fn get(&self, key: &str) -> Result<Option<String>, MajorityError> {
         let outcome = self.execute(Command::get(bytes_of(key)))?;
-        let text = outcome.value().map(|value| std::str::from_utf8(value));
-        match text.transpose() {
-            Ok(text) => Ok(text.map(str::to_owned)),
-            Err(_) => Err(MajorityError::NotUtf8),
-        }
+        let text = outcome.value().map(|it| String::from_utf8(it.to_vec()));
+        text.transpose().map_err(|_| MajorityError::NotUtf8)
     }
 
     fn execute(&self, command: Command) -> Result<Outcome, MajorityError> {

@@ -95,13 +95,11 @@ impl TimestampedStore {
             config.clock = ClockKind::Caller;
             config.replication_factor = owners;
             config.partitions = nodes.saturating_mul(16);
-            (config.write_quorum, config.read_quorum) = match mode {
-                ReadMode::Quorum => (
-                    owners.div_ceil(2),
-                    owners - owners.div_ceil(2).min(owners) + 1,
-                ),
-                ReadMode::ReadOptimised => (owners, 1),
+            config.write_quorum = match mode {
+                ReadMode::Quorum => owners.div_ceil(2),
+                ReadMode::ReadOptimised => owners,
             };
+            config.read_quorum = owners - config.write_quorum + 1;
         });
         Ok(Self::try_from(builder.build()?)?)
     }

@@ -84,7 +84,7 @@ fn block(kind: Kind, members: Vec<usize>, steps: &[Step]) -> Block {
 type Moment = (u64, usize);
 
 /// The blocks that were taken so far, and those that are left.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Orders<'a> {
     blocks: &'a [Block],
     is_absent: bool,
@@ -104,12 +104,8 @@ impl<'a> Orders<'a> {
         let mut orders = Self {
             blocks,
             is_absent: true,
-            order: Vec::new(),
             taken: Taken::new(blocks.len()),
-            values_left: BTreeSet::new(),
-            nothings_left: BTreeSet::new(),
-            deletes_left: BTreeSet::new(),
-            ends_left: BTreeSet::new(),
+            ..Self::default()
         };
         (0..blocks.len()).for_each(|block| orders.leave(block));
         orders

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::builder::ClusterError;
 use super::cell::{Delivery, lock};
 use super::engine::{Engine, Work};
-use crate::api::{NodeId, PartitionId, Policy};
+use crate::api::{Config, NodeId, PartitionId, Policy};
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
 
 /// Messages that may wait for the thread. More are lost, as on a network, and sent again.
@@ -170,10 +170,10 @@ pub(super) fn spawn<P: Policy>(engine: &Arc<Engine<P>>) -> Result<JoinHandle<()>
 }
 
 fn work<P: Policy>(engine: &Engine<P>) {
-    let every = tick_length(engine);
+    let every = tick_length(&engine.config);
     let mut tick_at = Moment::now().plus(every);
     loop {
-        match engine.background().next(tick_at) {
+        match engine.background.next(tick_at) {
             Next::Stop => return,
             Next::Deliver(delivery) => guard(|| {
                 let mut work = Work::default();
@@ -209,8 +209,7 @@ fn guard(work: impl FnOnce()) {
 }
 
 /// Several times within the shortest interval that anyone waits for.
-fn tick_length<P: Policy>(engine: &Engine<P>) -> Duration {
-    let config = &engine.config;
+fn tick_length(config: &Config) -> Duration {
     let interval = config.resend_ms.min(config.sync_interval_ms);
     let shortest = interval.min(config.request_timeout_ms);
     Duration::from_millis(shortest / 4).clamp(TICK.0, TICK.1)

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
-use std::hash::{BuildHasher as _, Hasher as _};
+use std::hash::BuildHasher as _;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::Cluster;
+use super::engine::Engine;
 use super::latency::{Latency, MAX_LATENCY};
+use super::{Cluster, Inner, background};
 use crate::api::{Config, ConfigError, Lww, NodeId, Policy};
 
 /// Configures and starts a [`Cluster`]. Created by [`Cluster::builder`].
@@ -130,13 +132,17 @@ impl ClusterBuilder {
         }
         // Also bounds the numbers of nodes and partitions before anything is allocated for each of them.
         self.config.validate()?;
-        let seed = self.seed.unwrap_or_else(random_seed);
+        let seed = self.seed.unwrap_or_else(|| RandomState::new().hash_one(()));
         let latency = self.latency.map(|(range, seed)| Latency::new(range, seed));
-        Cluster::start(&self.config, &self.peers, seed, latency.transpose()?)
+        let engine = Arc::new(Engine::new(
+            &self.config,
+            &self.peers,
+            seed,
+            latency.transpose()?,
+        )?);
+        let background = Some(background::spawn(&engine)?);
+        Ok(Cluster {
+            inner: Arc::new(Inner { engine, background }),
+        })
     }
-}
-
-/// Randomness of the operating system: the keys of a new hasher.
-fn random_seed() -> u64 {
-    RandomState::new().build_hasher().finish()
 }

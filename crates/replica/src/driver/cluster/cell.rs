@@ -4,7 +4,7 @@ use std::sync::{PoisonError, TryLockError};
 
 use super::subscription::Subscribers;
 use super::waiting::Waiting;
-use crate::api::{Config, NodeId, PartitionId, Policy};
+use crate::api::{Config, NodeId, PartitionId, Policy, RequestError};
 use crate::driver::threading::{
     Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop, tries,
 };
@@ -65,11 +65,6 @@ impl<P: Policy> NodeState<P> {
         partition.watch_changes(!self.subscribers.is_empty());
         self.partition = Some(partition);
         self.has_failed = false;
-    }
-
-    /// Returns the state machine if the node counts in the partition's quorums.
-    pub(super) fn owner(&self) -> Option<&Partition<P>> {
-        self.partition.as_ref().filter(|p| p.is_owner())
     }
 
     /// Returns whether a layout change keeps the node from starting requests in this partition.
@@ -151,19 +146,12 @@ impl<P: Policy> NodeCell<P> {
                 Err(TryLockError::WouldBlock) => spin_loop(),
             }
         }
-        match self.state.try_read() {
-            Err(TryLockError::WouldBlock) => None,
-            // Only readers hold it. They do not look into the inbox, and are gone in a moment.
-            Ok(reader) => {
-                drop(reader);
-                Some(self.enter())
-            }
-            // The error holds a read lock, for which `enter` would wait forever.
-            Err(TryLockError::Poisoned(poisoned)) => {
-                drop(poisoned);
-                Some(self.enter())
-            }
+        // A poisoned result holds a read lock too, so the result must be gone before `enter`.
+        if matches!(self.state.try_read(), Err(TryLockError::WouldBlock)) {
+            return None;
         }
+        // Only readers hold it. They do not look into the inbox, and are gone in a moment.
+        Some(self.enter())
     }
 
     /// Takes the lock for reading: for a moment only.
@@ -177,6 +165,23 @@ impl<P: Policy> NodeCell<P> {
                 }
             }
         }
+    }
+
+    /// Calls `see` on the partition under the read lock. Returns `None` if no partition runs.
+    pub(super) fn see<T>(&self, see: impl FnOnce(&Partition<P>) -> T) -> Option<T> {
+        self.look().partition.as_ref().map(see)
+    }
+
+    /// Calls `see` on the partition if the node is one of its replicas. Fails if it has failed.
+    pub(super) fn see_owner<T>(
+        &self,
+        see: impl FnOnce(&Partition<P>) -> T,
+    ) -> Result<Option<T>, RequestError> {
+        let state = self.look();
+        if state.has_failed {
+            return Err(RequestError::NodeFailed(self.node));
+        }
+        Ok(state.partition.as_ref().filter(|p| p.is_owner()).map(see))
     }
 
     /// Takes the lock for reading, unless a writer holds it.
@@ -198,13 +203,11 @@ impl<P: Policy> NodeCell<P> {
             inbox.push(delivery);
         }
         drop(inbox);
-        match self.peek() {
-            // Readers do not check the inbox.
-            Some(reader) => {
-                drop(reader);
-                self.take_left()
-            }
-            None => Vec::new(),
+        // Readers do not check the inbox.
+        if self.peek().is_some() {
+            self.take_left()
+        } else {
+            Vec::new()
         }
     }
 
@@ -233,7 +236,7 @@ impl<P: Policy> NodeCell<P> {
     /// Returns the error for a request in flight when the node fails. The waiting thread corrects
     /// it for a read.
     pub(super) const fn failed(&self) -> super::waiting::Answer<P::Cell> {
-        Err(crate::api::RequestError::NodeFailedUnderWrite(self.node))
+        Err(RequestError::NodeFailedUnderWrite(self.node))
     }
 }
 

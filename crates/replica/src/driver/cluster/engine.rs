@@ -35,7 +35,7 @@ pub(super) struct Engine<P: Policy> {
     pub(super) links: Links,
     /// `None` if messages are direct calls.
     latency: Option<Latency>,
-    background: Background<P::Cell>,
+    pub(super) background: Background<P::Cell>,
     /// Locked during every change of the layout, of the nodes that are up, or of their reachability.
     pub(super) topology: Mutex<Topology>,
     start: Moment,
@@ -142,33 +142,6 @@ impl<P: Policy> Engine<P> {
         self.machine(node).cell(partition)
     }
 
-    pub(super) const fn background(&self) -> &Background<P::Cell> {
-        &self.background
-    }
-
-    /// Looks at a state machine. Returns `None` if its node has failed or has no seat.
-    pub(super) fn look<T>(
-        &self,
-        cell: &NodeCell<P>,
-        see: impl FnOnce(&Partition<P>) -> T,
-    ) -> Option<T> {
-        cell.look().partition.as_ref().map(see)
-    }
-
-    /// Looks at a state machine. Returns `None` if its node does not count in quorums.
-    pub(super) fn look_at_owner<T>(
-        &self,
-        cell: &NodeCell<P>,
-        see: impl FnOnce(&Partition<P>) -> T,
-    ) -> Result<Option<T>, RequestError> {
-        let state = cell.look();
-        if state.has_failed {
-            Err(RequestError::NodeFailed(cell.node))
-        } else {
-            Ok(state.owner().map(see))
-        }
-    }
-
     /// Looks at each partition in which a node counts, in ascending order.
     pub(super) fn look_at_owners<T>(
         &self,
@@ -177,7 +150,7 @@ impl<P: Policy> Engine<P> {
     ) -> Result<Vec<T>, RequestError> {
         self.check_up(node)?;
         let cells = self.machine(node).cells().into_iter();
-        let seen = cells.filter_map(|cell| self.look_at_owner(cell, &see).transpose());
+        let seen = cells.filter_map(|cell| cell.see_owner(&see).transpose());
         seen.collect()
     }
 

@@ -217,9 +217,7 @@ impl<P: Policy> Engine<P> {
     /// Requests the next chunk for a node's new partitions, if the rate limit allows it.
     fn copy(&self, topology: &mut Topology, machine: &Machine<P>, layout: &Layout) {
         let mut cells = machine.cells();
-        cells.retain(|cell| {
-            self.look(cell, Partition::state) == Some(crate::protocol::State::Copying)
-        });
+        cells.retain(|cell| cell.see(Partition::state) == Some(crate::protocol::State::Copying));
         let at_ms = self.now().elapsed_ms;
         let take = |cell: &&NodeCell<P>| self.input(cell, |p, _| p.take_copied_bytes())?;
         if let Some(bytes) = cells.iter().filter_map(take).reduce(usize::saturating_add) {
@@ -250,7 +248,7 @@ impl<P: Policy> Engine<P> {
             None => (machine.id, Ok(SeatReports::new())),
         };
         let mut nodes: BTreeMap<_, _> = self.machines().map(start).collect();
-        for (id, assignment) in layout.assignments().filter(|(_, a)| !a.is_settled()) {
+        for (id, assignment) in layout.unsettled() {
             for seat in assignment.seats() {
                 if let Some(Ok(reports)) = nodes.get_mut(&seat.node) {
                     reports.insert(id, self.report(id, assignment, seat));
@@ -264,7 +262,7 @@ impl<P: Policy> Engine<P> {
         let mut report = SeatReport::without_replica(assignment, seat);
         if id != PartitionId::LAYOUT {
             let cell = self.cell(seat.node, id);
-            let running = cell.and_then(|cell| self.look(cell, Partition::seat_report));
+            let running = cell.and_then(|cell| cell.see(Partition::seat_report));
             return running.unwrap_or(report);
         }
         // No node stores the layout, so its partition has nothing to copy or to hand over.

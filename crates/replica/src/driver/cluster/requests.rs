@@ -42,7 +42,7 @@ impl<P: Policy> Engine<P> {
             if left.is_zero() {
                 break;
             }
-            self.background().wait_for_progress(left);
+            self.background.wait_for_progress(left);
             result = attempt(Some(left.as_millis().max(1) as u64));
         }
         result
@@ -67,7 +67,7 @@ impl<P: Policy> Engine<P> {
         let cells = reached.filter_map(|owner| self.cell(*owner, partition));
         // A replica would wait for the session's writes, which another replica may already have.
         if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
-            let read = |cell| self.look(cell, |p| p.read_one(key, &request.floor))?.ok()?;
+            let read = |cell: &NodeCell<P>| cell.see(|p| p.read_one(key, &request.floor))?.ok()?;
             if let Some(outcome) = cells.clone().find_map(read) {
                 return Ok(outcome);
             }

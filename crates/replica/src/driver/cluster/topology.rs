@@ -10,7 +10,7 @@ use super::engine::Engine;
 use super::layouts::Chunk;
 use super::machine::Machine;
 use super::subscription::Queue;
-use crate::api::{Config, NodeId, Policy};
+use crate::api::{NodeId, Policy};
 use crate::protocol::{Known, Now, Partition, State};
 
 /// The state that changes with the layout and with the nodes that are up.
@@ -29,7 +29,9 @@ impl<P: Policy> Engine<P> {
         machine.set_up(false);
         self.reset_stand_in(machine, false);
         for cell in machine.cells() {
-            self.take_down(cell);
+            let mut state = cell.enter();
+            cell.end(&mut state);
+            self.release_and_run(cell, state);
         }
         if machine.cells().is_empty() {
             lock(&machine.subscribers).tell_of_failure();
@@ -37,19 +39,12 @@ impl<P: Policy> Engine<P> {
         self.announce(&mut topology);
     }
 
-    /// Drops a cell's state machine, and fails its requests.
-    fn take_down(&self, cell: &NodeCell<P>) {
-        let mut state = cell.enter();
-        cell.end(&mut state);
-        self.release_and_run(cell, state);
-    }
-
     pub(super) fn recover(&self, node: NodeId, accepts_loss: bool) -> Result<(), RecoverError> {
         let machine = self.machine(node);
         let mut topology = lock(&self.topology);
         let cells = machine.cells();
         let has_failed = !machine.is_up() || cells.iter().any(|cell| cell.look().has_failed);
-        let mut states = cells.iter().map(|cell| self.look(cell, Partition::state));
+        let mut states = cells.iter().map(|cell| cell.see(Partition::state));
         let is_recovering =
             !has_failed && states.any(|s| matches!(s, Some(State::Recovering | State::Returning)));
         if !has_failed && !is_recovering {
@@ -78,17 +73,13 @@ impl<P: Policy> Engine<P> {
         let layout = self.layout();
         let node = machine.id;
         for (id, (_, assignment)) in layout.partitions().zip(layout.assignments()) {
-            let state = |node| self.look(self.cell(node, id)?, Partition::state);
+            let state = |node| self.cell(node, id)?.see(Partition::state);
             let set = &assignment.set;
             if !set.contains(node) || state(node).is_some() {
                 continue;
             }
             let reconciled = set.nodes().filter(|n| state(*n) == Some(State::Up)).count();
-            let config = Config {
-                write_quorum: set.write_quorum,
-                ..Config::new(node, set.quorums().replication_factor)
-            };
-            let needed = config.sources_needed();
+            let needed = set.quorums().config().sources_needed();
             if reconciled < needed {
                 return Err(RecoverError::TooFewSources {
                     node,
@@ -103,36 +94,26 @@ impl<P: Policy> Engine<P> {
     /// Gives each failed cell of a node an empty state machine, if the node has a seat there.
     fn restart(&self, machine: &Machine<P>) {
         for cell in machine.cells() {
-            let has_failed = cell.look().has_failed;
-            if has_failed {
-                self.bring_back(cell);
+            let mut state = cell.enter();
+            if state.has_failed {
+                state.has_failed = false;
+                // After a layout change, `follow` starts the partition.
+                if !self.has_changed() {
+                    let recovered =
+                        Partition::recover(cell.config.clone(), self.random(), self.now());
+                    state.start(recovered.expect("the configuration was valid at the start"));
+                }
             } else {
-                self.tell_of_all(cell);
+                // A panic has spared this partition, but the subscribers have discarded its keys.
+                state.tell_subscribers_of_all();
             }
+            self.release_and_run(cell, state);
         }
         self.reset_stand_in(machine, true);
         if self.has_changed() {
             self.follow(machine, &Known::new(self.layout(), false));
         }
         machine.set_up(true);
-    }
-
-    fn bring_back(&self, cell: &NodeCell<P>) {
-        let mut state = cell.enter();
-        state.has_failed = false;
-        if !self.has_changed() {
-            let recovered = Partition::recover(cell.config.clone(), self.random(), self.now());
-            state.start(recovered.expect("the configuration was valid at the start"));
-        }
-        self.release_and_run(cell, state);
-    }
-
-    /// Reports all keys of a partition that survived the failure of another one on its node. That
-    /// failure discarded the subscribers' pending notifications.
-    fn tell_of_all(&self, cell: &NodeCell<P>) {
-        let mut state = cell.enter();
-        state.tell_subscribers_of_all();
-        self.release_and_run(cell, state);
     }
 
     /// A queue of the keys with a prefix that change at a node.
@@ -169,10 +150,6 @@ impl<P: Policy> Engine<P> {
             }
         }
         self.announce(&mut topology);
-    }
-
-    pub(super) fn cut(&self, from: NodeId, to: NodeId) {
-        self.links.cut(self.machine(from).id, self.machine(to).id);
     }
 
     pub(super) fn heal(&self) {
@@ -236,7 +213,7 @@ impl<P: Policy> Engine<P> {
             && layout.partitions().all(|partition| {
                 let owners = layout.owners(partition).into_iter();
                 let mut all = owners.filter_map(|owner| {
-                    self.look(self.cell(owner, partition)?, |partition| {
+                    self.cell(owner, partition)?.see(|partition| {
                         let knowledge = partition.replica().knowledge().clone();
                         (partition.state(), knowledge)
                     })
@@ -246,14 +223,6 @@ impl<P: Policy> Engine<P> {
                     state == State::Up && all.all(is_same)
                 })
             })
-    }
-
-    pub(super) fn raise_horizon(&self, horizon: crdt::Timestamp) {
-        for cell in self.cells() {
-            self.input(cell, |partition, now| {
-                partition.handle_horizon(horizon, now);
-            });
-        }
     }
 
     /// Passes an input to a state machine, and delivers the resulting messages. Returns `None` if

@@ -65,15 +65,6 @@ impl<C> Default for Waiting<C> {
     }
 }
 
-impl<C> Default for Slot<C> {
-    fn default() -> Self {
-        Self {
-            answer: Mutex::default(),
-            filled: Condvar::new(),
-        }
-    }
-}
-
 impl<C> Slot<C> {
     fn fill(&self, answer: Answer<C>) {
         *lock(&self.answer) = Some(answer);
@@ -88,7 +79,10 @@ impl<C: Clone> Waiting<C> {
         if let Some(Entry::Answered(answer)) = entries.remove(&request) {
             return Place::Answered(answer);
         }
-        let slot = Arc::new(Slot::default());
+        let slot = Arc::new(Slot {
+            answer: Mutex::default(),
+            filled: Condvar::new(),
+        });
         entries.insert(request, Entry::Asked(Arc::clone(&slot)));
         Place::Waits(WaitingPlace { request, slot })
     }
@@ -134,32 +128,29 @@ impl<C: Clone> Waiting<C> {
 
     /// Answers every thread that waits: the node behind them is gone.
     pub(super) fn answer_all(&self, answer: &Answer<C>) {
-        let asked: Vec<RequestId> = {
-            let entries = lock(&self.entries);
-            let asked = entries.iter();
-            let asked = asked.filter(|(_, entry)| matches!(entry, Entry::Asked(_)));
-            asked.map(|(request, _)| *request).collect()
-        };
-        for request in asked {
-            self.answer_if_asked(request, answer.clone());
-        }
+        lock(&self.entries).retain(|_, entry| {
+            let Entry::Asked(slot) = entry else {
+                return true;
+            };
+            slot.fill(answer.clone());
+            false
+        });
     }
 
     /// Answers a thread that waits, unless it has been answered.
     pub(super) fn answer_if_asked(&self, request: RequestId, answer: Answer<C>) {
         let mut entries = lock(&self.entries);
-        if matches!(entries.get(&request), Some(Entry::Asked(_)))
-            && let Some(Entry::Asked(slot)) = entries.remove(&request)
-        {
+        if let Some(Entry::Asked(slot)) = entries.get(&request) {
             slot.fill(answer);
+            entries.remove(&request);
         }
     }
 
     /// Gives up; returns the answer after all if it came in this moment.
     fn abandon(&self, place: &WaitingPlace<C>) -> Option<Answer<C>> {
         let mut entries = lock(&self.entries);
-        if matches!(entries.get(&place.request), Some(Entry::Asked(_))) {
-            entries.insert(place.request, Entry::Abandoned);
+        if let Some(entry @ Entry::Asked(_)) = entries.get_mut(&place.request) {
+            *entry = Entry::Abandoned;
             return None;
         }
         drop(entries);

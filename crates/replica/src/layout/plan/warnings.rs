@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::api::{Config, GivenUp, NodeId};
-use crate::layout::{Layout, Quorums};
+use crate::api::{GivenUp, NodeId};
+use crate::layout::Layout;
 
 /// A risk of a [`Plan`](super::Plan). A warning does not prevent the plan from being applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,21 +58,13 @@ enum GivenUpFormat {
 impl Layout {
     /// Returns the risks of the placement and the quorums that this layout aims for.
     pub(in crate::layout) fn warnings(&self, has_grown: bool) -> Vec<Warning> {
-        let Quorums {
-            replication_factor,
-            write,
-            read,
-        } = self.quorums;
-        let mut warnings = if write == replication_factor {
+        let replication_factor = self.quorums.replication_factor;
+        let mut warnings = if self.quorums.write == replication_factor {
             vec![Warning::NodeFailureStopsWrites]
         } else {
             self.zone_warnings()
         };
-        let config = Config {
-            write_quorum: write,
-            read_quorum: read,
-            ..Config::new(NodeId(1), replication_factor)
-        };
+        let config = self.quorums.config();
         warnings.extend(config.gives_up().into_iter().map(Warning::GivesUp));
         let nodes = self.staying().count() as u32;
         if has_grown && replication_factor < nodes.min(3) {

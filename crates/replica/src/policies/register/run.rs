@@ -7,6 +7,7 @@ use super::{Condition, RegisterCell, Step, StepError, StepResult};
 use crate::policies::integer::parse_integer;
 
 /// The state of a key between the steps of one operation.
+#[derive(Default)]
 pub(super) struct Run {
     unix_ms: u64,
     value: Option<Bytes>,
@@ -21,10 +22,7 @@ impl Run {
     pub(super) fn new(cell: &RegisterCell, unix_ms: u64) -> Self {
         let mut run = Self {
             unix_ms,
-            value: None,
-            deadline_ms: None,
-            is_overwritten: false,
-            is_amended: false,
+            ..Self::default()
         };
         run.set(cell.value().cloned(), cell.deadline_ms());
         run
