@@ -1,9 +1,13 @@
 //! What needs a look behind the public interface.
 
+use bytes::Bytes;
+
 use super::engine::Work;
 use super::waiting::{Place, Waiting};
 use super::*;
-use crate::{Command, Guarantees, Level, PartitionId, RequestId, Session};
+use crate::{
+    Command, Guarantees, Level, Outcome, PartitionId, Request, RequestError, RequestId, Session,
+};
 
 fn put(key: &'static str, value: &'static str) -> Command {
     let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());
