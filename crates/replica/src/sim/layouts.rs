@@ -21,7 +21,7 @@ use super::player::Player;
 use super::report::Report;
 use super::run::{Steps, run};
 use super::schedule::{Edit, Schedule, Step};
-use super::swarm::{Faults, draw, request};
+use super::swarm::{Faults, draw, pick, request};
 use super::system::System;
 use crate::api::NodeId;
 use crate::layout::{Layout, Quorums};
@@ -122,10 +122,6 @@ fn with_layouts(
     (schedule, faults)
 }
 
-fn pick<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
-    choices[rng.random_range(0..choices.len())]
-}
-
 /// Draws quorums that intersect. Only the callers' timestamps allow writes to a minority.
 fn quorums(rng: &mut ChaCha8Rng, replicas: u32, system: System) -> (u32, u32) {
     let least = match system {
@@ -161,7 +157,12 @@ pub(super) fn operate<P: Simulated>(player: &mut Player<P>, faults: &Faults) {
     let is_changing = layout.is_changing();
     let is_member = layout.member(node).is_some();
     match rng.random_range(0..400) {
-        0..32 if !is_changing => change(player, faults, node),
+        0..32 if !is_changing => {
+            if let Some(name) = plan(player, faults, node) {
+                let node = pick(player.simulation.rng(), &machines);
+                player.take(Step::Apply { node, name });
+            }
+        }
         32..35 if !is_changing => race(player, faults, &machines),
         0..40 if is_changing => player.take(Step::AwaitLayout {
             ms: 2 * interval_ms,
@@ -185,9 +186,8 @@ pub(super) fn operate<P: Simulated>(player: &mut Player<P>, faults: &Faults) {
         104..130 if faults.crashes && !is_member => player.take(Step::Destroy(node)),
         130..160 => bury(player, &layout, node),
         160..220 => {
-            let mut members = layout.members().map(|(member, _)| member);
             let is_new = |n: &NodeId| !machines.contains(n) && !player.simulation.is_destroyed(*n);
-            if let Some(late) = members.find(is_new) {
+            if let Some(late) = layout.member_ids().find(is_new) {
                 player.take(Step::Boot(late));
             }
         }
@@ -203,14 +203,14 @@ fn ambush<P: Simulated>(
     layout: &Layout,
     machines: &[NodeId],
 ) {
-    let changing = layout.assignments().filter(|(_, a)| !a.is_settled());
-    let seated: Vec<NodeId> = changing
+    let seated: Vec<NodeId> = layout
+        .unsettled()
         .flat_map(|(_, a)| a.seats())
         .map(|s| s.node)
         .collect();
     let ms = 3 * player.simulation.network.max_latency_ms;
     // A replica that was cut off until the switch lacks writes, and has writes that no other has.
-    let isolates = faults.partitions && player.schedule().seed.is_multiple_of(3);
+    let isolates = faults.partitions && player.schedule.seed.is_multiple_of(3);
     if isolates {
         let straggler = pick(player.simulation.rng(), &seated);
         let (one, other) = machines.iter().partition(|node| **node == straggler);
@@ -253,15 +253,6 @@ fn ambush<P: Simulated>(
     }
 }
 
-/// Plans a random change through one node, and applies it through any.
-fn change<P: Simulated>(player: &mut Player<P>, faults: &Faults, node: NodeId) {
-    let machines: Vec<NodeId> = player.simulation.node_ids().collect();
-    if let Some(name) = plan(player, faults, node) {
-        let node = pick(player.simulation.rng(), &machines);
-        player.take(Step::Apply { node, name });
-    }
-}
-
 /// Lets two operators plan from the same layout, and apply their plans at about the same time.
 fn race<P: Simulated>(player: &mut Player<P>, faults: &Faults, at: &[NodeId]) {
     let nodes = [(); 2].map(|()| pick(player.simulation.rng(), at));
@@ -294,9 +285,9 @@ fn plan<P: Simulated>(player: &mut Player<P>, faults: &Faults, node: NodeId) -> 
 }
 
 fn draw_edits<P: Simulated>(player: &mut Player<P>, layout: &Layout) -> Vec<Edit> {
-    let members: Vec<NodeId> = layout.members().map(|(node, _)| node).collect();
+    let members: Vec<NodeId> = layout.member_ids().collect();
     let mut new = new_nodes(player, layout).into_iter();
-    let system = player.schedule().system;
+    let system = player.schedule.system;
     let mut replicas = layout.quorums().replication_factor;
     let rng = player.simulation.rng();
     let mut edits = Vec::new();
@@ -368,10 +359,12 @@ fn exile<P: Simulated>(player: &mut Player<P>, victim: NodeId, mut other: Vec<No
 /// Declares a destroyed member dead, or sometimes a member that is only down.
 fn bury<P: Simulated>(player: &mut Player<P>, layout: &Layout, node: NodeId) {
     let is_hasty = player.simulation.rng().random_bool(0.1);
-    let mut members = layout.members().map(|(member, _)| member);
     let down = player.down();
     let is_gone = |n: &NodeId| player.simulation.is_destroyed(*n) || (is_hasty && down.contains(n));
-    if let Some(victim) = members.find(|member| is_gone(member) && !layout.is_dead(*member)) {
+    if let Some(victim) = layout
+        .member_ids()
+        .find(|member| is_gone(member) && !layout.is_dead(*member))
+    {
         declare_dead(player, node, victim);
     }
 }

@@ -197,18 +197,9 @@ impl Simulated for MultiValue {
     type Oracle = CausalOracle;
 
     fn shown(cell: &Self::Cell) -> Option<Bytes> {
-        let mut values: Vec<&Bytes> = cell.values().collect();
+        let mut values: Vec<&[u8]> = cell.values().map(Bytes::as_ref).collect();
         values.sort();
-        let separator: &[u8] = b",";
-        cell.is_visible().then(|| {
-            Bytes::from(
-                values
-                    .iter()
-                    .map(|v| &v[..])
-                    .collect::<Vec<_>>()
-                    .join(separator),
-            )
-        })
+        cell.is_visible().then(|| values.join(&b',').into())
     }
 
     fn written(cell: &Self::Cell, event: Dot) -> Option<(Timestamp, Option<Bytes>)> {
@@ -363,10 +354,9 @@ fn is_doubtful<P: Policy>(partition: &Partition<P>, key: &Bytes, dot: Dot) -> bo
 /// Checks I3 between two owners, and what I2 adds to it: equal knowledge, exceptions included, means
 /// equal visible entries.
 pub(super) fn check_pair<P: Policy>(a: &Partition<P>, b: &Partition<P>) -> Result<(), String> {
-    if a.replica().knowledge() != b.replica().knowledge() {
-        return Ok(());
-    }
-    if !a.replica().map().visible().eq(b.replica().map().visible()) {
+    if a.replica().knowledge() == b.replica().knowledge()
+        && !a.replica().map().visible().eq(b.replica().map().visible())
+    {
         let a = a.config().node;
         let b = b.config().node;
         return Err(format!(

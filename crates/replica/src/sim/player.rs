@@ -11,6 +11,7 @@ mod verdict;
 
 use bytes::Bytes;
 use crdt::ReplicaId;
+use crdt::causal::{Dot, Knows as _};
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::layouts::Operators;
@@ -19,7 +20,6 @@ use super::oracle::Simulated;
 use super::report::{Course, DiskFaults, Report};
 use super::schedule::{Schedule, Step};
 use super::simulation::{Disk, SimConfig, Simulation};
-use super::system::System;
 use super::workload::{Kind, Operation, Task, Workload};
 use crate::api::{NodeId, PartitionId};
 use crate::protocol::{Partition, State};
@@ -60,7 +60,7 @@ pub(super) struct Player<P: Simulated> {
     pub(super) simulation: Simulation<P>,
     workload: Box<dyn Workload<P>>,
     /// The settings of the run, and the steps so far.
-    schedule: Schedule,
+    pub(super) schedule: Schedule,
     down: Vec<Down>,
     images: BTreeMap<NodeId, Disk>,
     /// The replicas that were rolled back in an active cluster, and must not serve under these IDs.
@@ -68,7 +68,7 @@ pub(super) struct Player<P: Simulated> {
     /// The pairs of a node and a peer about which it has had a reachability hint.
     misled: BTreeSet<(NodeId, NodeId)>,
     /// How many names were given to writes.
-    names: u32,
+    pub(super) names: u32,
     disk_faults: DiskFaults,
     /// How many audits have failed while a disk was damaged.
     audits_of_damages: u64,
@@ -78,7 +78,7 @@ pub(super) struct Player<P: Simulated> {
     /// The nodes whose clocks are frozen.
     frozen: BTreeSet<NodeId>,
     /// The highest horizon of a node.
-    horizon: u64,
+    pub(super) horizon: u64,
     /// The nodes whose next failed commit may be torn.
     tearing: BTreeSet<NodeId>,
     operators: Operators,
@@ -160,31 +160,6 @@ impl<P: Simulated> Player<P> {
         self.frozen.iter().copied().collect()
     }
 
-    pub(super) const fn schedule(&self) -> &Schedule {
-        &self.schedule
-    }
-
-    /// Whether horizons are raised in this run.
-    pub(super) const fn raises_horizons(&self) -> bool {
-        self.schedule.mixes && matches!(self.schedule.system, System::Timestamped)
-    }
-
-    /// The highest horizon of a node.
-    pub(super) const fn horizon(&self) -> u64 {
-        self.horizon
-    }
-
-    /// Returns an unused idempotency key.
-    pub(super) const fn next_name(&mut self) -> u32 {
-        self.names += 1;
-        self.names
-    }
-
-    /// How many names were given to writes: they are numbered from one.
-    pub(super) const fn names(&self) -> u32 {
-        self.names
-    }
-
     /// The names of writes that clients still wait for.
     pub(super) fn open_names(&mut self) -> Vec<u32> {
         let names = self.workload.names();
@@ -247,8 +222,18 @@ impl<P: Simulated> Player<P> {
             Step::Damage { node, key } => self.damage(*node, key),
             Step::StandIn { node, ms } => self.stand_in(*node, *ms),
             Step::Skew { node, ms } => simulation.set_skew(*node, *ms),
-            Step::Pause(_) | Step::Resume(_) | Step::FreezeClock(_) | Step::ThawClock(_) => {
-                self.stall(step);
+            Step::Pause(node) if !simulation.is_paused(*node) => {
+                simulation.pause(*node);
+                self.course.pauses += u64::from(simulation.is_paused(*node));
+            }
+            Step::Resume(node) => simulation.resume(*node),
+            Step::FreezeClock(node) => {
+                simulation.freeze_clock(*node);
+                self.course.frozen_clocks += u64::from(self.frozen.insert(*node));
+            }
+            Step::ThawClock(node) => {
+                simulation.thaw_clock(*node);
+                self.frozen.remove(node);
             }
             Step::RaiseHorizon { node, time } if !simulation.is_paused(*node) => {
                 self.course.horizons_raised += 1;
@@ -264,7 +249,7 @@ impl<P: Simulated> Player<P> {
                 simulation.hint(*node, *other, *reachable);
             }
             // A node that is paused hears nothing.
-            Step::Hint { .. } | Step::RaiseHorizon { .. } => {}
+            Step::Hint { .. } | Step::RaiseHorizon { .. } | Step::Pause(_) => {}
             Step::Run { ms } => workload.run_for(simulation, *ms),
             Step::Upgrade(node) => simulation.upgrade(*node),
             Step::UpgradeAll => simulation.upgrade_all(),
@@ -289,26 +274,6 @@ impl<P: Simulated> Player<P> {
         }
     }
 
-    fn stall(&mut self, step: &Step) {
-        let simulation = &mut self.simulation;
-        match step {
-            Step::Pause(node) if !simulation.is_paused(*node) => {
-                simulation.pause(*node);
-                self.course.pauses += u64::from(simulation.is_paused(*node));
-            }
-            Step::Resume(node) => simulation.resume(*node),
-            Step::FreezeClock(node) => {
-                simulation.freeze_clock(*node);
-                self.course.frozen_clocks += u64::from(self.frozen.insert(*node));
-            }
-            Step::ThawClock(node) => {
-                simulation.thaw_clock(*node);
-                self.frozen.remove(node);
-            }
-            _ => {}
-        }
-    }
-
     /// Counts the nodes that resume serving while a link is blocked.
     fn note_returns(&mut self) {
         let is_cut = !self.simulation.network.cut.is_empty();
@@ -328,10 +293,10 @@ impl<P: Simulated> Player<P> {
         let of_layout = self.simulation.state_of(node, PartitionId::LAYOUT);
         self.simulation.is_current(node)
             && of_layout.is_none_or(|state| state == State::Up)
-            && self.simulation.node(node).is_some_and(|node| {
-                let mut partitions = node.partitions();
-                partitions.all(|(_, p): (_, &Partition<P>)| p.state() == State::Up)
-            })
+            && self
+                .simulation
+                .partitions_of(node)
+                .all(|(_, p)| p.state() == State::Up)
     }
 
     fn partition(&self, node: NodeId, partition: PartitionId) -> Option<&Partition<P>> {
@@ -341,9 +306,15 @@ impl<P: Simulated> Player<P> {
     /// Iterates over the other replicas of a node's partitions.
     fn others(&self, node: NodeId) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
         let others = self.simulation.node_ids().filter(move |n| *n != node);
-        let others = others.filter_map(|other| self.simulation.node(other));
-        let all = others.flat_map(|other| other.partitions());
+        let all = others.flat_map(|other| self.simulation.partitions_of(other));
         all.filter(move |(partition, _)| self.partition(node, *partition).is_some())
+    }
+
+    /// Returns how many replicas of `partition`, apart from `node`, have seen `event`.
+    fn witnesses(&self, node: NodeId, partition: PartitionId, event: Dot) -> usize {
+        self.others(node)
+            .filter(|(id, p)| *id == partition && p.replica().knowledge().base().knows(event))
+            .count()
     }
 
     fn violation(&mut self, what: &str) {

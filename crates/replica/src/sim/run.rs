@@ -8,7 +8,7 @@ use super::oracle::Simulated;
 use super::player::Player;
 use super::report::Report;
 use super::schedule::{Schedule, Step};
-use super::swarm::{Faults, act, bring_back};
+use super::swarm::{Faults, act, bring_back, pick};
 use super::system::System;
 use super::workload::{
     Atomic, Clients, EXTENSION, ExpiringRegisters, ExpiringSets, Gossips, LEASE, LEASE_MS,
@@ -85,7 +85,7 @@ pub(super) fn play<P: Simulated>(
         }),
         Steps::Random(faults, actions) => {
             player.play(&format!("{setting}, {faults:?}"), |player| {
-                if player.schedule().needs_upgrade() {
+                if player.schedule.needs_upgrade() {
                     act_and_upgrade(player, &faults, actions);
                 } else {
                     for action in 0..actions {
@@ -103,7 +103,7 @@ pub(super) fn play<P: Simulated>(
 
 /// Takes random actions on nodes that are upgraded at the start or during the run.
 fn act_and_upgrade<P: Simulated>(player: &mut Player<P>, faults: &Faults, actions: usize) {
-    let schedule = player.schedule();
+    let schedule = &player.schedule;
     let nodes = schedule.node.nodes;
     let interval_ms = schedule.node.sync_interval_ms;
     let has_leases = schedule.feature == Some(Feature::Expiry) && faults.partitions;
@@ -112,7 +112,7 @@ fn act_and_upgrade<P: Simulated>(player: &mut Player<P>, faults: &Faults, action
     let rng = player.simulation.rng();
     let is_gradual = rng.random_ratio(1, 3) && !is_shipped;
     // Bursts provoke races. Pauses order the operations, so that the history proves more.
-    let pauses = [0.0, 0.1, 0.4][rng.random_range(0..3)];
+    let pauses = pick(rng, &[0.0, 0.1, 0.4]);
     if !is_gradual {
         player.take(Step::UpgradeAll);
     }
@@ -154,7 +154,7 @@ fn isolate_lease<P: Simulated>(player: &mut Player<P>, action: usize) {
     let ms = LEASE_MS + 4 * player.simulation.config().sync_interval_ms;
     let rng = player.simulation.rng();
     let one = vec![other.remove(rng.random_range(0..other.len()))];
-    let node = other[rng.random_range(0..other.len())];
+    let node = pick(rng, &other);
     let isolated = one[0];
     let deletes = rng.random_bool(0.4);
     let write = |node, value: Option<&'static [u8]>| Step::Write {

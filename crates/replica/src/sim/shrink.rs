@@ -83,12 +83,12 @@ impl<F: FnMut(&Schedule) -> bool> Shrinker<F> {
 
     /// Tries each reduction once, and returns whether any was kept.
     fn pass(&mut self) -> bool {
-        let steps = self.drop_steps() | self.drop_edits();
-        let nodes = self.drop_nodes();
-        let network = self.calm_network();
-        let config = self.plain_config();
-        let rest = self.shorten();
-        steps || nodes || network || config || rest
+        self.drop_steps()
+            | self.drop_edits()
+            | self.drop_nodes()
+            | self.calm_network()
+            | self.plain_config()
+            | self.shorten()
     }
 
     /// Leaves out runs of steps, long ones first.
@@ -152,42 +152,27 @@ impl<F: FnMut(&Schedule) -> bool> Shrinker<F> {
 
     fn calm_network(&mut self) -> bool {
         let usual = Network::default();
-        let changes: [fn(&mut Network, &Network); 4] = [
-            |network, usual| network.loss = usual.loss,
-            |network, usual| network.duplication = usual.duplication,
-            |network, usual| network.straggler = usual.straggler,
-            |network, usual| network.max_latency_ms = usual.max_latency_ms,
-        ];
-        let mut has_helped = false;
-        for change in changes {
-            has_helped |= self.try_change(|schedule| change(&mut schedule.network, &usual));
-        }
-        has_helped
+        self.try_change(|it| it.network.loss = usual.loss)
+            | self.try_change(|it| it.network.duplication = usual.duplication)
+            | self.try_change(|it| it.network.straggler = usual.straggler)
+            | self.try_change(|it| it.network.max_latency_ms = usual.max_latency_ms)
     }
 
     fn plain_config(&mut self) -> bool {
-        let changes: [fn(&mut Config, &Config); 10] = [
-            |config, usual| config.clock = usual.clock,
-            |config, usual| config.durable = usual.durable,
-            |config, usual| config.partitions = usual.partitions,
-            |config, usual| config.request_timeout_ms = usual.request_timeout_ms,
-            |config, usual| config.resend_ms = usual.resend_ms,
-            |config, usual| config.sync_interval_ms = usual.sync_interval_ms,
-            |config, usual| config.chunk_keys = usual.chunk_keys,
-            |config, usual| config.max_log_events = usual.max_log_events,
-            |config, usual| config.operation_memory = usual.operation_memory,
-            |config, usual| config.max_exceptions = usual.max_exceptions,
-        ];
-        let takes_time = self.best.node.clock == crate::api::ClockKind::Caller;
-        let mut has_helped = self.try_change(|schedule| schedule.mixes = false);
+        let usual = Config::new(NodeId(1), self.best.node.nodes);
         // The caller's timestamps are part of what the system is.
-        for change in changes.into_iter().skip(usize::from(takes_time)) {
-            has_helped |= self.try_change(|schedule| {
-                let usual = Config::new(NodeId(1), schedule.node.nodes);
-                change(&mut schedule.node, &usual);
-            });
-        }
-        has_helped
+        let takes_time = self.best.node.clock == crate::api::ClockKind::Caller;
+        self.try_change(|it| it.mixes = false)
+            | (!takes_time && self.try_change(|it| it.node.clock = usual.clock))
+            | self.try_change(|it| it.node.durable = usual.durable)
+            | self.try_change(|it| it.node.partitions = usual.partitions)
+            | self.try_change(|it| it.node.request_timeout_ms = usual.request_timeout_ms)
+            | self.try_change(|it| it.node.resend_ms = usual.resend_ms)
+            | self.try_change(|it| it.node.sync_interval_ms = usual.sync_interval_ms)
+            | self.try_change(|it| it.node.chunk_keys = usual.chunk_keys)
+            | self.try_change(|it| it.node.max_log_events = usual.max_log_events)
+            | self.try_change(|it| it.node.operation_memory = usual.operation_memory)
+            | self.try_change(|it| it.node.max_exceptions = usual.max_exceptions)
     }
 
     /// Tries a single key and shorter waits.

@@ -9,8 +9,8 @@ mod machine;
 mod requests;
 mod stalls;
 
+use rand::SeedableRng as _;
 use rand::rngs::ChaCha8Rng;
-use rand::{RngExt as _, SeedableRng as _};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -19,7 +19,6 @@ use layouts::Layouts;
 use machine::SimNode;
 
 pub use lags::Lag;
-pub(super) use layouts::open;
 
 use super::history::{History, Operation};
 use super::mints::Mints;
@@ -92,16 +91,17 @@ pub struct Simulation<P: Simulated = Lww> {
     pub network: Network,
     nodes: BTreeMap<NodeId, SimNode<P>>,
     /// The replicas of each partition, in the latest layout.
-    owners: BTreeMap<PartitionId, Vec<NodeId>>,
+    pub(super) owners: BTreeMap<PartitionId, Vec<NodeId>>,
     /// `None` if the layout is fixed.
     layouts: Option<Layouts>,
-    queue: BinaryHeap<Reverse<(u64, QueuedId)>>,
+    /// The time of each event, and its key in `queued`.
+    queue: BinaryHeap<Reverse<(u64, u64)>>,
     queued: BTreeMap<u64, Queued<P>>,
     next_event: u64,
     now_ms: u64,
     rng: ChaCha8Rng,
     oracles: BTreeMap<PartitionId, P::Oracle>,
-    history: History,
+    pub(super) history: History,
     /// The events of named writes.
     pub(super) mints: Mints,
     /// Requests that have not been answered.
@@ -122,8 +122,8 @@ pub struct Simulation<P: Simulated = Lww> {
     /// Virtual milliseconds of the pauses that have ended.
     paused_ms: u64,
     /// The number of inputs that were queued for paused nodes.
-    held: u64,
-    batched: u64,
+    pub(super) held: u64,
+    pub(super) batched: u64,
     /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
     is_ever_upgraded: bool,
     starts_upgraded: bool,
@@ -132,8 +132,6 @@ pub struct Simulation<P: Simulated = Lww> {
 
 /// The node that received a request, and its result.
 pub(super) type Watched = (NodeId, Result<(), RequestError>);
-
-type QueuedId = u64;
 
 #[derive(Debug)]
 enum Queued<P: Simulated> {
@@ -216,16 +214,8 @@ impl<P: Simulated> Simulation<P> {
             config,
         };
         for node in (1..=nodes).map(NodeId) {
-            let config = simulation.node_config(node);
-            let random = simulation.rng.random();
-            let now = simulation.now_at(0);
-            let started = if has_layouts {
-                open((config, Start::Bootstrap), &Disk::new(), random, now)
-            } else {
-                Node::bootstrap(config, random, now).map_err(Into::into)
-            };
             let mut machine = SimNode::new();
-            machine.node = Some(started.expect("a valid configuration"));
+            machine.node = Some(simulation.open_empty(node, Start::Bootstrap));
             simulation.nodes.insert(node, machine);
             simulation.after_input(node);
         }
@@ -252,10 +242,19 @@ impl<P: Simulated> Simulation<P> {
         self.node(node)?.partition(PartitionId(0))
     }
 
+    /// Iterates over the partitions of `node`. A node that is down has none.
+    pub(super) fn partitions_of(
+        &self,
+        node: NodeId,
+    ) -> impl Iterator<Item = (PartitionId, &Partition<P>)> {
+        self.node(node).into_iter().flat_map(Node::partitions)
+    }
+
     /// Iterates over the partitions of all running nodes.
     pub(super) fn running_partitions(&self) -> impl Iterator<Item = &Partition<P>> {
-        let nodes = self.node_ids().filter_map(|node| self.node(node));
-        nodes.flat_map(Node::partitions).map(|(_, held)| held)
+        self.node_ids()
+            .flat_map(|node| self.partitions_of(node))
+            .map(|(_, held)| held)
     }
 
     /// Returns whether any replica still coordinates a request, even one that has had its reply.
@@ -305,10 +304,6 @@ impl<P: Simulated> Simulation<P> {
         &self.history
     }
 
-    pub(super) const fn history_mut(&mut self) -> &mut History {
-        &mut self.history
-    }
-
     /// Returns a hash of all messages and replies so far. Runs with the same seed and the same
     /// inputs have the same hash.
     pub const fn trace_hash(&self) -> u128 {
@@ -329,23 +324,13 @@ impl<P: Simulated> Simulation<P> {
         all
     }
 
-    fn node_config(&self, node: NodeId) -> Config {
-        self.config.node.of_node(node, &self.config.peers)
-    }
-
     pub(super) fn now_of(&self, node: NodeId) -> Now {
         let sim_node = self.nodes.get(&node);
-        let mut now = self.now_at(sim_node.map_or(0, |n| n.skew_ms));
-        now.unix_ms = sim_node
-            .and_then(|n| n.frozen_unix_ms)
-            .unwrap_or(now.unix_ms);
-        now
-    }
-
-    const fn now_at(&self, skew_ms: i64) -> Now {
+        let skew_ms = sim_node.map_or(0, |n| n.skew_ms);
+        let frozen = sim_node.and_then(|n| n.frozen_unix_ms);
         Now {
             elapsed_ms: self.now_ms,
-            unix_ms: (START_UNIX_MS + self.now_ms).saturating_add_signed(skew_ms),
+            unix_ms: frozen.unwrap_or(self.unix_ms().saturating_add_signed(skew_ms)),
         }
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     let smallest = SimConfig::new(Config::new(NodeId(1), 3), seed);
     let mut simulation = Simulation::<Lww>::new(smallest);
     let rng = simulation.rng();
-    let drawn = *[3, 3, 3, 5, 5, 7].choose(rng).unwrap_or(&3);
+    let drawn = pick(rng, &[3, 3, 3, 5, 5, 7]);
     let nodes = campaign.nodes.unwrap_or(match campaign.system {
         System::Gossip => GOSSIPING,
         _ => drawn,
@@ -61,16 +61,16 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         ClockKind::Lamport
     } else {
         ClockKind::Hybrid {
-            drift_bound_ms: *[50, 60_000].choose(rng).unwrap_or(&50),
+            drift_bound_ms: pick(rng, &[50, 60_000]),
         }
     };
-    config.request_timeout_ms = *[300, 2_000].choose(rng).unwrap_or(&300);
-    config.resend_ms = *[20, 200].choose(rng).unwrap_or(&20);
+    config.request_timeout_ms = pick(rng, &[300, 2_000]);
+    config.resend_ms = pick(rng, &[20, 200]);
     config.audit_interval_ms = 1_000;
-    config.sync_interval_ms = *[50, 300, 2_000].choose(rng).unwrap_or(&50);
-    config.chunk_keys = *[1, 2, 100].choose(rng).unwrap_or(&1);
-    config.max_log_events = *[2, 20, 10_000].choose(rng).unwrap_or(&2);
-    config.max_exceptions = *[2, 1_000].choose(rng).unwrap_or(&2);
+    config.sync_interval_ms = pick(rng, &[50, 300, 2_000]);
+    config.chunk_keys = pick(rng, &[1, 2, 100]);
+    config.max_log_events = pick(rng, &[2, 20, 10_000]);
+    config.max_exceptions = pick(rng, &[2, 1_000]);
     let mut faults = Faults {
         partitions: rng.random_bool(0.5),
         crashes: rng.random_bool(0.7),
@@ -83,20 +83,17 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     config.durable = faults.durable;
     configure(&mut config, campaign, seed);
     let network = Network {
-        loss: {
-            let drawn = *[0.0, 0.05, 0.3].choose(rng).unwrap_or(&0.0);
-            campaign.loss.unwrap_or(drawn)
-        },
-        duplication: *[0.0, 0.2].choose(rng).unwrap_or(&0.0),
-        max_latency_ms: *[5, 60].choose(rng).unwrap_or(&5),
-        straggler: *[0.0, 0.1].choose(rng).unwrap_or(&0.0),
+        loss: campaign.loss.unwrap_or(pick(rng, &[0.0, 0.05, 0.3])),
+        duplication: pick(rng, &[0.0, 0.2]),
+        max_latency_ms: pick(rng, &[5, 60]),
+        straggler: pick(rng, &[0.0, 0.1]),
         ..Network::default()
     };
     // New draws go last, so that the recorded seeds keep their settings.
     faults.disks = faults.durable && rng.random_bool(0.5);
     let names_writes = rng.random_bool(0.4);
     let remembers_few = rng.random_bool(0.25);
-    let few = *[2, 4, 16].choose(rng).unwrap_or(&2);
+    let few = pick(rng, &[2, 4, 16]);
     // A gossip store refuses names.
     faults.retries = campaign.retries.unwrap_or(names_writes) && config.gossip.is_none();
     // A forgotten idempotency key repeats a value, which makes the checker's search too slow.
@@ -107,7 +104,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     let mixes = rng.random_bool(0.75);
     faults.stalls = campaign.stalls.unwrap_or(stalls);
     // If disks can be rolled back, a restarted node must wait for its peers' confirmation.
-    let patience_ms = *[100, 1_000, u64::MAX].choose(rng).unwrap_or(&u64::MAX);
+    let patience_ms = pick(rng, &[100, 1_000, u64::MAX]);
     config.restart_patience_ms = if faults.disks { u64::MAX } else { patience_ms };
     // Nodes that gossip neither audit nor fence each other.
     faults.mishaps = campaign.mishaps.unwrap_or(rng.random_bool(0.2)) && config.gossip.is_none();
@@ -170,7 +167,8 @@ pub(super) fn act<P: Simulated>(player: &mut Player<P>, faults: &Faults, action:
     if faults.mishaps && player.simulation.rng().random_bool(0.02) {
         return mishap(player, faults, action, nodes);
     }
-    if player.raises_horizons() && player.simulation.rng().random_bool(0.06) {
+    let raises_horizons = player.schedule.mixes && player.schedule.system == System::Timestamped;
+    if raises_horizons && player.simulation.rng().random_bool(0.06) {
         return raise_horizon(player, &nodes);
     }
     if let Some(step) = draw_step(player, faults, action, nodes) {
@@ -189,11 +187,8 @@ fn draw_step<P: Simulated>(
     let down = player.down();
     let imaged = player.imaged();
     let is_large = nodes.len() > player::SMALL as usize;
-    let keys = player::keys(nodes.len() as u32);
     let rng = player.simulation.rng();
-    let node = *nodes.choose(rng).unwrap_or(&NodeId(1));
-    let keys = if faults.hot_spot { &keys[..1] } else { &keys };
-    let key = keys.choose(rng).cloned().unwrap_or_default();
+    let (node, key) = draw_target(rng, faults, &nodes);
     let step = match rng.random_range(0..100) {
         0..5 if faults.hot_spot => {
             race(player, faults, action, nodes, &key);
@@ -226,8 +221,8 @@ fn draw_step<P: Simulated>(
         72..80 if faults.partitions => Step::Heal,
         80..84 if faults.crashes => return player.may_fail(node).then_some(Step::Fail(node)),
         84..88 if !down.is_empty() => {
-            let at = rng.random_range(0..down.len());
-            bring_back(player, faults, down[at]);
+            let node = pick(rng, &down);
+            bring_back(player, faults, node);
             return None;
         }
         88..90 if faults.skew => {
@@ -236,7 +231,7 @@ fn draw_step<P: Simulated>(
         }
         90..93 if faults.hints => Step::Hint {
             node,
-            other: *nodes.choose(rng).unwrap_or(&NodeId(1)),
+            other: pick(rng, &nodes),
             reachable: rng.random_bool(0.6),
         },
         93..95 if faults.disks => {
@@ -255,7 +250,7 @@ fn draw_step<P: Simulated>(
             }
         }
         _ => {
-            let ms = *[1, 5, 40, 400].choose(rng).unwrap_or(&1);
+            let ms = pick(rng, &[1, 5, 40, 400]);
             Step::Run { ms }
         }
     };
@@ -269,11 +264,8 @@ pub(super) fn request<P: Simulated>(
     nodes: &[NodeId],
     action: usize,
 ) {
-    let keys = player::keys(nodes.len() as u32);
     let rng = player.simulation.rng();
-    let node = *nodes.choose(rng).unwrap_or(&NodeId(1));
-    let keys = if faults.hot_spot { &keys[..1] } else { &keys };
-    let key = keys.choose(rng).cloned().unwrap_or_default();
+    let (node, key) = draw_target(rng, faults, nodes);
     let value = rng.random_bool(0.75).then(|| value(rng, action));
     let step = match rng.random_range(0..10) {
         0..4 => Step::Read { node, key },
@@ -331,7 +323,8 @@ fn take<P: Simulated>(player: &mut Player<P>, faults: &Faults, step: Step) {
         Step::Write { node, key, value }
             if faults.retries && player.simulation.rng().random_bool(0.6) =>
         {
-            let name = player.next_name();
+            player.names += 1;
+            let name = player.names;
             let value = value.map(|_| Bytes::from(format!("n{name}")));
             Step::WriteNamed {
                 node,
@@ -347,13 +340,12 @@ fn take<P: Simulated>(player: &mut Player<P>, faults: &Faults, step: Step) {
 
 /// Sometimes draws a retry, usually of a write that has not succeeded.
 fn ask_again<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) -> Option<Step> {
-    if player.names() == 0 || !player.simulation.rng().random_bool(0.2) {
+    if player.names == 0 || !player.simulation.rng().random_bool(0.2) {
         return None;
     }
     let open = player.open_names();
-    let last = player.names();
     let rng = player.simulation.rng();
-    let any = rng.random_range(1..=last);
+    let any = rng.random_range(1..=player.names);
     let name = if rng.random_bool(0.8) {
         open.choose(rng).copied().unwrap_or(any)
     } else {
@@ -389,7 +381,7 @@ fn mishap<P: Simulated>(
     let interval_ms = player.simulation.config().sync_interval_ms;
     let rng = player.simulation.rng();
     let node = nodes.remove(rng.random_range(0..nodes.len()));
-    let key = keys.choose(rng).cloned().unwrap_or_default();
+    let key = pick(rng, &keys);
     let ms = rng.random_range(0..8 * interval_ms);
     let steps = match rng.random_range(0..4) {
         // The only disk that has a write is lost, and later restored.
@@ -419,9 +411,8 @@ fn mishap<P: Simulated>(
 
 /// An operator raises the horizon, at all nodes or at one.
 fn raise_horizon<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) {
-    let held = player.horizon();
     let rng = player.simulation.rng();
-    let time = held + rng.random_range(0..60);
+    let time = player.horizon + rng.random_range(0..60);
     let nodes = if rng.random_bool(0.7) {
         nodes.to_vec()
     } else {
@@ -430,6 +421,18 @@ fn raise_horizon<P: Simulated>(player: &mut Player<P>, nodes: &[NodeId]) {
     for node in nodes {
         player.take(Step::RaiseHorizon { node, time });
     }
+}
+
+/// Draws one of `choices`, which must not be empty.
+pub(super) fn pick<T: Clone>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
+    choices[rng.random_range(0..choices.len())].clone()
+}
+
+/// Draws the node and the key of a request.
+fn draw_target(rng: &mut ChaCha8Rng, faults: &Faults, nodes: &[NodeId]) -> (NodeId, Bytes) {
+    let keys = player::keys(nodes.len() as u32);
+    let keys = if faults.hot_spot { &keys[..1] } else { &keys };
+    (pick(rng, nodes), pick(rng, keys))
 }
 
 /// Some of the nodes, ascending.

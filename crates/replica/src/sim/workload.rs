@@ -190,14 +190,12 @@ impl<T> Open<T> {
     /// Removes and returns the requests that have got their replies.
     fn take<P: Simulated>(&mut self, simulation: &mut Simulation<P>) -> Vec<(T, Answer<P>)> {
         let mut answered = Vec::new();
-        let mut open = Vec::new();
-        for (ticket, operation) in self.tickets.drain(..) {
+        for (ticket, operation) in std::mem::take(&mut self.tickets) {
             match simulation.take_reply(ticket) {
                 Some(result) => answered.push((operation, result)),
-                None => open.push((ticket, operation)),
+                None => self.tickets.push((ticket, operation)),
             }
         }
-        self.tickets = open;
         self.succeeded += answered.iter().filter(|(_, r)| r.is_ok()).count();
         answered
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Down, Player, SMALL};
 use crate::api::NodeId;
-use crate::protocol::{Partition, State};
+use crate::protocol::State;
 use crate::sim::oracle::Simulated;
 use crate::sim::system::System;
 use crate::storage::CommitFault;
@@ -16,7 +16,7 @@ impl<P: Simulated> Player<P> {
         let is_older = self.rolled_back.iter().any(|(older, ..)| *older == node);
         self.simulation.node(node).is_some_and(|state| {
             let mut partitions = state.partitions();
-            partitions.all(|(_, p): (_, &Partition<P>)| match p.state() {
+            partitions.all(|(_, p)| match p.state() {
                 State::Up => true,
                 State::Returning => !is_older,
                 _ => false,
@@ -45,7 +45,7 @@ impl<P: Simulated> Player<P> {
         if config.nodes <= SMALL {
             return without_data.len() < allowed;
         }
-        let partitions = self.simulation.owners().values();
+        let partitions = self.simulation.owners.values();
         let mut owned = partitions.filter(|owners| owners.contains(&node));
         owned.all(|owners| {
             let others = owners.iter().filter(|owner| without_data.contains(owner));

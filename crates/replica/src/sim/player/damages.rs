@@ -20,7 +20,7 @@ impl<P: Simulated> Player<P> {
     /// Returns whether the other replicas of `key` are a majority against a damaged one.
     fn is_outvoted(&self, key: &Bytes) -> bool {
         let partition = self.simulation.config().placement().partition_of(key);
-        self.simulation.owners()[&partition].len() > 2
+        self.simulation.owners[&partition].len() > 2
     }
 
     fn damage_at_rest(&mut self, node: NodeId, key: &Bytes) {

@@ -14,7 +14,7 @@ mod ending;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Player;
-use crate::api::{Config, NodeId, PartitionId, RequestId};
+use crate::api::{NodeId, PartitionId, RequestId};
 use crate::layout::{ApplyError, Plan, Quorums};
 use crate::protocol::State;
 use crate::sim::oracle::Simulated;
@@ -54,8 +54,10 @@ impl<P: Simulated> Player<P> {
                 }
             }
             Step::Apply { node, name } => {
-                if let Some(proposal) = self.operators.plans.get(name).cloned() {
-                    self.apply_plan(*node, proposal);
+                if let Some(proposal) = self.operators.plans.get(name).cloned()
+                    && self.tolerates(Some(&proposal), None)
+                {
+                    self.submit(*node, proposal);
                 }
             }
             Step::FailAdoption { node, committed } if self.simulation.config().durable => {
@@ -85,12 +87,6 @@ impl<P: Simulated> Player<P> {
         })
     }
 
-    fn apply_plan(&mut self, node: NodeId, proposal: Proposal) {
-        if self.tolerates(Some(&proposal), None) {
-            self.submit(node, proposal);
-        }
-    }
-
     fn submit(&mut self, node: NodeId, proposal: Proposal) {
         let Some(id) = self.simulation.apply_plan(node, proposal.plan.clone()) else {
             return;
@@ -112,7 +108,7 @@ impl<P: Simulated> Player<P> {
     }
 
     /// Returns whether `node` is no member, or the cluster can remove it after its death.
-    pub(in crate::sim) fn may_destroy(&self, node: NodeId) -> bool {
+    fn may_destroy(&self, node: NodeId) -> bool {
         let Some(layout) = self.simulation.layout() else {
             return false;
         };
@@ -122,8 +118,9 @@ impl<P: Simulated> Player<P> {
         // Only a restart ends an endless wait for a dead peer, and without a disk it loses the data.
         let config = self.simulation.config();
         let is_rejoining = |other| {
-            let mut partitions = layout.assignments().map(|(partition, _)| partition);
-            partitions.any(|it| self.simulation.state_of(other, it) == Some(State::Returning))
+            self.simulation
+                .states_of(other, layout)
+                .contains(&Some(State::Returning))
         };
         let strands_a_node = !config.durable
             && config.restart_patience_ms == u64::MAX
@@ -153,11 +150,12 @@ impl<P: Simulated> Player<P> {
 
     /// Records that `node` may have lost data in any partition.
     pub(super) fn note_loss(&mut self, node: NodeId) {
-        let assignments = self.simulation.layout().into_iter();
-        let assignments = assignments.flat_map(|layout| layout.assignments());
-        (self.operators.lost).extend(assignments.map(|(partition, _)| (node, partition)));
-        let is_changing = self.simulation.layout().is_some_and(|l| l.is_changing());
-        self.course.layouts.losses_during_changes += u64::from(is_changing);
+        if let Some(layout) = self.simulation.layout() {
+            for (partition, _) in layout.assignments() {
+                self.operators.lost.insert((node, partition));
+            }
+            self.course.layouts.losses_during_changes += u64::from(layout.is_changing());
+        }
         self.simulation.note_loss();
     }
 
@@ -227,9 +225,10 @@ impl<P: Simulated> Player<P> {
             plan.change().is_amendment() || plan.planned_from() >= latest.version()
         };
         let pending: Vec<_> = self.pending().chain(plan.filter(may_take_effect)).collect();
+        let is_gone =
+            |node| self.simulation.is_destroyed(node) || loss == Some((node, Loss::Machine));
         let is_dead = |node| {
-            self.simulation.is_destroyed(node)
-                || loss == Some((node, Loss::Machine))
+            is_gone(node)
                 || latest.is_dead(node)
                 || pending.iter().any(|proposal| proposal.dead.contains(&node))
         };
@@ -239,11 +238,9 @@ impl<P: Simulated> Player<P> {
                 || self.operators.lost.contains(&(node, partition))
                 || self.simulation.is_about_to_tear(node)
         };
-        let will_change = !pending.is_empty() || latest.members().any(|(node, _)| is_dead(node));
+        let will_change = !pending.is_empty() || latest.member_ids().any(is_dead);
         let planned = pending.iter().map(|proposal| proposal.plan.layout());
         let layouts = planned.chain([&**latest]);
-        let is_gone =
-            |node| self.simulation.is_destroyed(node) || loss == Some((node, Loss::Machine));
         let is_changing = will_change || latest.is_changing();
         let mut assignments = layouts.flat_map(|it| it.assignments().map(move |a| (it, a)));
         assignments.all(|(layout, (partition, a))| {
@@ -280,12 +277,10 @@ enum Loss {
 /// A write quorum must keep one copy, and a recovery needs its sources. A change also needs the
 /// replicas that seal the old epoch, and those that serve the new one.
 fn tolerated(quorums: Quorums, is_changing: bool) -> usize {
-    let mut config = Config::new(NodeId(1), quorums.replication_factor);
-    config.write_quorum = quorums.write;
     let needed = if is_changing {
         quorums.sealing().max(quorums.settling())
     } else {
-        config.sources_needed()
+        quorums.config().sources_needed()
     };
     (quorums.replication_factor as usize - needed).min(quorums.write as usize - 1)
 }

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::{Player, keys};
 use crate::api::{Level, NodeId, RequestError};
-use crate::protocol::Node;
 use crate::sim::oracle::Simulated;
 use crate::sim::workload::{Kind, Operation, Task};
 
@@ -100,11 +99,7 @@ impl<P: Simulated> Player<P> {
                 Some(RequestError::ClockAhead {
                     node, ahead_ms: by, ..
                 }) => {
-                    let partitions = self
-                        .simulation
-                        .node(*node)
-                        .into_iter()
-                        .flat_map(Node::partitions);
+                    let partitions = self.simulation.partitions_of(*node);
                     let leads = partitions.map(|(_, partition)| partition.lead_over_physical_ms());
                     ahead_ms = leads.fold(ahead_ms.max(*by), u64::max);
                 }

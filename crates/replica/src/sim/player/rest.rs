@@ -1,6 +1,6 @@
 //! Makes the cluster quiescent, for faults that it tolerates only without requests in flight.
 
-use crdt::causal::{Dot, Knows as _};
+use crdt::causal::Dot;
 
 use super::Player;
 use crate::api::NodeId;
@@ -59,11 +59,8 @@ impl<P: Simulated> Player<P> {
             if self.schedule.manages_layout() && state.owners(partition).len() == 1 {
                 return true;
             }
-            let others = || self.others(node).filter(|(p, _)| *p == partition);
-            (1..=own.replica().own_counter()).all(|counter| {
-                let event = Dot::new(id, counter);
-                others().any(|(_, other)| other.replica().knowledge().base().knows(event))
-            })
+            (1..=own.replica().own_counter())
+                .all(|counter| self.witnesses(node, partition, Dot::new(id, counter)) > 0)
         })
     }
 }

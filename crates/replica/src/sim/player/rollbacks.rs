@@ -1,14 +1,14 @@
 //! Rolls disks back, and checks that the nodes notice.
 
 use crdt::ReplicaId;
-use crdt::causal::{CausalContext, Dot, Knows as _};
+use crdt::causal::{CausalContext, Dot};
 
 use super::Player;
 use crate::api::identity::position_of;
 use crate::api::{NodeId, PartitionId};
-use crate::protocol::{Partition, Start, State};
+use crate::protocol::{Now, Partition, Start, State};
 use crate::sim::oracle::Simulated;
-use crate::sim::simulation::{Disk, open};
+use crate::sim::simulation::Disk;
 
 impl<P: Simulated> Player<P> {
     /// Restarts a node from an older image of its disk. If a write quorum has one of its later
@@ -29,13 +29,17 @@ impl<P: Simulated> Player<P> {
         self.at_rest(node, |player| player.roll_back_at_rest(node, image));
     }
 
-    fn roll_back_at_rest(&mut self, node: NodeId, image: Disk) {
-        let before = self.knowledge_of_others(node);
-        self.simulation.note_loss();
+    fn restart_from(&mut self, node: NodeId, image: Disk) {
         self.simulation.fail(node);
         self.simulation.set_disk(node, image);
         self.simulation.restart(node);
         self.disk_faults.rollbacks += 1;
+    }
+
+    fn roll_back_at_rest(&mut self, node: NodeId, image: Disk) {
+        let before = self.knowledge_of_others(node);
+        self.simulation.note_loss();
+        self.restart_from(node, image);
         let must_notice = self.must_notice(node);
         if !self.run_until_contacted(node, |player| player.has_caught_up(node, &before)) {
             self.violation(&format!("{node} was rolled back and has not caught up"));
@@ -53,13 +57,9 @@ impl<P: Simulated> Player<P> {
 
     fn roll_back_under_way(&mut self, node: NodeId, image: Disk) {
         self.note_loss(node);
-        self.simulation.fail(node);
-        self.simulation.set_disk(node, image);
-        self.simulation.restart(node);
-        self.disk_faults.rollbacks += 1;
+        self.restart_from(node, image);
         self.disk_faults.rollbacks_under_way += 1;
-        let state = self.simulation.node(node).into_iter();
-        let partitions = state.flat_map(crate::protocol::Node::partitions);
+        let partitions = self.simulation.partitions_of(node);
         let older = partitions.filter_map(|(p, own)| Some((node, p, own.incarnation()?)));
         self.rolled_back.extend(older);
     }
@@ -67,26 +67,12 @@ impl<P: Simulated> Player<P> {
     /// Returns whether, in each of the node's partitions, a write quorum has a write under the
     /// node's replica ID that the image lacks.
     fn is_shown_to_be_older(&self, node: NodeId, image: &Disk) -> bool {
-        let config = crate::api::Config {
-            node,
-            ..self.simulation.config().clone()
-        };
-        let stored = |partition| Some(image.get(&partition)? as &dyn crate::storage::Storage);
-        let restored = match self.schedule.manages_layout() {
-            true if !self.is_layout_at_rest() => return false,
-            true => open(
-                (config, Start::Restore),
-                image,
-                0,
-                crate::protocol::Now::default(),
-            ),
-            false => crate::protocol::Node::<P>::restore(
-                config,
-                stored,
-                0,
-                crate::protocol::Now::default(),
-            ),
-        };
+        if !self.is_layout_at_rest() {
+            return false;
+        }
+        let restored = self
+            .simulation
+            .open(node, Start::Restore, Some(image), 0, Now::default());
         let (Ok(older), Some(state)) = (restored, self.simulation.node(node)) else {
             return false;
         };
@@ -97,10 +83,7 @@ impl<P: Simulated> Player<P> {
             && older.layout() == state.layout()
             && everybody_has_data
             && state.partitions().all(|(partition, own)| {
-                let Some(older) = older.partition(partition) else {
-                    return false;
-                };
-                let Some(id) = own.incarnation() else {
+                let Some((older, id)) = older.partition(partition).zip(own.incarnation()) else {
                     return false;
                 };
                 let quorums = self
@@ -110,10 +93,7 @@ impl<P: Simulated> Player<P> {
                 let write_quorum = quorums.map_or(state.config().write_quorum, |q| q.write);
                 let others_needed = write_quorum as usize - 1;
                 let is_shown = |counter| {
-                    let event = Dot::new(id, counter);
-                    let others = self.others(node).filter(|(p, _)| *p == partition);
-                    let knows = others.filter(|(_, p)| p.replica().knowledge().base().knows(event));
-                    knows.count() >= others_needed.max(1)
+                    self.witnesses(node, partition, Dot::new(id, counter)) >= others_needed.max(1)
                 };
                 let mut since = older.replica().own_counter() + 1..=own.replica().own_counter();
                 older.incarnation() == Some(id) && since.any(is_shown)
@@ -162,20 +142,16 @@ impl<P: Simulated> Player<P> {
     /// Returns the partitions, with the node's replica IDs, in which a peer has seen later writes
     /// or a later incarnation of `node`.
     fn must_notice(&self, node: NodeId) -> Vec<(PartitionId, ReplicaId)> {
-        let Some(state) = self.simulation.node(node) else {
-            return Vec::new();
-        };
-        let own = state.partitions();
-        let own =
-            own.filter_map(|(p, own)| Some((p, own.incarnation()?, own.replica().own_counter())));
-        own.filter(|(partition, id, counter)| {
-            let mut others = self.others(node).filter(|(p, _)| p == partition);
-            others.any(|(_, other)| {
-                let shown = other.replica().knowledge().base().last_counter(*id);
-                shown > *counter || other.view().is_fenced(position_of(*id), *id)
-            })
+        let own = self.simulation.partitions_of(node);
+        own.filter_map(|(partition, own)| {
+            let id = own.incarnation()?;
+            let mut others = self.others(node).filter(|(p, _)| *p == partition);
+            let is_outdated = others.any(|(_, other)| {
+                let shown = other.replica().knowledge().base().last_counter(id);
+                shown > own.replica().own_counter() || other.view().is_fenced(position_of(id), id)
+            });
+            is_outdated.then_some((partition, id))
         })
-        .map(|(partition, id, _)| (partition, id))
         .collect()
     }
 }

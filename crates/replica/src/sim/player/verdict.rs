@@ -87,9 +87,9 @@ impl<P: Simulated> Player<P> {
         let mut found = vec![format!(
             "the healed cluster has not converged within {limit_s} s"
         )];
-        let nodes = self.simulation.node_ids().take(7);
-        for node in nodes.filter_map(|node| self.simulation.node(node)) {
-            found.extend(node.partitions().map(|(_, p)| format!("{:?}", p.status())));
+        for node in self.simulation.node_ids().take(7) {
+            let partitions = self.simulation.partitions_of(node);
+            found.extend(partitions.map(|(_, p)| format!("{:?}", p.status())));
         }
         found
     }
@@ -132,17 +132,16 @@ impl<P: Simulated> Player<P> {
         } else {
             found.extend(self.not_converged());
         }
-        let converged = converged.then_some(live_rounds);
-        self.report(setting, found, named, (rounds, converged))
+        Report {
+            setting: setting.to_owned(),
+            named,
+            converged,
+            live_rounds,
+            ..self.report(found, rounds)
+        }
     }
 
-    fn report(
-        &self,
-        setting: &str,
-        mut found: Vec<String>,
-        named: NamedWrites,
-        (rounds, live_rounds): (Vec<Round>, Option<usize>),
-    ) -> Report {
+    fn report(&self, mut found: Vec<String>, rounds: Vec<Round>) -> Report {
         let simulation = &self.simulation;
         let counters = simulation.counters();
         let failed = counters.audits_failed - self.audits_of_damages;
@@ -154,29 +153,26 @@ impl<P: Simulated> Player<P> {
         let mut course = self.course;
         course.layouts = course.layouts.plus(simulation.layout_changes());
         self.workload.count_paths(&mut course);
-        course.held = simulation.held_inputs();
-        course.batched = simulation.batched_messages();
+        course.held = simulation.held;
+        course.batched = simulation.batched;
         Report {
             seed: self.schedule.seed,
-            setting: setting.to_owned(),
             violations,
             counters,
             disk_faults: self.disk_faults,
-            named,
             course,
             lags: simulation.lags().to_vec(),
             succeeded: (succeeded, asked),
             refused: asked - succeeded,
             unjudged: self.workload.unjudged(),
             nodes: simulation.config().nodes,
-            converged: live_rounds.is_some(),
             converge_ms: rounds.len() as u64 * simulation.config().sync_interval_ms,
-            live_rounds: live_rounds.unwrap_or(0),
             rounds,
             messages: simulation.messages(),
             bytes: simulation.bytes(),
             trace_hash: simulation.trace_hash(),
             system: self.schedule.system,
+            ..Report::default()
         }
     }
 }

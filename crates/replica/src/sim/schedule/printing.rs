@@ -53,12 +53,8 @@ fn config_lines(config: &Config) -> Vec<String> {
     numbers!(max_key_bytes, max_value_bytes, max_token_lead, max_pending);
     numbers!(max_cell_bytes, max_kept_answers, chunk_keys, chunk_bytes);
     numbers!(max_log_events, max_exceptions, max_exception_bytes, durable);
-    match clock {
-        ClockKind::Lamport => {}
-        ClockKind::Caller => lines.push("node.clock = ClockKind::Caller;".into()),
-        ClockKind::Hybrid { drift_bound_ms } => lines.push(format!(
-            "node.clock = ClockKind::Hybrid {{ drift_bound_ms: {drift_bound_ms} }};"
-        )),
+    if *clock != ClockKind::Lamport {
+        lines.push(format!("node.clock = ClockKind::{clock:?};"));
     }
     if let Some(Gossip { fanout, peers }) = gossip {
         lines.push(format!(
@@ -104,25 +100,21 @@ impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = format!("{:?}_{}", self.system, self.seed).to_lowercase();
         let config = config_lines(&self.node);
-        let is_used = |name: &str| {
-            let steps = || self.steps.iter().map(|(_, step)| step);
-            match name {
-                "ClockKind" | "Gossip" => config.iter().any(|line| line.contains(name)),
-                "CommitFault" => steps().any(|s| matches!(s, Step::FailCommit { .. })),
-                "Edit" => {
-                    steps().any(|s| matches!(s, Step::Plan { edits, .. } if !edits.is_empty()))
-                }
-                _ => true,
-            }
+        let steps = || self.steps.iter().map(|(_, step)| step);
+        let has_edits = steps().any(|s| matches!(s, Step::Plan { edits, .. } if !edits.is_empty()));
+        let is_used = |name: &str| config.iter().any(|line| line.contains(name));
+        let clock = if is_used("ClockKind") {
+            "ClockKind, "
+        } else {
+            ""
         };
-        let used = ["ClockKind", "Config", "Gossip", "NodeId"];
-        let used: Vec<&str> = used.into_iter().filter(|name| is_used(name)).collect();
-        let edit = if is_used("Edit") { "Edit, " } else { "" };
+        let gossip = if is_used("Gossip") { "Gossip, " } else { "" };
+        let edit = if has_edits { "Edit, " } else { "" };
         writeln!(f, "use replica::sim::{{{edit}Schedule, Step, System}};")?;
-        if is_used("CommitFault") {
+        if steps().any(|s| matches!(s, Step::FailCommit { .. })) {
             writeln!(f, "use replica::storage::CommitFault;")?;
         }
-        writeln!(f, "use replica::{{{}}};\n", used.join(", "))?;
+        writeln!(f, "use replica::{{{clock}Config, {gossip}NodeId}};\n")?;
         writeln!(f, "fn {name}() -> Schedule {{")?;
         let mutable = if config.is_empty() { "" } else { "mut " };
         writeln!(
@@ -133,8 +125,7 @@ impl fmt::Display for Schedule {
         for line in config {
             writeln!(f, "    {line}")?;
         }
-        let system = self.system;
-        let seed = self.seed;
+        let Self { system, seed, .. } = self;
         writeln!(
             f,
             "    let mut schedule = Schedule::new(System::{system:?}, {seed}, node);"
@@ -164,18 +155,18 @@ struct Printed<'a>(&'a Step);
 
 impl fmt::Display for Printed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let write = |name: &str, node: &NodeId, key: &Bytes, value: Option<&Bytes>| {
+        let fields = |node: &NodeId, key: &Bytes, value: &Option<Bytes>| {
             let key = literal(key);
-            let value = value.map(literal);
+            let value = value.as_ref().map(literal);
             let value = value.map_or("None".into(), |value| format!("Some({value})"));
-            format!("{name} {{ node: {node:?}, key: {key}, value: {value} }}")
+            format!("node: {node:?}, key: {key}, value: {value}")
         };
         match self.0 {
             Step::Write { node, key, value } => {
-                f.write_str(&write("Write", node, key, value.as_ref()))
+                write!(f, "Write {{ {} }}", fields(node, key, value))
             }
             Step::WriteOne { node, key, value } => {
-                f.write_str(&write("WriteOne", node, key, value.as_ref()))
+                write!(f, "WriteOne {{ {} }}", fields(node, key, value))
             }
             Step::WriteNamed {
                 node,
@@ -183,8 +174,11 @@ impl fmt::Display for Printed<'_> {
                 value,
                 name,
             } => {
-                let step = write("WriteNamed", node, key, value.as_ref());
-                write!(f, "{}, name: {name} }}", step.trim_end_matches(" }"))
+                write!(
+                    f,
+                    "WriteNamed {{ {}, name: {name} }}",
+                    fields(node, key, value)
+                )
             }
             Step::Read { node, key } => {
                 write!(f, "Read {{ node: {node:?}, key: {} }}", literal(key))

@@ -21,11 +21,6 @@ impl<P: Simulated> Simulation<P> {
         self.is_shipped || (self.is_ever_upgraded && self.config.seed >= FIRST_SEED)
     }
 
-    /// Returns the number of messages that became part of an earlier message.
-    pub(in crate::sim) const fn batched_messages(&self) -> u64 {
-        self.batched
-    }
-
     /// Adds `next` to a message in flight on the same link, and returns whether that was possible.
     pub(super) fn join_batch(&mut self, link: (NodeId, NodeId), next: &MessageOf<P>) -> bool {
         let Some((partition, envelope)) = next.envelope().filter(|_| self.batches_and_hedges())

@@ -87,17 +87,16 @@ impl<P: Simulated> Simulation<P> {
 
     /// How many owners lack something that another owner of the partition knows of all keys.
     fn owners_behind(&self) -> usize {
-        let behind = self.owners.keys().map(|partition| {
-            let mut all = CausalContext::default();
-            for owner in self.up_owners(*partition) {
-                all.join(owner.replica().knowledge().base());
-            }
-            let owners = self.up_owners(*partition);
-            owners
-                .filter(|owner| *owner.replica().knowledge().base() != all)
-                .count()
-        });
-        behind.sum()
+        let mut behind = 0;
+        for partition in self.owners.keys() {
+            let bases = || {
+                self.up_owners(*partition)
+                    .map(|p| p.replica().knowledge().base())
+            };
+            let all = bases().fold(CausalContext::default(), CausalContext::joined);
+            behind += bases().filter(|base| **base != all).count();
+        }
+        behind
     }
 
     fn is_settled(&self) -> bool {
@@ -108,17 +107,11 @@ impl<P: Simulated> Simulation<P> {
             p.state() == State::Up && (gossips || exceptions == 0)
         };
         let is_equal = |(partition, owners): (&PartitionId, &Vec<NodeId>)| {
-            let mut up = self.up_owners(*partition);
-            let Some(first) = up.next() else {
-                return false;
-            };
-            let knowledge = first.replica().knowledge();
-            let mut others = 1;
-            let same = up.all(|other| {
-                others += 1;
-                is_quiet(other) && other.replica().knowledge() == knowledge
-            });
-            is_quiet(first) && same && others == owners.len()
+            let up: Vec<_> = self.up_owners(*partition).collect();
+            up.len() == owners.len()
+                && up
+                    .iter()
+                    .all(|p| is_quiet(p) && p.replica().knowledge() == up[0].replica().knowledge())
         };
         let mut nodes = self.nodes.values().filter_map(|n| n.node.as_ref());
         let has_hints = nodes.any(|node| node.stand_in().hint_count() > 0);
@@ -150,8 +143,7 @@ impl<P: Simulated> Simulation<P> {
         for key in keys {
             let partition = placement.partition_of(&key);
             for node in self.owners.get(&partition).cloned().unwrap_or_default() {
-                let owner = self.nodes.get(&node).and_then(|n| n.node.as_ref());
-                let Some(owner) = owner.and_then(|n| n.partition(partition)) else {
+                let Some(owner) = self.node(node).and_then(|n| n.partition(partition)) else {
                     continue;
                 };
                 match owner.cell_local(&key) {
@@ -184,11 +176,6 @@ impl<P: Simulated> Simulation<P> {
     /// Whether the invariants are checked after every step.
     pub(in crate::sim) const fn checks_every_step(&self) -> bool {
         self.config.checks_every_step
-    }
-
-    /// The owners of each partition.
-    pub(in crate::sim) const fn owners(&self) -> &BTreeMap<PartitionId, Vec<NodeId>> {
-        &self.owners
     }
 
     /// Tells the oracles the keys of the events in the outgoing messages.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use twox_hash::XxHash3_128;
 
+use super::stalls::{Held, MAX_HELD};
 use super::{Queued, Simulation, counters_of};
 use crate::api::NodeId;
 use crate::protocol::{Message, MessageOf, Node, NodeOutput, Now};
@@ -25,11 +26,11 @@ impl<P: Simulated> Simulation<P> {
         self.queue.pop();
         self.now_ms = at_ms;
         match self.queued.remove(&id) {
-            Some(Queued::Deliver { from, to, message }) => {
-                if let Some(message) = self.hold_message(from, to, message) {
-                    self.deliver(from, to, *message);
-                }
-            }
+            Some(Queued::Deliver { from, to, message }) => match self.held_inputs(to) {
+                Some(held) if held.len() < MAX_HELD => held.push(Held::Message { from, message }),
+                Some(_) => {}
+                None => self.deliver(from, to, *message),
+            },
             // A paused node runs its timers when it resumes.
             Some(Queued::Wake(node)) if self.is_paused(node) => {}
             Some(Queued::Wake(node)) => {
@@ -39,9 +40,7 @@ impl<P: Simulated> Simulation<P> {
                     machine.wakes_at = None;
                 }
                 match self.node(node).and_then(Node::deadline) {
-                    Some(due) if due <= self.now_ms => {
-                        self.input(node, |node, now| node.handle_timeout(now));
-                    }
+                    Some(due) if due <= self.now_ms => self.input(node, Node::handle_timeout),
                     _ => self.schedule_wake(node),
                 }
             }

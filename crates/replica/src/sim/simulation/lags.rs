@@ -39,7 +39,7 @@ pub(super) struct Asked {
 #[derive(Debug, Default)]
 pub(super) struct Lags {
     acknowledged: BTreeMap<Bytes, Vec<Acknowledged>>,
-    measured: Vec<Lag>,
+    pub(super) measured: Vec<Lag>,
 }
 
 #[derive(Debug)]
@@ -50,11 +50,6 @@ struct Acknowledged {
 }
 
 impl Lags {
-    /// Every read at level `One` that was answered.
-    pub(super) fn measured(&self) -> &[Lag] {
-        &self.measured
-    }
-
     /// A request is made.
     pub(super) fn ask<W>(&self, node: NodeId, request: &Request<W>, at_ms: u64) -> Asked {
         let key = request.command.key().clone();

@@ -1,17 +1,15 @@
 //! Clusters whose layout changes: the agreed layouts, and machines that come and go.
 
-use rand::RngExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::Simulation;
 use super::machine::SimNode;
-use super::{Disk, Simulation};
 use crate::api::{Config, NodeId, PartitionId, RequestError, RequestId};
 use crate::layout::{ApplyError, Layout, Plan, Stage};
-use crate::protocol::{Node, Now, Start, State};
+use crate::protocol::{Start, State};
 use crate::sim::oracle::Simulated;
 use crate::sim::report::LayoutChanges;
-use crate::storage::{Storage, StorageError};
 
 /// What the simulator knows of the layouts, which is more than any node knows.
 #[derive(Debug)]
@@ -73,17 +71,6 @@ impl Layouts {
     }
 }
 
-/// Starts a node whose layout can change.
-pub(in crate::sim) fn open<P: Simulated>(
-    (config, start): (Config, Start),
-    disk: &Disk,
-    random: u64,
-    now: Now,
-) -> Result<Node<P>, StorageError> {
-    let storage = |partition| Some(disk.get(&partition)? as &dyn Storage);
-    Node::open(config, start, storage, random, now)
-}
-
 impl<P: Simulated> Simulation<P> {
     /// Returns the latest layout that any node has adopted, or `None` if the layout is fixed.
     pub(in crate::sim) fn layout(&self) -> Option<&Arc<Layout>> {
@@ -125,6 +112,14 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
+    /// Returns the state of each partition of `layout` at `node`, including the layout's own.
+    pub(in crate::sim) fn states_of(&self, node: NodeId, layout: &Layout) -> Vec<Option<State>> {
+        layout
+            .assignments()
+            .map(|(id, _)| self.state_of(node, id))
+            .collect()
+    }
+
     /// Returns whether any replica may have lost a write that it had stored.
     pub(in crate::sim) fn has_lost_data(&self) -> bool {
         match &self.layouts {
@@ -164,12 +159,9 @@ impl<P: Simulated> Simulation<P> {
         if self.layouts.is_none() || self.nodes.contains_key(&node) {
             return;
         }
-        let config = self.node_config(node);
-        let random = self.rng.random();
-        let now = self.now_at(0);
-        let started = open((config, Start::Recover), &Disk::new(), random, now);
+        let started = self.open_empty(node, Start::Recover);
         self.nodes.insert(node, SimNode::new());
-        self.run_on(node, started.expect("a valid configuration"));
+        self.run_on(node, started);
         self.tell_others(node, true);
     }
 

@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use super::checks::Checked;
 use super::stalls::Pause;
-use super::{Disk, Simulation, counters_of, open};
+use super::{Disk, START_UNIX_MS, Simulation, counters_of};
 use crate::api::{NodeId, PartitionId, RequestError, RequestId};
 use crate::layout::Layout;
-use crate::protocol::{Counters, Node, NodeReady, Start};
+use crate::protocol::{Counters, Node, NodeReady, Now, Start};
 use crate::sim::oracle::Simulated;
-use crate::storage::{CommitFault, MemoryStorage, Storage as _, StorageError, Table, WriteBatch};
+use crate::storage::{CommitFault, MemoryStorage, Storage, StorageError, Table, WriteBatch};
 
 #[derive(Debug)]
 pub(super) struct SimNode<P: Simulated> {
     pub(super) node: Option<Node<P>>,
-    pub(super) storage: BTreeMap<PartitionId, MemoryStorage>,
+    pub(super) storage: Disk,
     /// How far the node's physical clock is ahead of virtual time, in milliseconds.
     pub(super) skew_ms: i64,
     /// When the next timeout is queued for.
@@ -163,15 +163,9 @@ impl<P: Simulated> Simulation<P> {
 
     /// Restarts `node` with an empty disk, so that it must recover its data from other replicas.
     pub fn recover(&mut self, node: NodeId) {
-        let config = self.node_config(node);
-        let random = self.rng.random();
-        let now = self.now_of(node);
-        let recovered = match self.layouts {
-            Some(_) => open((config, Start::Recover), &Disk::new(), random, now),
-            None => Node::recover(config, random, now).map_err(Into::into),
-        };
+        let recovered = self.open_empty(node, Start::Recover);
         self.set_disk(node, Disk::new());
-        self.run_on(node, recovered.expect("a valid configuration"));
+        self.run_on(node, recovered);
     }
 
     /// Restarts `node` from its disk. If the disk is empty, the node recovers its data from other
@@ -203,22 +197,45 @@ impl<P: Simulated> Simulation<P> {
     }
 
     fn start_with(&mut self, node: NodeId, start: Start) -> Result<(), StorageError> {
-        let config = self.node_config(node);
         let random = self.rng.random();
-        let now = self.now_of(node);
-        let Some(sim_node) = self.nodes.get_mut(&node) else {
-            return Ok(());
-        };
-        let disk = &sim_node.storage;
-        let storage = |partition| Some(disk.get(&partition)? as &dyn crate::storage::Storage);
-        let started = match start {
-            _ if self.layouts.is_some() => open((config, start), disk, random, now)?,
-            _ if !config.durable => Node::recover(config, random, now)?,
-            Start::Restore => Node::restore(config, storage, random, now)?,
-            _ => Node::recover_with(config, storage, random, now)?,
-        };
-        self.run_on(node, started);
+        if let Some(machine) = self.nodes.get(&node) {
+            let started = self.open(
+                node,
+                start,
+                Some(&machine.storage),
+                random,
+                self.now_of(node),
+            )?;
+            self.run_on(node, started);
+        }
         Ok(())
+    }
+
+    /// Creates the state machine of `node` from `disk`, or without data. It does not run yet.
+    pub(in crate::sim) fn open(
+        &self,
+        node: NodeId,
+        start: Start,
+        disk: Option<&Disk>,
+        random: u64,
+        now: Now,
+    ) -> Result<Node<P>, StorageError> {
+        let config = self.config.node.of_node(node, &self.config.peers);
+        let storage = |partition| Some(disk?.get(&partition)? as &dyn Storage);
+        match start {
+            _ if self.layouts.is_some() => Node::open(config, start, storage, random, now),
+            Start::Bootstrap => Ok(Node::bootstrap(config, random, now)?),
+            _ if disk.is_none() || !config.durable => Ok(Node::recover(config, random, now)?),
+            Start::Restore => Node::restore(config, storage, random, now),
+            _ => Node::recover_with(config, storage, random, now),
+        }
+    }
+
+    /// Creates the state machine of `node` without data.
+    pub(super) fn open_empty(&mut self, node: NodeId, start: Start) -> Node<P> {
+        let random = self.rng.random();
+        self.open(node, start, None, random, self.now_of(node))
+            .expect("a valid configuration")
     }
 
     /// Starts a node again, with the entry of a key gone from its disk.
@@ -338,7 +355,7 @@ impl<P: Simulated> Simulation<P> {
     /// losing acknowledged writes. This simulates an operator command. See
     /// [`Node::handle_accept_loss`].
     pub fn accept_loss(&mut self, node: NodeId) {
-        self.input(node, |node, now| node.handle_accept_loss(now));
+        self.input(node, Node::handle_accept_loss);
     }
 
     /// Raises the garbage-collection watermark of `node` in a store whose clients supply the
@@ -364,7 +381,7 @@ impl<P: Simulated> Simulation<P> {
 
     /// Returns the correct wall-clock time, in milliseconds since the Unix epoch.
     pub const fn unix_ms(&self) -> u64 {
-        self.now_at(0).unix_ms
+        START_UNIX_MS + self.now_ms
     }
 
     /// Iterates over the readings of the nodes' wall clocks.

@@ -1,5 +1,6 @@
 //! Client requests, their replies, and their records in the history.
 
+use super::stalls::{Held, MAX_HELD};
 use super::{Lag, Simulation, Ticket, Watched};
 use crate::api::{Command, Level, NodeId, Outcome, Request, RequestError, RequestId};
 use crate::sim::history::{Action, Operation};
@@ -19,7 +20,7 @@ impl<P: Simulated> Simulation<P> {
 
     /// Returns the staleness of each completed read at level `One`.
     pub fn lags(&self) -> &[Lag] {
-        self.lags.measured()
+        &self.lags.measured
     }
 
     /// Starts to collect all replies.
@@ -33,9 +34,22 @@ impl<P: Simulated> Simulation<P> {
     }
 
     pub(super) fn start(&mut self, node: NodeId, id: RequestId, request: Request<P::Write>) {
-        let Some(request) = self.hold_request(node, id, request) else {
+        if let Some(held) = self.held_inputs(node) {
+            let pending = held.len();
+            if pending < MAX_HELD {
+                let request = Box::new(request);
+                held.push(Held::Request { id, request });
+            } else {
+                self.note_reply(
+                    id,
+                    Err(RequestError::Overloaded {
+                        pending,
+                        limit: MAX_HELD,
+                    }),
+                );
+            }
             return;
-        };
+        }
         let now = self.now_of(node);
         match self.nodes.get_mut(&node).and_then(|n| n.node.as_mut()) {
             Some(started) => {
@@ -60,7 +74,7 @@ impl<P: Simulated> Simulation<P> {
     pub fn wait(&mut self, ticket: Ticket) -> Result<Outcome<P::Cell>, RequestError> {
         let end_ms = self.now_ms + 2 * self.config.node.request_timeout_ms;
         loop {
-            if let Some(result) = self.replies.remove(&ticket.0) {
+            if let Some(result) = self.take_reply(ticket) {
                 return result;
             }
             assert!(
@@ -91,24 +105,21 @@ impl<P: Simulated> Simulation<P> {
         if let Ok(outcome) = &result {
             self.lags.note::<P>(asked, outcome, self.now_ms);
         }
-        let Some(mut operation) = self.pending.remove(&request) else {
-            self.replies.insert(request, result);
-            return;
-        };
-        match (&result, &mut operation.action) {
-            (Ok(Outcome::Read { cell, .. }), Action::Read(read)) => {
+        if let Some(mut operation) = self.pending.remove(&request) {
+            if let (Ok(Outcome::Read { cell, .. }), Action::Read(read)) =
+                (&result, &mut operation.action)
+            {
                 *read = P::shown(cell);
-                operation.completed = Some(moment);
+            }
+            operation.completed = result.is_ok().then_some(moment);
+            let is_write = matches!(operation.action, Action::Write(_));
+            if result
+                .as_ref()
+                .err()
+                .is_none_or(|error| is_write && error.may_take_effect())
+            {
                 self.history.push(operation);
             }
-            (Ok(_), _) => {
-                operation.completed = Some(moment);
-                self.history.push(operation);
-            }
-            (Err(error), Action::Write(_)) if error.may_take_effect() => {
-                self.history.push(operation);
-            }
-            (Err(_), _) => {}
         }
         self.replies.insert(request, result);
     }

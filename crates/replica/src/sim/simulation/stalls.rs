@@ -3,13 +3,13 @@
 use rand::RngExt as _;
 
 use super::Simulation;
-use crate::api::{NodeId, Request, RequestError, RequestId};
+use crate::api::{NodeId, Request, RequestId};
 use crate::protocol::{MessageOf, Node};
 use crate::sim::oracle::Simulated;
 
 /// How many messages and requests wait for a node that is paused, as in the buffers of its system: more
 /// messages are lost, and more requests refused.
-const MAX_HELD: usize = 4_096;
+pub(super) const MAX_HELD: usize = 4_096;
 
 /// A node that takes no input and whose timers stand still, as after SIGSTOP.
 #[derive(Debug)]
@@ -113,11 +113,6 @@ impl<P: Simulated> Simulation<P> {
         self.paused_ms + current.sum::<u64>()
     }
 
-    /// Messages and requests that have waited for a node that was paused.
-    pub(in crate::sim) const fn held_inputs(&self) -> u64 {
-        self.held
-    }
-
     /// Ends the pause of a node, and returns what has waited for it.
     pub(super) fn end_pause(&mut self, node: NodeId) -> Option<Vec<Held<P>>> {
         let sim_node = self.nodes.get_mut(&node)?;
@@ -128,50 +123,16 @@ impl<P: Simulated> Simulation<P> {
         Some(pause.held)
     }
 
-    /// Keeps a message for a node that is paused; returns it if the node is not.
-    pub(super) fn hold_message(
-        &mut self,
-        from: NodeId,
-        to: NodeId,
-        message: Box<MessageOf<P>>,
-    ) -> Option<Box<MessageOf<P>>> {
-        let pause = self.nodes.get_mut(&to).and_then(|n| n.pause.as_mut());
-        let Some(pause) = pause else {
-            return Some(message);
-        };
-        if pause.held.len() < MAX_HELD {
-            pause.held.push(Held::Message { from, message });
-        }
-        None
-    }
-
-    /// Keeps a request for a node that is paused; returns it if the node is not.
-    pub(super) fn hold_request(
-        &mut self,
-        node: NodeId,
-        id: RequestId,
-        request: Request<P::Write>,
-    ) -> Option<Request<P::Write>> {
-        let pause = self.nodes.get_mut(&node).and_then(|n| n.pause.as_mut());
-        let Some(pause) = pause else {
-            return Some(request);
-        };
-        if pause.held.len() < MAX_HELD {
-            let request = Box::new(request);
-            pause.held.push(Held::Request { id, request });
-            return None;
-        }
-        let pending = pause.held.len();
-        let limit = MAX_HELD;
-        self.note_reply(id, Err(RequestError::Overloaded { pending, limit }));
-        None
+    /// Returns the queued inputs of `node` while it is paused. They are limited to [`MAX_HELD`].
+    pub(super) fn held_inputs(&mut self, node: NodeId) -> Option<&mut Vec<Held<P>>> {
+        Some(&mut self.nodes.get_mut(&node)?.pause.as_mut()?.held)
     }
 
     /// What is overdue at a node goes off.
     fn go_off(&mut self, node: NodeId) {
         let due = self.node(node).and_then(Node::deadline);
         if due.is_some_and(|due| due <= self.now_ms) {
-            self.input(node, |node, now| node.handle_timeout(now));
+            self.input(node, Node::handle_timeout);
         }
     }
 }
@@ -180,7 +141,7 @@ impl<P: Simulated> Simulation<P> {
 mod tests {
     use super::*;
     use crate::sim::SimConfig;
-    use crate::{Command, Config, Level};
+    use crate::{Command, Config, Level, RequestError};
 
     const NODE: NodeId = NodeId(2);
 
@@ -213,7 +174,7 @@ mod tests {
         assert_eq!(simulation.paused_ms(), 1_000);
         simulation.resume(NODE);
         assert!(!base(&simulation).is_empty(), "and is there now");
-        assert!(simulation.held_inputs() > 1);
+        assert!(simulation.held > 1);
         simulation.run_for(400);
         assert!(matches!(simulation.take_reply(through_it), Some(Ok(_))));
         simulation.run_for(1_000);

@@ -155,29 +155,25 @@ pub(super) fn first_result(outcome: &Outcome<RegisterCell>) -> StepResult {
             ..StepResult::default()
         };
     }
-    let results = outcome.reply().map(StepResult::decode).transpose();
+    let results = outcome.results();
     let results = results.expect("a register replies with step results");
-    results.into_iter().flatten().next().unwrap_or_default()
+    results.into_iter().next().unwrap_or_default()
 }
 
 fn compare_and_set(
-    expected: Option<Bytes>,
+    mut expected: Option<Bytes>,
     value: Option<Bytes>,
     returns_old: bool,
 ) -> (RegisterWrite, Call) {
-    let condition = expected
-        .clone()
-        .map_or(Condition::Absent, Condition::Equals);
-    let (step, expected) = match (value.clone(), expected) {
-        (Some(value), expected) => (Step::put_if(condition, value, Expiry::Never), expected),
-        // A delete of an absent key never applies, so it compares with a value that no key has.
-        (None, expected) => {
-            let expected = expected.unwrap_or_default();
-            (
-                Step::delete_if(Condition::Equals(expected.clone())),
-                Some(expected),
-            )
+    let step = match value.clone() {
+        Some(value) => {
+            let condition = expected
+                .clone()
+                .map_or(Condition::Absent, Condition::Equals);
+            Step::put_if(condition, value, Expiry::Never)
         }
+        // A delete of an absent key never applies, so it compares with a value that no key has.
+        None => Step::delete_if(Condition::Equals(expected.get_or_insert_default().clone())),
     };
     let step = if returns_old {
         step.returning_old()

@@ -53,13 +53,15 @@ impl Workload<Lww> for Linearizable {
     }
 
     fn check(&mut self, _: &mut Simulation, _: &[Bytes]) -> Vec<String> {
-        let found = check_within(&self.recorder.history, MAX_CONFIGURATIONS);
-        let found = found.map_err(|violations| violations.0).err();
-        let hard = |v: &Violation| matches!(v, Violation::TooHard { .. });
-        let (unjudged, found): (Vec<_>, Vec<_>) = found.into_iter().flatten().partition(hard);
-        self.unjudged = unjudged.len();
-        let found = found.into_iter();
-        found.map(|violation| violation.to_string()).collect()
+        let judged = check_within(&self.recorder.history, MAX_CONFIGURATIONS);
+        let mut found = Vec::new();
+        for violation in judged.err().into_iter().flat_map(|all| all.0) {
+            match violation {
+                Violation::TooHard { .. } => self.unjudged += 1,
+                _ => found.push(violation.to_string()),
+            }
+        }
+        found
     }
 
     fn unjudged(&self) -> usize {

@@ -63,22 +63,22 @@ impl Workload<Lww> for Majority {
     fn close(&mut self, simulation: &mut Simulation) {
         let left = self.requests.left().into_iter();
         for (operation, _) in left.filter(|(_, may_have_happened)| *may_have_happened) {
-            simulation.history_mut().push(operation);
+            simulation.history.push(operation);
         }
         // A write whose name was forgotten counts as two writes.
         for (_, operation) in self.requests.forgotten() {
-            simulation.history_mut().push(operation.clone());
+            simulation.history.push(operation.clone());
         }
     }
 
     fn poll(&mut self, simulation: &mut Simulation) {
         for mut reply in self.requests.poll(simulation) {
-            let moment = simulation.history_mut().tick();
+            let moment = simulation.history.tick();
             // A retry may find that its write lost before it reached a quorum. Reads may then have
             // seen the write for a while, or never.
             let has_won = reply.result.as_ref().is_ok_and(has_taken_effect);
             reply.kept.completed = has_won.then_some(moment);
-            simulation.history_mut().push(reply.kept);
+            simulation.history.push(reply.kept);
         }
     }
 

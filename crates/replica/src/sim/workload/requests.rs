@@ -143,12 +143,11 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
     pub(super) fn poll(&mut self, simulation: &mut Simulation<P>) -> Vec<Reply<P, T>> {
         let mut replies = Vec::new();
         for (name, named) in &mut self.writes {
-            let mut open = Vec::new();
             let mut answer = None;
-            for (ticket, attempt, node) in named.open.drain(..) {
+            for (ticket, attempt, node) in std::mem::take(&mut named.open) {
                 let outcome = match simulation.take_reply(ticket) {
                     None => {
-                        open.push((ticket, attempt, node));
+                        named.open.push((ticket, attempt, node));
                         continue;
                     }
                     Some(Err(error)) => {
@@ -174,7 +173,7 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
                     self.violations.push(violation);
                     None
                 });
-                let owners = &simulation.owners()[&named.partition];
+                let owners = &simulation.owners[&named.partition];
                 let is_elsewhere = writer.is_some_and(|writer| writer != node);
                 if attempt > 1 && is_elsewhere && owners.contains(&node) {
                     self.tally.answered_elsewhere += 1;
@@ -185,7 +184,6 @@ impl<P: Simulated, T: Clone> Requests<P, T> {
                     answer = Some(outcome);
                 }
             }
-            named.open = open;
             replies.extend(answer.map(|outcome| Reply {
                 kept: named.kept.clone(),
                 is_named: true,

@@ -89,8 +89,8 @@ impl Model for Tables {
 
     fn note(effect: &mut Effect, outcome: &Outcome<CellOf<Self>>) -> Option<CommandOf<Self>> {
         let mut pages = effect.pages.take()?;
-        let replies = outcome.reply().and_then(|reply| Reply::decode(reply).ok());
-        let Some([Reply::Page(page)]) = replies.as_deref() else {
+        let replies = Reply::from_outcome(outcome);
+        let Ok([Reply::Page(page)]) = replies.as_deref() else {
             panic!("the reply to a scan is no page: {outcome:?}");
         };
         let entries = page.entries.iter().map(|(key, value)| (key, value.clone()));
@@ -135,9 +135,7 @@ impl Model for Tables {
 }
 
 fn command(key: Bytes, steps: Vec<Step>) -> Command<table::Operation> {
-    let operation = table::Operation::from_iter(steps);
-    let mode = operation.mode();
-    Command::execute(key, operation, mode)
+    table::Operation::from_iter(steps).into_command(key)
 }
 
 fn own_keys(batch: u64) -> [Bytes; 2] {

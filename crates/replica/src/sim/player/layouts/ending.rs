@@ -28,9 +28,11 @@ impl<P: Simulated> Player<P> {
         let impatient_ms = self.simulation.now_ms() + 10 * PATIENCE_MS;
         let pause_ms = self.simulation.config().sync_interval_ms;
         while let Some(layout) = self.simulation.layout().cloned() {
-            let members = || layout.members().map(|(node, _)| node);
-            members().for_each(|node| self.simulation.boot(node));
-            let gone: Vec<_> = members()
+            for node in layout.member_ids() {
+                self.simulation.boot(node);
+            }
+            let gone: Vec<_> = layout
+                .member_ids()
                 .filter(|n| self.simulation.is_destroyed(*n) || layout.is_dead(*n))
                 .collect();
             if gone.is_empty() && self.simulation.is_layout_settled() && !self.changes_late() {
@@ -80,8 +82,10 @@ impl<P: Simulated> Player<P> {
 
     /// Applies the first of `choices` that the planner accepts.
     fn submit_any(&mut self, layout: &Layout, choices: &[Vec<Edit>]) {
-        let mut members = layout.members().map(|(node, _)| node);
-        let Some(node) = members.find(|node| self.simulation.is_current(*node)) else {
+        let Some(node) = layout
+            .member_ids()
+            .find(|node| self.simulation.is_current(*node))
+        else {
             return;
         };
         if let Some(proposal) = choices.iter().find_map(|edits| self.propose(node, edits)) {
@@ -93,16 +97,12 @@ impl<P: Simulated> Player<P> {
     fn stop_waiting_for_the_dead(&mut self, layout: &Layout) {
         self.simulation.limit_patience(PATIENCE_MS);
         for node in self.simulation.node_ids() {
-            let mut states = layout
-                .assignments()
-                .map(|(p, _)| self.simulation.state_of(node, p));
-            let is_returning = states.any(|state| state == Some(State::Returning));
-            drop(states);
+            let states = self.simulation.states_of(node, layout);
             let patience_ms = self
                 .simulation
                 .node(node)
                 .map(|n| n.config().restart_patience_ms);
-            if is_returning && patience_ms > Some(PATIENCE_MS) {
+            if states.contains(&Some(State::Returning)) && patience_ms > Some(PATIENCE_MS) {
                 self.simulation.fail(node);
                 self.simulation.restart(node);
             }
@@ -114,10 +114,7 @@ impl<P: Simulated> Player<P> {
         for id in self.simulation.node_ids() {
             let now = self.simulation.now_of(id);
             let status = self.simulation.node(id).and_then(|n| n.layout_status(now));
-            let partitions = layout.assignments().map(|(partition, _)| partition);
-            let states: Vec<_> = partitions
-                .map(|p| self.simulation.state_of(id, p))
-                .collect();
+            let states = self.simulation.states_of(id, layout);
             text += &format!("\n    {id}: {states:?}, {status:?}");
         }
         self.violation(&text);
@@ -130,7 +127,7 @@ impl<P: Simulated> Player<P> {
         };
         self.run_until(self.schedule.settle_ms, |p| p.leftover(&layout).is_none());
         self.follow_layout();
-        let mut found: Vec<String> = self.leftover(&layout).into_iter().collect();
+        let mut found = Vec::from_iter(self.leftover(&layout));
         if !self.simulation.has_lost_data() {
             // Expiry issues writes of its own, and one of them may be in flight.
             self.run_until(self.schedule.settle_ms, |p| p.lost_write(&layout).is_none());

@@ -65,6 +65,7 @@ struct Flight {
     ping_ms: u64,
 }
 
+#[derive(Default)]
 struct Connection {
     socket: Rc<Socket>,
     is_greeted: bool,
@@ -99,11 +100,8 @@ impl Host {
     pub(super) fn accept(&mut self, socket: Rc<Socket>, now_ms: u64) {
         self.connections.push(Connection {
             socket,
-            is_greeted: false,
-            decoder: Decoder::default(),
             heard_ms: now_ms,
-            channel: 0,
-            member: 0,
+            ..Connection::default()
         });
     }
 
@@ -229,10 +227,7 @@ impl Host {
     }
 
     fn has_key_changed(&mut self, cluster: &Cluster, key: &Bytes) -> bool {
-        let mut partitions = cluster
-            .node(self.node)
-            .into_iter()
-            .flat_map(|it| it.partitions());
+        let mut partitions = cluster.partitions_of(self.node);
         let cell = partitions.find_map(|(_, it)| it.replica().map().get(key));
         let dots = cell.into_iter().flat_map(|cell| cell.dots()).collect();
         mem::replace(&mut self.held, dots) != self.held
@@ -341,15 +336,12 @@ impl Host {
         match &message {
             ToDevice::Difference(Some(_)) => ledger.count("sketches read"),
             ToDevice::Difference(None) => ledger.count("sketches that were too small"),
-            _ => {}
-        }
-        if let ToDevice::Refused(_, error) = &message {
-            match error {
-                SyncError::ReadOnly => ledger.count("read-only edits refused"),
-                _ => ledger
-                    .violations
-                    .push(format!("a node refuses an edit: {error}")),
+            ToDevice::Refused(_, SyncError::ReadOnly) => ledger.count("read-only edits refused"),
+            ToDevice::Refused(_, error) => {
+                let found = format!("a node refuses an edit: {error}");
+                ledger.violations.push(found);
             }
+            _ => {}
         }
         if let Some(connection) = self.connections.iter().find(|it| it.member == member) {
             connection
