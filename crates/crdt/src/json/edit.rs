@@ -308,9 +308,7 @@ impl Edit<'_, Json> {
     }
 
     fn at(&mut self, hops: &[Hop], change: &mut dyn FnMut(&mut NodeEdit<'_>)) {
-        let (store, delta, events) = self.parts();
-        let mut root = Edit::nested(&mut store.root, &mut delta.root, events);
-        descend(&mut root, hops, change);
+        descend(&mut self.project(|it| &mut it.root), hops, change);
     }
 }
 

@@ -201,14 +201,12 @@ impl Node {
 /// An edit of one place. The operations are functions, to keep them out of the API of [`Edit`].
 pub(super) type NodeEdit<'a> = Edit<'a, Node>;
 
-pub(super) const fn register<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Register<Head>> {
-    let (store, delta, events) = node.parts();
-    Edit::nested(&mut store.parts.0, &mut delta.parts.0, events)
+pub(super) fn register<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Register<Head>> {
+    node.project(|it| &mut it.parts.0)
 }
 
-pub(super) const fn containers<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Containers> {
-    let (store, delta, events) = node.parts();
-    Edit::nested(&mut store.parts.1, &mut delta.parts.1, events)
+pub(super) fn containers<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Containers> {
+    node.project(|it| &mut it.parts.1)
 }
 
 pub(super) fn edit_object(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit<'_, Object>)) {

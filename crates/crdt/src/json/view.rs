@@ -19,11 +19,7 @@ impl View for Json {
     }
 
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
-        let (store, delta, events) = edit.parts();
-        copy(
-            &self.root,
-            &mut Edit::nested(&mut store.root, &mut delta.root, events),
-        );
+        copy(&self.root, &mut edit.project(|it| &mut it.root));
         Ok(())
     }
 

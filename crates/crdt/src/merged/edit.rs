@@ -152,9 +152,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         Edit::nested(&mut field.store.0, &mut delta.store.0, events)
     }
 
-    pub(super) const fn markers(&mut self) -> Edit<'_, DotFun<ReplicaId>> {
-        let (field, delta, events) = self.parts();
-        Edit::nested(&mut field.store.1, &mut delta.store.1, events)
+    pub(super) fn markers(&mut self) -> Edit<'_, DotFun<ReplicaId>> {
+        self.project(|it| &mut it.store.1)
     }
 }
 

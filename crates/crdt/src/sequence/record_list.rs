@@ -93,9 +93,8 @@ impl<T: Crdt> Edit<'_, RecordList<T>> {
         self.list().move_item(from, to)
     }
 
-    pub(super) const fn list(&mut self) -> Edit<'_, List<T>> {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.list, &mut delta.list, events)
+    pub(super) fn list(&mut self) -> Edit<'_, List<T>> {
+        self.project(|it| &mut it.list)
     }
 }
 

@@ -205,9 +205,8 @@ impl Edit<'_, RecordJson> {
         }
     }
 
-    const fn root(&mut self) -> Edit<'_, Object> {
-        let (store, delta, events) = self.parts();
-        Edit::nested(&mut store.root, &mut delta.root, events)
+    fn root(&mut self) -> Edit<'_, Object> {
+        self.project(|it| &mut it.root)
     }
 }
 

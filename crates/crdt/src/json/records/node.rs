@@ -171,25 +171,19 @@ impl<'de> Deserialize<'de> for Node {
 
 // The edits are functions, to keep them out of the API of `Edit`.
 
-pub(super) const fn entries<'a>(
-    object: &'a mut Edit<'_, Object>,
-) -> Edit<'a, DotMap<Arc<str>, Node>> {
-    let (store, delta, events) = object.parts();
-    Edit::nested(&mut store.entries, &mut delta.entries, events)
+pub(super) fn entries<'a>(object: &'a mut Edit<'_, Object>) -> Edit<'a, DotMap<Arc<str>, Node>> {
+    object.project(|it| &mut it.entries)
 }
 
-pub(super) const fn scalar<'a>(node: &'a mut Edit<'_, Node>) -> Edit<'a, Register<Head>> {
-    let (store, delta, events) = node.parts();
-    Edit::nested(&mut store.parts.0, &mut delta.parts.0, events)
+pub(super) fn scalar<'a>(node: &'a mut Edit<'_, Node>) -> Edit<'a, Register<Head>> {
+    node.project(|it| &mut it.parts.0)
 }
 
 pub(super) fn edit_optional(
     node: &mut Edit<'_, Node>,
     change: impl FnOnce(&mut Edit<'_, Optional<Container>>),
 ) {
-    let (store, delta, events) = node.parts();
-    let boxed = &mut Edit::nested(&mut store.parts.1, &mut delta.parts.1, events);
-    Boxed::edit(boxed, change);
+    Boxed::edit(&mut node.project(|it| &mut it.parts.1), change);
 }
 
 pub(super) fn edit_object(node: &mut Edit<'_, Node>, change: impl FnOnce(&mut Edit<'_, Object>)) {
