@@ -28,7 +28,8 @@
 //! - `Cbor` and the types that derive `Value` can use those attributes inside, in every format.
 //!   Under such an attribute of a plain serde type, CBOR and MessagePack cannot decode them.
 //! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
-//!   decoder's limit for untrusted input; plain postcard and bincode have none.
+//!   decoder's limit for untrusted input; plain postcard and bincode have none. Such a limit can
+//!   also refuse a valid state, because one level of a CRDT takes several levels of the format.
 //!
 //! # Types that cannot be serialised
 //!
