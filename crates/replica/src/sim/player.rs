@@ -67,7 +67,7 @@ pub(super) struct Player<P: Simulated> {
     rolled_back: Vec<(NodeId, PartitionId, ReplicaId)>,
     /// The pairs of a node and a peer about which it has had a reachability hint.
     misled: BTreeSet<(NodeId, NodeId)>,
-    /// How many names were given to writes.
+    /// How many names were given to writes. They are numbered from one.
     pub(super) names: u32,
     disk_faults: DiskFaults,
     /// How many audits have failed while a disk was damaged.

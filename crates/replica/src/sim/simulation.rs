@@ -123,6 +123,7 @@ pub struct Simulation<P: Simulated = Lww> {
     paused_ms: u64,
     /// The number of inputs that were queued for paused nodes.
     pub(super) held: u64,
+    /// The number of messages that became part of an earlier message.
     pub(super) batched: u64,
     /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
     is_ever_upgraded: bool,

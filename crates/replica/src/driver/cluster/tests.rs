@@ -1,8 +1,10 @@
 //! What needs a look behind the public interface.
 
 use bytes::Bytes;
+use std::collections::BTreeSet;
 
 use super::engine::Work;
+use super::latency::Latency;
 use super::waiting::{Place, Waiting};
 use super::*;
 use crate::{
