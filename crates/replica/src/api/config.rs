@@ -489,11 +489,9 @@ impl Config {
     /// that size includes, for each quorum write that this node acknowledged, another replica that
     /// stored the write. See [`restart_patience_ms`](Self::restart_patience_ms).
     pub const fn confirmations_needed(&self) -> usize {
-        let k = self.replication_factor;
-        let w = self.write_quorum;
-        let meet_all = k - w + 1;
-        let others = k - 1;
-        (if meet_all < others { meet_all } else { others }) as usize
+        let meet_all = self.owners_that_meet_writes();
+        let others = self.replication_factor as usize - 1;
+        if meet_all < others { meet_all } else { others }
     }
 
     /// Returns the other replicas of the partition that the field `partition` names, in ascending

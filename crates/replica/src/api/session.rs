@@ -144,11 +144,13 @@ impl Token {
                 limit: Self::MAX_BYTES,
             });
         }
-        let malformed = |error: &dyn std::fmt::Display| InvalidToken::Malformed(error.to_string());
         match postcard::take_from_bytes(bytes) {
             Ok((token, [])) => Ok(token),
-            Ok((_, rest)) => Err(malformed(&format!("{} trailing bytes", rest.len()))),
-            Err(error) => Err(malformed(&error)),
+            Ok((_, rest)) => Err(InvalidToken::Malformed(format!(
+                "{} trailing bytes",
+                rest.len()
+            ))),
+            Err(error) => Err(InvalidToken::Malformed(error.to_string())),
         }
     }
 
@@ -323,15 +325,11 @@ impl Session {
     /// partitions, so timestamps also respect causal order across partitions.
     pub fn floor_of_writes(&self, key: &[u8]) -> Floor {
         let chosen = self.guarantees;
-        let token = &self.token;
-        let times = [
-            (chosen.writes_follow_reads, token.read),
-            (chosen.monotonic_writes, token.written),
-        ];
-        let wanted = times.into_iter().filter(|(is_wanted, _)| *is_wanted);
+        let read = chosen.writes_follow_reads.then_some(self.token.read);
+        let written = chosen.monotonic_writes.then_some(self.token.written);
         Floor {
             context: self.seen_of(key, chosen.writes_follow_reads, chosen.monotonic_writes),
-            time: wanted.map(|(_, time)| time).max().unwrap_or_default(),
+            time: read.max(written).unwrap_or_default(),
         }
     }
 
@@ -341,9 +339,11 @@ impl Session {
         let mut context = CausalContext::default();
         let partition = self.placement.partition_of(key);
         if let Some(position) = self.token.partitions.get(&partition) {
-            let wanted = [(read, &position.read), (written, &position.written)];
-            for (_, seen) in wanted.into_iter().filter(|(is_wanted, _)| *is_wanted) {
-                context.join(seen);
+            if read {
+                context.join(&position.read);
+            }
+            if written {
+                context.join(&position.written);
             }
         }
         self.token.without_other_keys(context, partition, key)

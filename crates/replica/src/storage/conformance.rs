@@ -482,11 +482,8 @@ impl fmt::Display for Breach {
 
 impl fmt::Display for Breaches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, breach) in self.0.iter().enumerate() {
-            let comma = if i == 0 { "" } else { "; " };
-            write!(f, "{comma}{breach}")?;
-        }
-        Ok(())
+        let breaches: Vec<_> = self.0.iter().map(Breach::to_string).collect();
+        f.write_str(&breaches.join("; "))
     }
 }
 

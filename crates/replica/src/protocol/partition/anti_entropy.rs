@@ -174,14 +174,6 @@ impl AntiEntropy {
     }
 }
 
-/// Starts an exchange with a gossip peer whose digest differs from the local one.
-pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest: u128) {
-    if digest != cx.local.digest() {
-        cx.counters.probes_differed += 1;
-        cx.request_entries(from);
-    }
-}
-
 /// Records a peer's base causal context. A gossip node has too many peers for that.
 pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base: &CausalContext) {
     if !cx.is_gossip() {

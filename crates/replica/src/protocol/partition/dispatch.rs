@@ -191,7 +191,13 @@ impl<P: Policy> Partition<P> {
             Message::WrittenBack { read } => {
                 self.coordinator.handle_written_back(cx, sender, read);
             }
-            Message::Probe { digest } => anti_entropy::answer_probe(cx, from, digest),
+            Message::Probe { digest } => {
+                let own = cx.local.digest();
+                if digest != own {
+                    cx.counters.probes_differed += 1;
+                    cx.request_entries(from);
+                }
+            }
             Message::Audit { digest, checksum } => {
                 let audits = &mut self.anti_entropy.audits;
                 if let Err(Corrupt) = audits.compare(cx, sender, digest, checksum) {

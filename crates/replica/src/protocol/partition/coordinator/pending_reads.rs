@@ -70,6 +70,17 @@ pub(super) struct SloppyRead {
     pub(super) resends: u8,
 }
 
+impl SloppyRead {
+    /// Records a stand-in's reply, and returns whether the read was waiting for it.
+    pub(super) fn note_reply(&mut self, from: NodeId) -> bool {
+        self.stand_ins.as_mut().is_some_and(|all| all.remove(&from))
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.stand_ins.as_ref().is_some_and(|all| !all.is_empty())
+    }
+}
+
 /// What happens once enough replicas have replied to a read.
 #[derive(Debug)]
 pub(super) enum Purpose<P: Policy> {

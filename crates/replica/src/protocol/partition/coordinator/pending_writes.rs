@@ -142,11 +142,6 @@ impl<W, C: Clone> PendingWrites<W, C> {
         self.by_key.get(key).into_iter().flat_map(|w| &w.requests)
     }
 
-    pub(super) fn has_sloppy(&self, key: &Bytes) -> bool {
-        self.requests(key)
-            .any(|request| request.met.level == Level::Sloppy)
-    }
-
     /// Returns the newest pending event of each writer of `key`.
     pub(super) fn newest_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
         let writes = self.by_key.get(key).into_iter();

@@ -9,7 +9,7 @@ use super::attempt::Attempt;
 use super::sending::{CatchUp, send};
 use super::sloppy;
 use super::writes::Writes;
-use crate::api::{NodeId, Policy};
+use crate::api::{Level, NodeId, Policy};
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::local_state::Update;
 
@@ -62,7 +62,10 @@ impl<P: Policy> Writes<P> {
     /// If a write waits to be repeated, all replicas are asked again. One that has acknowledged the
     /// event may have become a witness that no ballot can see it.
     pub(super) fn resend(&self, cx: &mut Context<P>, key: &Bytes) {
-        let is_sloppy = self.pending.has_sloppy(key);
+        let is_sloppy = self
+            .pending
+            .requests(key)
+            .any(|it| it.met.level == Level::Sloppy);
         let mut to_all = BTreeSet::new();
         for attempt in self.pending.decisive_attempts(key) {
             if let Some(update) = original(attempt).filter(|_| !is_sloppy) {

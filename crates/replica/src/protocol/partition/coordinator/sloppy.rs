@@ -10,7 +10,7 @@ use crdt::store::Listing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::pending_reads::{PendingReads, SloppyRead};
+use super::pending_reads::PendingReads;
 use crate::api::{Level, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
@@ -18,17 +18,6 @@ use crate::protocol::partition::context::Context;
 
 /// After this many retransmissions, a sloppy read returns what it has.
 const MAX_RESENDS: u8 = 3;
-
-impl SloppyRead {
-    /// Records a stand-in's reply, and returns whether the read was waiting for it.
-    pub(super) fn note_reply(&mut self, from: NodeId) -> bool {
-        self.stand_ins.as_mut().is_some_and(|all| all.remove(&from))
-    }
-
-    pub(super) fn is_waiting(&self) -> bool {
-        self.stand_ins.as_ref().is_some_and(|all| !all.is_empty())
-    }
-}
 
 impl<P: Policy> PendingReads<P> {
     /// Asks the stand-ins for their hints, and makes the read wait for their replies.
