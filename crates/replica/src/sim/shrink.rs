@@ -83,6 +83,7 @@ impl<F: FnMut(&Schedule) -> bool> Shrinker<F> {
 
     /// Tries each reduction once, and returns whether any was kept.
     fn pass(&mut self) -> bool {
+        // `|` does not short-circuit, so every reduction is tried.
         self.drop_steps()
             | self.drop_edits()
             | self.drop_nodes()

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crdt::Lattice as _;
 use crdt::causal::CausalContext;
 use crdt::store::{Closed, Knowledge, Listing};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{Round, Simulation, held_by};
 use crate::api::{NodeId, PartitionId};

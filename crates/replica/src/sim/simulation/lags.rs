@@ -39,6 +39,7 @@ pub(super) struct Asked {
 #[derive(Debug, Default)]
 pub(super) struct Lags {
     acknowledged: BTreeMap<Bytes, Vec<Acknowledged>>,
+    /// The lag of each completed read at level `One`.
     pub(super) measured: Vec<Lag>,
 }
 
