@@ -412,10 +412,8 @@ impl Handler for Arrivals {
     }
 
     fn cluster(&self, from: NodeId, cluster: ClusterId) {
-        if let Some(host) = self
-            .0
-            .upgrade()
-            .filter(|host| host.service.trusts_handshake())
+        if let Some(host) = self.0.upgrade()
+            && host.service.trusts_handshake()
         {
             host.handle_standing(from, ClusterStanding::Member(cluster));
         }

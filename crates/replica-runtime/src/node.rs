@@ -75,8 +75,10 @@ impl Node {
 
 impl<V: Value> Node<V> {
     const fn new(engine: Arc<Engine<V::Policy>>) -> Self {
-        let value = PhantomData;
-        Self { engine, value }
+        Self {
+            engine,
+            value: PhantomData,
+        }
     }
 
     /// Returns this node's ID.

@@ -145,9 +145,10 @@ impl Node<Timestamped> {
     /// # Errors
     /// Fails if the wall clock shows the year 2159 or later.
     pub fn timestamp(&self) -> Result<u64, Error> {
-        let may_take_effect = false;
         let time = self.engine.clock.tick(unix_ms());
-        let time = time.map_err(|_| RequestError::ClockExhausted { may_take_effect })?;
+        let time = time.map_err(|_| RequestError::ClockExhausted {
+            may_take_effect: false,
+        })?;
         Ok(time.0)
     }
 

@@ -18,10 +18,10 @@ impl Presence {
         let before = self.contains(node);
         let tokens = self.0.entry(node).or_default();
         if is_live {
-            tokens.insert(token.to_owned())
+            tokens.insert(token.to_owned());
         } else {
-            tokens.remove(token)
-        };
+            tokens.remove(token);
+        }
         self.contains(node) != before
     }
 

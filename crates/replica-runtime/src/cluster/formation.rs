@@ -68,12 +68,11 @@ pub(crate) enum Step {
 impl Formation {
     /// Creates the state machine, with the offer that the node accepted before a restart, if any.
     pub(crate) const fn new(node: NodeId, nodes: u32, offer: Option<Offer>) -> Self {
-        let agreed = BTreeSet::new();
         Self {
             node,
             nodes,
             offer,
-            agreed,
+            agreed: BTreeSet::new(),
         }
     }
 

@@ -147,9 +147,11 @@ fn same<T: PartialEq + fmt::Display>(
     if ours == theirs {
         return Ok(());
     }
-    let ours = ours.to_string();
-    let theirs = theirs.to_string();
-    Err(TermsDifference { name, ours, theirs })
+    Err(TermsDifference {
+        name,
+        ours: ours.to_string(),
+        theirs: theirs.to_string(),
+    })
 }
 
 #[cfg(test)]

@@ -51,18 +51,18 @@ impl StorageBackend for SwitchedBackend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         if self.hold.is_holding() {
-            self.hold.set_length(len)
+            self.hold.set_length(len);
         } else {
-            self.reserve.make_room(0, || self.medium.set_len(len))?
+            self.reserve.make_room(0, || self.medium.set_len(len))?;
         }
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        match (self.hold.is_holding(), self.syncs.load(Ordering::Relaxed)) {
-            (true, _) => self.hold.sync(),
-            (false, true) => self.medium.sync_data()?,
-            (false, false) => {}
+        if self.hold.is_holding() {
+            self.hold.sync();
+        } else if self.syncs.load(Ordering::Relaxed) {
+            self.medium.sync_data()?;
         }
         Ok(())
     }

@@ -103,20 +103,24 @@ impl Changes {
         let mut tables = BTreeMap::<Place, Vec<Row>>::new();
         let mut rest = &bytes[..];
         while !rest.is_empty() {
-            let header: Header;
-            (header, rest) = postcard::take_from_bytes(rest).ok()?;
+            let (header, after) = postcard::take_from_bytes::<Header>(rest).ok()?;
+            rest = after;
             let table = *Table::ALL.get(usize::from(header.table))?;
             let rows = tables.entry((header.space, header.partition, table));
             let rows = rows.or_default();
             for _ in 0..header.rows {
-                let (at, key): (_, Raw<'_>);
-                at = bytes.len() - rest.len();
-                ((key, _), rest) = postcard::take_from_bytes::<(_, Fate<'_>)>(rest).ok()?;
-                let prefix = prefix(key.0);
-                rows.push(Row { prefix, at });
+                let ((Raw(key), _), after) =
+                    postcard::take_from_bytes::<(_, Fate<'_>)>(rest).ok()?;
+                rows.push(Row {
+                    prefix: prefix(key),
+                    at: bytes.len() - rest.len(),
+                });
+                rest = after;
             }
         }
-        tables.values_mut().for_each(|rows| keep_last(rows, &bytes));
+        for rows in tables.values_mut() {
+            keep_last(rows, &bytes);
+        }
         Some(Self { bytes, tables })
     }
 

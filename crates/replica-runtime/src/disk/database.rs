@@ -151,11 +151,9 @@ impl Database {
     }
 
     pub(super) fn compact(&mut self) -> Result<(), StoreError> {
-        let path = &self.path;
-        let redb = &mut self.redb;
-        guarded_open(path, || {
-            let compacted = redb.compact().map(drop);
-            compacted.map_err(|e| StoreError::engine(path, e.into()))
+        guarded_open(&self.path, || {
+            let compacted = self.redb.compact().map(drop);
+            compacted.map_err(|e| StoreError::engine(&self.path, e.into()))
         })
     }
 }
@@ -214,14 +212,15 @@ impl Writer<'_> {
             let last = done + STEP_ROWS;
             let mut bytes = 0;
             self.transact(Durability::Synced, |transaction| {
-                while let Some(&(place, _)) =
-                    rows.peek().filter(|_| done < last && bytes < STEP_BYTES)
+                while let Some(&(place, _)) = rows.peek()
+                    && done < last
+                    && bytes < STEP_BYTES
                 {
                     let step = std::iter::from_fn(|| {
                         let has_room = done < last && bytes < STEP_BYTES;
                         let (_, (key, value)) = rows.next_if(|row| has_room && row.0 == place)?;
-                        done = done + 1;
-                        bytes = bytes + key.len() + value.map_or(0, <[u8]>::len);
+                        done += 1;
+                        bytes += key.len() + value.map_or(0, <[u8]>::len);
                         Some((key, value))
                     });
                     put_rows(transaction, place, step)?;

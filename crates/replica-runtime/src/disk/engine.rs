@@ -185,7 +185,9 @@ impl Engine {
         let mut progress = lock(&self.progress);
         // A caller that drops a store without closing it does not want the result.
         let _result = progress.reap(true);
-        self.log().inspect(|log| log.join());
+        if let Some(log) = self.log() {
+            log.join();
+        }
     }
 
     fn settle_if_full(&self, progress: &mut Progress) -> Result<(), StorageError> {

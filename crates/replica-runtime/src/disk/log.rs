@@ -224,8 +224,10 @@ impl Log {
     /// Waits until the background thread has ended. No append may run concurrently.
     pub(super) fn join(&self) {
         let thread = lock(&self.positions).thread.take();
-        // The thread reports its errors through `failure`.
-        let _ended = thread.map(JoinHandle::join);
+        if let Some(thread) = thread {
+            // The thread reports its errors through `failure`.
+            let _ended = thread.join();
+        }
     }
 
     /// A late start lets more changes share a page. An eighth of the log remains for the appends
@@ -244,8 +246,7 @@ impl Log {
     fn start_checkpoints(self: &Arc<Self>, positions: &mut Positions) -> Result<(), StorageError> {
         if !positions.is_checkpointing {
             let log = Arc::clone(self);
-            let thread = thread::Builder::new();
-            let thread = thread
+            let thread = thread::Builder::new()
                 .name("store".into())
                 .spawn(move || log.run_checkpoints());
             positions.thread = Some(thread.map_err(|e| StorageError::new("starting a thread", e))?);

@@ -68,10 +68,10 @@ pub(super) fn put_state(
         life,
     };
     put(transaction, STATE_KEY, &state)?;
-    match log {
-        Some(log) => put_log(transaction, log)?,
-        None => drop(transaction.open_table(RECORD)?.remove(LOG_KEY)?),
+    if let Some(log) = log {
+        return put_log(transaction, log);
     }
+    transaction.open_table(RECORD)?.remove(LOG_KEY)?;
     Ok(())
 }
 

@@ -89,10 +89,11 @@ impl Reserve {
         }
         let Held { file, bytes } = &mut *held;
         if let Some(file) = file {
-            match file.allocate(self.full_bytes) {
-                Ok(()) => *bytes = self.full_bytes,
+            if file.allocate(self.full_bytes).is_ok() {
+                *bytes = self.full_bytes;
+            } else {
                 // The allocation may have partly succeeded.
-                Err(_) => drop(file.set_len(*bytes)),
+                let _kept = file.set_len(*bytes);
             }
         }
     }

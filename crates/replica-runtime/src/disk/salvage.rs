@@ -176,7 +176,9 @@ impl<'p> Salvage<'p> {
             }
             let mut all = tables.iter();
             match all.try_for_each(|(name, tree)| self.save_table(name, *tree, to)) {
-                Ok(()) => drop(saved.insert(place)),
+                Ok(()) => {
+                    saved.insert(place);
+                }
                 Err(Stop::Damaged) => {
                     for (name, _) in &tables {
                         let removed = to.delete_table(name.definition());

@@ -144,8 +144,11 @@ impl Engine {
                 let path = to.to_owned();
                 Ok(SnapshotReport { path, manifest })
             });
-        // If the removal fails, the next snapshot with the same name removes the leftovers.
-        made.inspect_err(|_| drop(remove_leftover(&partial)))
+        if made.is_err() {
+            // If the removal fails, the next snapshot with the same name removes the leftovers.
+            let _left = remove_leftover(&partial);
+        }
+        made
     }
 
     fn snapshot_into(

@@ -107,9 +107,13 @@ impl Store {
         media: (Arc<dyn StorageBackend>, Location),
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
-        let cache = PageCache::default();
-        let reserve = Reserve::default();
-        let engine = Arc::new(Engine::open(path, media, cache, reserve, options)?);
+        let engine = Arc::new(Engine::open(
+            path,
+            media,
+            PageCache::default(),
+            Reserve::default(),
+            options,
+        )?);
         Ok(Self { engine })
     }
 

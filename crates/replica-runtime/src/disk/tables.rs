@@ -83,11 +83,10 @@ fn scan(
     for entry in table.iter()? {
         let (key, stored) = entry?;
         let key = key.value();
-        let stored = stored.value();
         if last.as_deref().is_some_and(|last| last >= key) {
             return Err(damaged("an entry is out of order"));
         }
-        let taken = match name.open_piece(key, stored) {
+        let taken = match name.open_piece(key, stored.value()) {
             Some(Piece::Last(value)) => visit(key, value),
             Some(Piece::Head(head)) => visit(key, &with_rest(transaction, name, key, head)?),
             None => return Err(damaged("the checksum of an entry does not match")),

@@ -213,10 +213,8 @@ impl<M: Machine> Actor<M> {
             let first = self.wait(alarm.as_mut()).await;
             self.run_batch(first);
         }
-        let node = self.node;
-        let disk = self.disk;
-        if let Err(error) = blocking(|| disk.close()) {
-            tracing::error!(%node, %error, "the store was not closed properly");
+        if let Err(error) = blocking(|| self.disk.close()) {
+            tracing::error!(node = %self.node, %error, "the store was not closed properly");
         }
     }
 
@@ -270,7 +268,8 @@ impl<M: Machine> Actor<M> {
         }
         // A client that gets a reply may ask for the key count next.
         self.health.publish(&*self.shared.read(), self.has_failed);
-        if self.health.is_up.load(Relaxed) && !mem::replace(&mut self.was_up, true) {
+        if self.health.is_up.load(Relaxed) && !self.was_up {
+            self.was_up = true;
             blocking(|| self.disk.handle_up());
         }
         self.release();
@@ -298,8 +297,8 @@ impl<M: Machine> Actor<M> {
                 let Some((input, weight)) = next.take() else {
                     break;
                 };
-                inputs = inputs + 1;
-                bytes = bytes + weight;
+                inputs += 1;
+                bytes += weight;
                 shared.dequeue(weight);
                 self.saving.add_bytes(weight);
                 self.handle(&mut machine, *input, now);
@@ -310,9 +309,9 @@ impl<M: Machine> Actor<M> {
             }
             let is_last = next.is_none();
             if is_last && deadline(&*machine).is_some_and(|due| due <= now.elapsed_ms) {
-                machine
-                    .keyspaces_mut()
-                    .for_each(|keyspace| keyspace.handle_timeout(now));
+                for keyspace in machine.keyspaces_mut() {
+                    keyspace.handle_timeout(now);
+                }
                 machine.lead(now);
             }
             // The outputs wait for the commit anyway, and more of them make fewer messages.
@@ -371,13 +370,13 @@ impl<M: Machine> Actor<M> {
                     self.batch.acknowledgements.extend(done);
                 }
                 Command::Apply(_, reply) if self.has_failed => {
-                    drop(reply.send(Err(LayoutError::NotRunning)));
+                    let _cancelled = reply.send(Err(LayoutError::NotRunning));
                 }
                 Command::Apply(plan, reply) => self.plans.start(&mut *machine, *plan, reply, now),
                 Command::Status(_) if self.has_failed => {}
                 Command::Status(reply) => {
                     let status = leader(&*machine).layout_status(now);
-                    drop(reply.send(status.ok_or(ApplyError::Fixed.into())));
+                    let _cancelled = reply.send(status.ok_or(ApplyError::Fixed.into()));
                 }
             }
             machine.lead(now);
@@ -392,9 +391,11 @@ impl<M: Machine> Actor<M> {
                 self.inbox.close();
                 self.urgent.close();
             }
-            _ => machine
-                .keyspaces_mut()
-                .for_each(|keyspace| keyspace.handle_signal(signal, now)),
+            _ => {
+                for keyspace in machine.keyspaces_mut() {
+                    keyspace.handle_signal(signal, now);
+                }
+            }
         }
     }
 
@@ -409,9 +410,10 @@ impl<M: Machine> Actor<M> {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
                 let admission = admission.after_waiting(milliseconds(arrived.elapsed()));
-                match machine.handle_request(id, request, admission) {
-                    Ok(()) => drop(self.clients.insert(id, client)),
-                    Err(error) => drop(M::reply(client, self.node, id, Err(error))),
+                if let Err(error) = machine.handle_request(id, request, admission) {
+                    M::reply(client, self.node, id, Err(error));
+                } else {
+                    self.clients.insert(id, client);
                 }
             }
             Input::Message(from, message) => machine.handle_message(from, message, admission),
@@ -426,14 +428,13 @@ impl<M: Machine> Actor<M> {
             return Ok(());
         }
         let waits = self.disk.waits();
-        let disk = &mut self.disk;
         let changes = mem::take(&mut self.batch.changes);
         self.space.note_commit(&changes);
         let commit = || {
             if saves {
-                disk.sync_soon(changes)
+                self.disk.sync_soon(changes)
             } else {
-                disk.commit(changes)
+                self.disk.commit(changes)
             }
         };
         if waits {
@@ -509,9 +510,9 @@ impl<M: Machine> Actor<M> {
             let inspections = mem::take(&mut self.batch.inspections);
             blocking(|| {
                 let machine = self.shared.read();
-                inspections
-                    .into_iter()
-                    .for_each(|inspect| inspect(&machine));
+                for inspect in inspections {
+                    inspect(&machine);
+                }
             });
         }
     }

@@ -323,8 +323,8 @@ mod tests {
     /// Lets two nodes exchange messages for some seconds.
     fn exchange(nodes: &mut [Node<Register>; 2], space: &FreeSpace, now: &mut Now) {
         for (from, to) in [(0, 1), (1, 0)].repeat(200) {
-            now.elapsed_ms = now.elapsed_ms + 50;
-            now.unix_ms = now.unix_ms + 50;
+            now.elapsed_ms += 50;
+            now.unix_ms += 50;
             nodes[from].handle_timeout(*now);
             let sender = nodes[from].config().node;
             let receiver = nodes[to].config().node;

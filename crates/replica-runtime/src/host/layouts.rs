@@ -135,7 +135,9 @@ impl Host {
         }
         for node in old {
             // A new node may have taken over the address of the member that it replaces.
-            if let Some(address) = self.address_of(node).filter(|it| taken.insert(it.clone())) {
+            if let Some(address) = self.address_of(node)
+                && taken.insert(address.clone())
+            {
                 change = change.address(node, address);
             }
         }
@@ -155,8 +157,10 @@ impl Host {
     ) -> Result<Invitation, JoinError> {
         let (ours, control) = self.running.get().ok_or(JoinError::NotReady)?;
         if let Some(other) = cluster.filter(|other| other != ours) {
-            let (ours, theirs) = (other, *ours);
-            return Err(JoinError::OtherCluster { ours, theirs });
+            return Err(JoinError::OtherCluster {
+                ours: other,
+                theirs: *ours,
+            });
         }
         let layout = self.current_layout().map_err(|error| match error {
             LayoutError::NotRunning => JoinError::NotReady,
@@ -206,7 +210,9 @@ impl Host {
     /// Passes the members of the current layout, and of each later one, to the transport.
     pub(super) fn follow_layouts(self: &Arc<Self>, control: Control) {
         let mut followed = self.layout();
-        followed.iter().for_each(|layout| self.follow(layout));
+        if let Some(layout) = &followed {
+            self.follow(layout);
+        }
         let host = Arc::downgrade(self);
         let invited_at = self.membership.invited_at;
         tokio::spawn(async move {

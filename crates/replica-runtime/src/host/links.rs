@@ -65,10 +65,10 @@ impl Links {
 
     pub(super) fn set_reachable(&mut self, node: NodeId, is_reachable: bool) {
         if is_reachable {
-            self.reachable.insert(node)
+            self.reachable.insert(node);
         } else {
-            self.reachable.remove(&node)
-        };
+            self.reachable.remove(&node);
+        }
         self.signal(Signal::Reachable(node, is_reachable));
         if self.suspects.note_connected(node, is_reachable) {
             self.signal(Signal::Suspected(node, false));

@@ -26,7 +26,8 @@ impl Plans {
         now: Now,
     ) {
         if leader(machine).layout().is_none() {
-            return drop(reply.send(Err(ApplyError::Fixed.into())));
+            let _cancelled = reply.send(Err(ApplyError::Fixed.into()));
+            return;
         }
         self.next += 1;
         self.waiting.insert(RequestId(self.next), reply);

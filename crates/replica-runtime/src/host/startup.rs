@@ -94,7 +94,9 @@ impl Host {
             control.send(Signal::Stop);
             // `stop` waits for the lock, so the record is durable before the process ends.
             std::thread::spawn(move || {
-                if let Some(Err(error)) = startup.as_mut().map(|it| it.home.note_second_cluster()) {
+                if let Some(startup) = startup.as_mut()
+                    && let Err(error) = startup.home.note_second_cluster()
+                {
                     tracing::error!(%error, "cannot record that the node must not start again");
                 }
             });

@@ -56,10 +56,10 @@ impl Suspects {
             }
         }
         if is_connected {
-            self.connected.insert(node)
+            self.connected.insert(node);
         } else {
-            self.connected.remove(&node)
-        };
+            self.connected.remove(&node);
+        }
         self.suspected.remove(&node)
     }
 
@@ -78,12 +78,9 @@ impl Suspects {
         let Some(detector) = &self.detector else {
             return Vec::new();
         };
-        let is_silent = |node: &&NodeId| !detector.is_available(**node, self.awake_ms);
-        let silent = self.connected.iter().filter(is_silent);
-        let new: Vec<NodeId> = silent
-            .filter(|node| !self.suspected.contains(*node))
-            .copied()
-            .collect();
+        let is_silent = |node: &NodeId| !detector.is_available(*node, self.awake_ms);
+        let trusted = self.connected.difference(&self.suspected).copied();
+        let new: Vec<NodeId> = trusted.filter(is_silent).collect();
         self.suspected.extend(&new);
         new
     }

@@ -65,7 +65,9 @@ impl<M: Machine> Watchdog<M> {
     pub(super) fn spawn(self: &Arc<Self>) -> io::Result<()> {
         let watchdog = Arc::downgrade(self);
         let run = move || {
-            while watchdog.upgrade().map(|it| it.check()).is_some() {
+            while let Some(watchdog) = watchdog.upgrade() {
+                watchdog.check();
+                drop(watchdog);
                 thread::sleep(INTERVAL);
             }
         };
@@ -98,7 +100,8 @@ impl<M: Machine> Watchdog<M> {
     }
 
     fn check(&self) {
-        let (node, limit, mut lent) = (self.node, self.limit, lock(&self.lent));
+        let Self { node, limit, .. } = *self;
+        let mut lent = lock(&self.lent);
         if lent.since.is_none_or(|since| since.elapsed() < limit) {
             return;
         }
@@ -106,14 +109,14 @@ impl<M: Machine> Watchdog<M> {
             tracing::error!(%node, ?limit, "the disk does not respond: requests time out");
         }
         for (id, client) in mem::take(&mut lent.clients) {
-            drop(M::reply(client, node, id, Err(timed_out(true))));
+            M::reply(client, node, id, Err(timed_out(true)));
         }
         let queued = lent.inbox.len();
         for (input, bytes) in (0..queued).map_while(|_| lent.inbox.try_recv().ok()) {
             self.shared.dequeue(bytes);
             // Peers send their messages again, and a dropped inspection returns `None`.
             if let Input::Request { client, .. } = *input {
-                drop(M::reply(client, node, RequestId(0), Err(timed_out(false))));
+                M::reply(client, node, RequestId(0), Err(timed_out(false)));
             }
         }
     }

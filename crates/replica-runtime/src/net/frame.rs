@@ -23,10 +23,13 @@ pub struct Frame {
 impl Frame {
     /// Appends a piece.
     pub fn push(&mut self, piece: Bytes) {
-        match self.first.is_empty() {
-            _ if piece.is_empty() => {}
-            true => self.first = piece,
-            false => self.rest.push(piece),
+        if piece.is_empty() {
+            return;
+        }
+        if self.first.is_empty() {
+            self.first = piece;
+        } else {
+            self.rest.push(piece);
         }
     }
 
@@ -56,16 +59,19 @@ impl Frame {
             return self.first;
         }
         let mut bytes = BytesMut::with_capacity(self.len());
-        self.pieces()
-            .for_each(|piece| bytes.extend_from_slice(piece));
+        for piece in self.pieces() {
+            bytes.extend_from_slice(piece);
+        }
         bytes.freeze()
     }
 }
 
 impl From<Bytes> for Frame {
     fn from(first: Bytes) -> Self {
-        let rest = Vec::new();
-        Self { first, rest }
+        Self {
+            first,
+            rest: Vec::new(),
+        }
     }
 }
 

@@ -272,8 +272,13 @@ pub fn for_clients(
     authority: &Path,
     own: Option<(&Path, &Path)>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let revoked = None;
-    for_clients_with(Trust { authority, revoked }, own)
+    for_clients_with(
+        Trust {
+            authority,
+            revoked: None,
+        },
+        own,
+    )
 }
 
 /// Loads a client's configuration like [`for_clients`], and also rejects revoked nodes.

@@ -82,14 +82,14 @@ impl Changes {
         self.local.notify(&keys);
         self.cluster.notify(&keys);
         if let Some(layout) = layout {
-            let (mut log, now_ns) = (lock(&self.log), elapsed_ns(self.started));
+            let mut log = lock(&self.log);
+            let now_ns = elapsed_ns(self.started);
             for key in keys {
                 let time_ns = log.tick(now_ns);
-                let layout = Arc::clone(layout);
                 log.push(Entry {
                     time_ns,
                     key,
-                    layout,
+                    layout: Arc::clone(layout),
                 });
             }
             self.logged.notify_one();

@@ -147,10 +147,9 @@ impl<P: Policy> Engine<P> {
                 next => next,
             };
         }
-        let node = self.config.node.0;
         let command = &request.command;
         tracing::debug!(
-            node,
+            node = self.config.node.0,
             key = %command.key()[..command.key().len().min(32)].escape_ascii(),
             is_write = command.is_write(),
             consistency = ?request.level,

@@ -58,12 +58,11 @@ impl Identity {
     /// Checks the identity under which the data was written. The quorums may change, unless reads would
     /// then miss acknowledged writes.
     pub(super) fn check_stored(&self, stored: &Self) -> Result<(), Mismatch> {
+        if self.terms.misses_writes_under(&stored.terms) {
+            return self.check_peer(stored);
+        }
         self.check_value_type(stored)?;
-        Ok(if self.terms.misses_writes_under(&stored.terms) {
-            self.terms.check_peer(&stored.terms)
-        } else {
-            self.terms.check_stored(&stored.terms)
-        }?)
+        Ok(self.terms.check_stored(&stored.terms)?)
     }
 
     pub(super) fn check_invitation(&self, invitation: &Invitation) -> Result<(), Mismatch> {
@@ -83,9 +82,10 @@ impl Identity {
         if self.value_type == theirs.value_type {
             return Ok(());
         }
-        let ours = self.value_type.clone();
-        let theirs = theirs.value_type.clone();
-        Err(Mismatch::ValueType { ours, theirs })
+        Err(Mismatch::ValueType {
+            ours: self.value_type.clone(),
+            theirs: theirs.value_type.clone(),
+        })
     }
 }
 

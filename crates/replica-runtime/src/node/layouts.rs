@@ -34,7 +34,8 @@ impl<V: Value> Node<V> {
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let mut cluster = Cluster::<LastWriterWins<u32>>::start(1).await;
     /// cluster.node(1).put("answer", &42).await?;
-    /// let (second, third) = (cluster.join().await, cluster.join().await);
+    /// let second = cluster.join().await;
+    /// let third = cluster.join().await;
     ///
     /// let node = cluster.node(1);
     /// let plan = node.plan(Change::new().add(second).add(third).replication_factor(3)).await?;

@@ -82,7 +82,9 @@ impl Opened {
             Self::Directory(dir) => {
                 let mut dir = dir.with_value_type(identity.value_type);
                 dir.keep_terms(identity.terms)?;
-                invitation.map_or(Ok(()), |invitation| dir.accept(&invitation))?;
+                if let Some(invitation) = invitation {
+                    dir.accept(&invitation)?;
+                }
                 Box::new(Directory::new(dir, settings, vec![(SPACE, config)]))
             }
         })

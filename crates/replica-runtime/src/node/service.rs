@@ -118,7 +118,7 @@ impl<P: Policy> NodeService<P> {
     /// Compares a peer's identity with this node's, and takes a member's number of partitions.
     fn check_identity(&self, host: &Host, hello: &Hello) -> Result<(), Mismatch> {
         let theirs = &hello.identity;
-        let partitions = hello.identity.terms.partitions;
+        let partitions = theirs.terms.partitions;
         let is_valid = (1..=replica::api::MAX_PARTITIONS).contains(&partitions);
         if is_valid && *theirs == self.identity.with_partitions(partitions) {
             let is_member = matches!(hello.standing, ClusterStanding::Member(_));
@@ -203,10 +203,13 @@ impl<P: Policy> Service for NodeService<P> {
             .map_err(|error| BeginError::Interrupted(error.to_string()))?;
         let control = mailbox.control().clone();
         self.running.get_or_init(|| (stamp, mailbox));
-        let host = Arc::downgrade(host);
-        let changes = Arc::clone(&self.changes);
-        self.notices
-            .start(host, control.clone(), stamp, &config, changes);
+        self.notices.start(
+            Arc::downgrade(host),
+            control.clone(),
+            stamp,
+            &config,
+            Arc::clone(&self.changes),
+        );
         Ok((control, store))
     }
 
@@ -216,7 +219,10 @@ impl<P: Policy> Service for NodeService<P> {
             (Some((&PACKET, rest)), Some((stamp, mailbox))) if rest.starts_with(stamp) => {
                 let decoded = caught(|| wire::decode::<Packet<P>>(&frame));
                 let decoded = decoded.map_err(InvalidMessage::Malformed)?;
-                let packet = decoded.inspect_err(|_| self.outdated.note_message(from))?;
+                if decoded.is_err() {
+                    self.outdated.note_message(from);
+                }
+                let packet = decoded?;
                 lock(&self.mismatches).remove(&from);
                 let bytes = wire::memory_bytes::<P>(&packet.message);
                 mailbox.deliver(from, packet.message, bytes);

@@ -94,9 +94,13 @@ impl Stored {
                 invitation,
             },
         };
-        let storage = self.storage;
-        let mut home = StorageHome { storage, record };
-        invited_to.map_or(Ok(()), |cluster| home.join(cluster))?;
+        let mut home = StorageHome {
+            storage: self.storage,
+            record,
+        };
+        if let Some(cluster) = invited_to {
+            home.join(cluster)?;
+        }
         Ok(home)
     }
 }
@@ -108,10 +112,10 @@ impl StorageHome {
         batch
             .changes
             .push((Table::Meta, RECORD_KEY.into(), Some(record)));
-        Ok(self
-            .storage
-            .iter_mut()
-            .try_for_each(|storage| storage.commit(&batch))?)
+        if let Some(storage) = &mut self.storage {
+            storage.commit(&batch)?;
+        }
+        Ok(())
     }
 }
 
@@ -156,16 +160,13 @@ impl Home for StorageHome {
     }
 
     fn open(&mut self, build: &mut Build<'_>) -> Result<Box<dyn Disk>, BeginError> {
-        let Record {
-            offer,
-            cluster,
-            started,
-            ..
-        } = self.record;
-        let origin = match started {
-            true => Origin::Store,
-            false if offer.is_some_and(|offer| Some(offer.cluster) == cluster) => Origin::Bootstrap,
-            false => Origin::Others,
+        let Record { offer, cluster, .. } = self.record;
+        let origin = if self.record.started {
+            Origin::Store
+        } else if offer.is_some_and(|offer| Some(offer.cluster) == cluster) {
+            Origin::Bootstrap
+        } else {
+            Origin::Others
         };
         let partitions = RefCell::new(
             self.storage

@@ -61,7 +61,9 @@ impl Subscription {
     #[cfg(feature = "documents")]
     pub(crate) fn skip_queued(&mut self) -> bool {
         let queued = self.keys.len();
-        (0..queued).for_each(|_| drop(self.keys.try_recv()));
+        for _ in 0..queued {
+            let _skipped = self.keys.try_recv();
+        }
         queued > 0
     }
 }
@@ -175,8 +177,9 @@ impl Subscribers {
 
     pub(super) fn report(&self, error: SubscriptionError) {
         let all = lock(&self.all);
-        let subscribers = all.by_prefix.values().flat_map(BTreeMap::values);
-        subscribers.for_each(|subscriber| subscriber.send(Err(error)));
+        for subscriber in all.by_prefix.values().flat_map(BTreeMap::values) {
+            subscriber.send(Err(error));
+        }
     }
 
     pub(super) fn close(&self) {

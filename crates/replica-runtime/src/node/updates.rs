@@ -190,7 +190,7 @@ async fn write_shared<D: Draft>(
     {
         let (accepted, mut answer) = oneshot::channel();
         let draft = Arc::clone(&draft);
-        drop(waiter.invitations.send(Invitation { draft, accepted }));
+        let _ = waiter.invitations.send(Invitation { draft, accepted });
         match time::timeout_at(until.min(Instant::now() + PATIENCE), &mut answer).await {
             Ok(follower) => followers.extend(follower.map(|it| (it, waiter.deadline))),
             Err(_) => late = Some((answer, waiter.deadline)),
@@ -202,8 +202,11 @@ async fn write_shared<D: Draft>(
         .await
         .take()
         .expect("only the leader takes the draft");
-    followers
-        .extend(late.and_then(|(mut answer, deadline)| Some((answer.try_recv().ok()?, deadline))));
+    if let Some((mut answer, deadline)) = late
+        && let Ok(follower) = answer.try_recv()
+    {
+        followers.push((follower, deadline));
+    }
     let deadlines = followers.iter().map(|(_, deadline)| *deadline);
     call.deadline = deadlines.fold(call.deadline, Instant::max);
     let result = draft.write(&mut call, turn).await;
@@ -226,7 +229,7 @@ impl Invitation {
         let result = change(draft)?;
         let (sender, stored) = oneshot::channel();
         // The draft is still locked, so the leader cannot miss this answer.
-        drop(self.accepted.send(sender));
+        let _ = self.accepted.send(sender);
         Ok(Some((result, stored)))
     }
 }

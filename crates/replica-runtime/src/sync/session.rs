@@ -133,9 +133,13 @@ impl<'a> Session<'a> {
 
     /// Decides on a request to open a document. Sends the refusal, if there is one.
     pub(super) async fn grant(&self, id: u64, open: &OpenRequest) -> Option<Grant> {
-        let grant = self.decide(open).await;
-        let refuse = |error| self.output.push(id, &ToDevice::Closed(error));
-        grant.map_err(refuse).ok()
+        match self.decide(open).await {
+            Ok(grant) => Some(grant),
+            Err(error) => {
+                self.output.push(id, &ToDevice::Closed(error));
+                None
+            }
+        }
     }
 
     /// Sends heartbeats. Ends a connection without documents, which may never have been authorised.

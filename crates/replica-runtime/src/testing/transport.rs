@@ -203,10 +203,10 @@ impl Handler for Events {
 
     fn reachable(&self, node: NodeId, reachable: bool) {
         if reachable {
-            lock(&self.reachable).insert(node)
+            lock(&self.reachable).insert(node);
         } else {
-            lock(&self.reachable).remove(&node)
-        };
+            lock(&self.reachable).remove(&node);
+        }
     }
 }
 

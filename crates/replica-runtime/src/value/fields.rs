@@ -54,9 +54,11 @@ pub(super) fn check_kept(stored: &Bytes, kept: &Bytes) -> Result<(), Error> {
 fn count_fields<'v>(value: &'v Cbor, depth: usize, step: i64, counts: &mut Surplus<'v>) {
     match value {
         Cbor::Tag(_, inner) => count_fields(inner, depth, step, counts),
-        Cbor::Array(items) => items
-            .iter()
-            .for_each(|item| count_fields(item, depth, step, counts)),
+        Cbor::Array(items) => {
+            for item in items {
+                count_fields(item, depth, step, counts);
+            }
+        }
         Cbor::Map(fields) => {
             for (key, field) in fields {
                 if let Some(name) = key.as_text().filter(|_| !is_empty(field)) {

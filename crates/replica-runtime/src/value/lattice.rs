@@ -176,22 +176,16 @@ impl Draft for LatticeDraft {
     async fn read(call: &mut Context<'_, LatticePolicy>, key: Bytes) -> Result<Self, Error> {
         let engine = Arc::clone(&call.engine);
         let remote = (!engine.replicates(&key)).then(|| engine.writers.remote(&key));
-        let floor = remote
-            .as_ref()
-            .map(|(_, floor)| floor.clone())
-            .unwrap_or_default();
-        let remote = remote.map(|(epoch, _)| epoch);
-        let (cell, seen) = call.read(key.clone(), &floor).await.inspect_err(|error| {
-            if let (
-                Some(epoch),
-                Error::Request(
-                    RequestError::SessionUnmet { .. } | RequestError::SessionLost { .. },
-                ),
-            ) = (remote, error)
-            {
-                engine.writers.end_epoch(epoch);
-            }
-        })?;
+        let (remote, floor) = remote.unzip();
+        let found = call.read(key.clone(), &floor.unwrap_or_default()).await;
+        if let Some(epoch) = remote
+            && let Err(Error::Request(
+                RequestError::SessionUnmet { .. } | RequestError::SessionLost { .. },
+            )) = found
+        {
+            engine.writers.end_epoch(epoch);
+        }
+        let (cell, seen) = found?;
         // Taken after the read: a writer of this incarnation is only in a read that this incarnation made.
         let incarnation = || {
             engine

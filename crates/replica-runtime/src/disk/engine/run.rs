@@ -50,7 +50,9 @@ impl Engine {
     ) -> Result<(), StorageError> {
         self.counted(first, true, |first| {
             let writer = self.database.writer();
-            journal.map_or(Ok(()), |it| writer.apply_in_steps(it, &mut |_| ()))?;
+            if let Some(journal) = journal {
+                writer.apply_in_steps(journal, &mut |_| ())?;
+            }
             writer.transact(Durability::Synced, |transaction| {
                 if journal.is_none() {
                     clear(transaction)?;

@@ -63,7 +63,6 @@ pub(super) struct Appender {
 
 impl Ring {
     pub(super) const fn new(medium: Arc<dyn StorageBackend>, state: LogState) -> Self {
-        let LogState { id, capacity, .. } = state;
         let (slot_offsets, offset) = if state.has_separate_slots {
             ([0, SECTOR_BYTES], 2 * SECTOR_BYTES)
         } else {
@@ -71,8 +70,8 @@ impl Ring {
         };
         Self {
             medium,
-            id,
-            capacity: AtomicU64::new(capacity),
+            id: state.id,
+            capacity: AtomicU64::new(state.capacity),
             slot_offsets,
             offset,
         }
@@ -104,8 +103,8 @@ impl Ring {
             let length = changes.ok_or_else(damaged)?.len();
             at += RECORD_HEADER_BYTES;
             bytes.copy_within(at..at + length, kept);
-            at = at + length;
-            kept = kept + length;
+            at += length;
+            kept += length;
         }
         bytes.truncate(kept);
         Ok(bytes)

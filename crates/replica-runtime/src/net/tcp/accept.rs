@@ -123,8 +123,9 @@ impl Handshakes {
         places.retain(|(_, place)| !place.is_closed());
         if places.len() >= limit {
             let taken = |at: &usize| places.iter().filter(|(by, _)| *by == places[*at].0).count();
-            let first = (0..places.len()).min_by_key(|at| Reverse(taken(at)));
-            first.map(|at| places.remove(at));
+            if let Some(first) = (0..places.len()).min_by_key(|at| Reverse(taken(at))) {
+                places.remove(first);
+            }
         }
         let (keep, place) = oneshot::channel();
         places.push((address, keep));
@@ -271,9 +272,10 @@ fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     }
     shared.check_listed(hello)?;
     if hello.to != options.node {
-        let is = options.node;
-        let wanted = hello.to;
-        return Err(Refusal::WrongNode { is, wanted });
+        return Err(Refusal::WrongNode {
+            is: options.node,
+            wanted: hello.to,
+        });
     }
     hello.check_name(&options.cluster_name)?;
     if let (Some(ours), Some(theirs)) = (&options.terms, &hello.terms) {
@@ -286,8 +288,7 @@ fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 /// connection.
 async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
     let (keep, mut replaced) = oneshot::channel();
-    let from = incoming.lane.from;
-    let lane = incoming.lane.lane;
+    let IncomingLane { from, lane, .. } = incoming.lane;
     let before = lock(current).insert((from, lane), keep);
     drop(before);
     shared.peers[&from].was_heard_of();

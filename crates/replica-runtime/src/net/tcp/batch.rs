@@ -46,10 +46,10 @@ impl Buf for Batch {
     }
 
     fn chunks_vectored<'a>(&'a self, out: &mut [IoSlice<'a>]) -> usize {
-        let filled = out.iter_mut().zip(&self.pieces);
-        filled
-            .map(|(slot, piece)| *slot = IoSlice::new(piece))
-            .count()
+        for (slot, piece) in out.iter_mut().zip(&self.pieces) {
+            *slot = IoSlice::new(piece);
+        }
+        out.len().min(self.pieces.len())
     }
 
     fn advance(&mut self, mut bytes: usize) {

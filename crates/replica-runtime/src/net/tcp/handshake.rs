@@ -107,9 +107,10 @@ impl Hello {
         if self.cluster_name == ours {
             return Ok(());
         }
-        let ours = ours.to_owned();
-        let theirs = self.cluster_name.clone();
-        Err(Refusal::ClusterName { ours, theirs })
+        Err(Refusal::ClusterName {
+            ours: ours.to_owned(),
+            theirs: self.cluster_name.clone(),
+        })
     }
 }
 
@@ -145,9 +146,11 @@ impl Welcome {
             ));
         }
         if self.node != to {
-            let is = self.node;
-            let wanted = to;
-            return Err(Refusal::WrongNode { is, wanted }.into());
+            return Err(Refusal::WrongNode {
+                is: self.node,
+                wanted: to,
+            }
+            .into());
         }
         Ok(same_cluster(hello.cluster, self.cluster)?)
     }
@@ -175,9 +178,14 @@ pub(super) const fn same_cluster(
 }
 
 pub(super) fn encode(versions: Versions, message: &impl Serialize) -> Vec<u8> {
-    let magic = MAGIC;
-    postcard::to_stdvec(&(Prefix { magic, versions }, message))
-        .expect("a message of numbers and text has an encoding")
+    postcard::to_stdvec(&(
+        Prefix {
+            magic: MAGIC,
+            versions,
+        },
+        message,
+    ))
+    .expect("a message of numbers and text has an encoding")
 }
 
 pub(super) fn decode_prefix(bytes: &[u8]) -> Result<(Versions, &[u8]), LinkError> {

@@ -61,14 +61,12 @@ pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
     let mut stop = shared.stopped.clone();
     let times = shared.options.timeouts.clone();
     let mut backoff = Backoff::new(times.reconnect_min, times.reconnect_max);
-    let cluster = shared.cluster.subscribe();
-    let versions = shared.versions.subscribe();
     let mut dialler = Dialler {
+        cluster: shared.cluster.subscribe(),
+        versions: shared.versions.subscribe(),
         shared,
         to,
         lane,
-        cluster,
-        versions,
         last_good: None,
         identity: None,
     };
@@ -123,33 +121,22 @@ impl Dialler {
     }
 
     fn is_up(&self) {
-        let shared = &self.shared;
-        let to = self.to;
-        let lane = self.lane;
-        self.peer()
-            .counters
-            .lane(lane)
-            .connects
-            .fetch_add(1, Relaxed);
-        let changed = |reachable| shared.tell_reachable(to, reachable);
-        self.peer().lane_is_up(lane, changed);
+        let peer = self.peer();
+        peer.counters.lane(self.lane).connects.fetch_add(1, Relaxed);
+        let changed = |reachable| self.shared.tell_reachable(self.to, reachable);
+        peer.lane_is_up(self.lane, changed);
     }
 
     fn is_down(&self, error: &LinkError) {
-        let shared = &self.shared;
-        let to = self.to;
-        let lane = self.lane;
-        self.peer()
-            .counters
-            .lane(lane)
-            .failures
-            .fetch_add(1, Relaxed);
-        let changed = |reachable| shared.tell_reachable(to, reachable);
-        let is_new = self.peer().lane_is_down(lane, error.to_string(), changed);
-        if is_new && self.peer().is_listed() {
-            tracing::warn!(node = to.0, %error, "not connected")
+        let Self { to, lane, .. } = *self;
+        let peer = self.peer();
+        peer.counters.lane(lane).failures.fetch_add(1, Relaxed);
+        let changed = |reachable| self.shared.tell_reachable(to, reachable);
+        let is_new = peer.lane_is_down(lane, error.to_string(), changed);
+        if is_new && peer.is_listed() {
+            tracing::warn!(node = to.0, %error, "not connected");
         } else {
-            tracing::debug!(node = to.0, ?lane, %error, "not connected")
+            tracing::debug!(node = to.0, ?lane, %error, "not connected");
         }
     }
 
@@ -188,9 +175,13 @@ impl Dialler {
             .await
         {
             Ok(greeted) => {
-                let node = self.to.0;
-                let lane = self.lane;
-                tracing::warn!(node, ?lane, %address, error = %dns, "DNS failed; using the peer's last good address");
+                tracing::warn!(
+                    node = self.to.0,
+                    lane = ?self.lane,
+                    %address,
+                    error = %dns,
+                    "DNS failed; using the peer's last good address"
+                );
                 Ok(greeted)
             }
             Err(cause) => Err(LinkError::Fallback {

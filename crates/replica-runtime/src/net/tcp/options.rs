@@ -162,9 +162,10 @@ impl TransportOptions {
             return Err(TransportError::Zero(name));
         }
         if times.dead <= times.heartbeat {
-            let heartbeat = times.heartbeat;
-            let dead = times.dead;
-            return Err(TransportError::Heartbeat { heartbeat, dead });
+            return Err(TransportError::Heartbeat {
+                heartbeat: times.heartbeat,
+                dead: times.dead,
+            });
         }
         Ok(())
     }

@@ -64,18 +64,15 @@ impl Queue {
     /// Appends a frame, or counts it as dropped.
     pub(super) fn push(&self, frame: Frame, counters: &LaneCounters) {
         let mut state = lock(&self.state);
-        let frames = state.frames;
-        let bytes = state.bytes;
         let length = frame.len();
-        let fits = frames < self.max_frames && bytes.saturating_add(length) <= self.max_bytes;
-        let dropped = match (state.is_open, fits || frames == 0) {
-            (false, _) => Some(&counters.dropped_down),
-            (true, false) => Some(&counters.dropped_full),
-            (true, true) => None,
-        };
-        if let Some(dropped) = dropped {
-            drop(state);
-            dropped.fetch_add(1, Relaxed);
+        let fits =
+            state.frames < self.max_frames && state.bytes.saturating_add(length) <= self.max_bytes;
+        if !state.is_open {
+            counters.dropped_down.fetch_add(1, Relaxed);
+            return;
+        }
+        if !fits && state.frames > 0 {
+            counters.dropped_full.fetch_add(1, Relaxed);
             return;
         }
         state.frames += 1;

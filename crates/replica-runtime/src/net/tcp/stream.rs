@@ -35,11 +35,13 @@ pub(super) async fn connect_to_one(
     };
     for candidate in addresses {
         let address = name.to_owned();
-        let after = limit;
         failed = match time::timeout(limit, TcpStream::connect(candidate)).await {
             Ok(Ok(tcp)) => return Ok(tcp),
             Ok(Err(cause)) => LinkError::Connect { address, cause },
-            Err(_) => LinkError::ConnectTimeout { address, after },
+            Err(_) => LinkError::ConnectTimeout {
+                address,
+                after: limit,
+            },
         };
     }
     Err(failed)

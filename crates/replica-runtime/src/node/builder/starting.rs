@@ -143,7 +143,9 @@ impl Builder {
         let settings = self.store;
         let home = blocking(move || {
             let mut home = opened.into_home(stored, own, settings, invitation)?;
-            cluster.map_or(Ok(()), |cluster| home.join(cluster))?;
+            if let Some(cluster) = cluster {
+                home.join(cluster)?;
+            }
             Ok(home)
         });
         Ok(Prepared {
@@ -232,9 +234,9 @@ impl Builder {
             config.partitions = DEFAULT_PARTITIONS;
         }
         config.partitions = self.partitions.unwrap_or(config.partitions);
-        self.configure
-            .drain(..)
-            .for_each(|change| change(&mut config));
+        for change in self.configure.drain(..) {
+            change(&mut config);
+        }
         if config.gossip.is_some() && self.has_default_partitions(&config) {
             config.partitions = 1;
         }

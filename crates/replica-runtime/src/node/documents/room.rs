@@ -117,7 +117,8 @@ impl Membership {
         let cost = cost.max(state.pass_cost().min(Cost::Medium));
         let change = move || {
             state.change(member, number, &bytes);
-            drop((state, decoder));
+            drop(state);
+            drop(decoder);
             room.has_input.notify_one();
         };
         cost.run(&self.room.runtime, change).await;

@@ -219,8 +219,7 @@ impl State {
     /// copy of a large document.
     pub(super) fn prepare_change(&mut self, member: Member, budget: Budget, bytes: usize) -> bool {
         let mut limit = budget.document_bytes;
-        let may_grow = budget.allows_growth(Cost::of_input(bytes), &self.memory);
-        if may_grow {
+        if budget.allows_growth(Cost::of_input(bytes), &self.memory) {
             self.starved_growth = None;
         } else if self.recipients.contains_key(&member) {
             let growth = *self.starved_growth.get_or_insert(0);
@@ -269,7 +268,13 @@ impl State {
         let result =
             result.unwrap_or_else(|message| Err(RequestError::Panicked { message }.into()));
         self.measure();
-        result.map_err(|error| self.fail(error)).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.fail(error);
+                None
+            }
+        }
     }
 
     pub(super) fn fail(&mut self, error: Error) {
@@ -308,7 +313,9 @@ impl State {
                     return self.refuse_memory(member, budget);
                 }
             }
-            ToDevice::Opened { .. } => drop(self.opening.remove(&member)),
+            ToDevice::Opened { .. } => {
+                self.opening.remove(&member);
+            }
             _ => {}
         }
         if let Some(recipient) = self.recipients.get(&member) {

@@ -80,7 +80,8 @@ impl Discovery {
     /// Tells the protocol which learned peers are reachable, and asks a random node for more.
     pub(super) fn tick(&mut self, host: &Host, outbox: &Outbox) {
         self.ticks += 1;
-        let (before, mut in_use) = (lock(&self.in_use).clone(), Vec::new());
+        let before = lock(&self.in_use).clone();
+        let mut in_use = Vec::new();
         for (&node, peer) in &mut self.learned {
             let is_reachable = host.is_reachable(node);
             if is_reachable {
@@ -103,8 +104,11 @@ impl Discovery {
     fn forget_stale(&mut self) -> bool {
         let mut learned = self.learned.iter();
         let stale = learned.find(|(_, peer)| peer.seen + STALE_TICKS <= self.ticks);
-        let stale = stale.map(|(node, _)| *node);
-        stale.and_then(|node| self.learned.remove(&node)).is_some()
+        let Some((&node, _)) = stale else {
+            return false;
+        };
+        self.learned.remove(&node);
+        true
     }
 }
 

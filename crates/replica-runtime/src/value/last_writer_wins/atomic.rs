@@ -34,7 +34,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
     /// # use std::time::Duration;
     /// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
     /// let cluster = Cluster::<LastWriterWins<u32>>::start(3).await;
-    /// let (node, lease) = (cluster.node(1), Duration::from_secs(600));
+    /// let node = cluster.node(1);
+    /// let lease = Duration::from_secs(600);
     /// assert!(node.put_if_absent("lock", &7, lease).await?); // worker 7 acquires the lock
     /// assert!(!cluster.node(2).put_if_absent("lock", &8, lease).await?);
     /// assert!(node.compare_and_set("lock", &7, &7, lease).await?); // renews it
@@ -77,7 +78,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
         let value = encode_checked(value);
         let expiry = expiry(ttl.into(), Expiry::Keep);
         Call::new(&self.engine, true, move |call| async move {
-            let value = value?.0;
+            let (value, _) = value?;
             swap_equal(call, key, expected?, Some(value), expiry).await
         })
     }
@@ -188,8 +189,7 @@ impl Draft for Swap {
         call: &mut Context<'_, Register>,
         _turn: Arc<Turn>,
     ) -> Result<Option<Self>, Error> {
-        let key = self.key;
-        let expected = self.expected;
+        let Self { key, expected, .. } = self;
         let found = if self.has_changed {
             swap(call, &key, expected.clone(), self.value, Expiry::Keep).await?
         } else {

@@ -63,7 +63,9 @@ impl CausalWrite for LatticeWrite {
         match self {
             Self::Put(state, writer) => {
                 cell.first().set(state.clone());
-                writer.iter().for_each(|writer| cell.second().add(*writer));
+                if let Some(writer) = writer {
+                    cell.second().add(*writer);
+                }
             }
             Self::Delete => {
                 cell.first().unset();

@@ -91,7 +91,8 @@ impl<K: SortKey, T: DeserializeOwned> Page<K, T> {
 /// # let cluster = Cluster::<Table<String, u32>>::start(3).await;
 /// # let node = cluster.node(1);
 /// node.write("stock", Batch::new().put("a", &1).put("b", &2).put("c", &3)).await?;
-/// let (mut pages, mut total) = (node.pages("stock", Scan::all().limit(2)), 0);
+/// let mut pages = node.pages("stock", Scan::all().limit(2));
+/// let mut total = 0;
 /// while let Some(page) = pages.next_page() {
 ///     for (_product, quantity) in page.level(Level::Quorum).await? {
 ///         total += quantity;
