@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_words_one_counts() {
+    fn cluster_with_two_proposers_takes_the_offer_of_the_lowest_id() {
         let mut world = World::new();
         world.bootstrap(1, B);
         world.show(1, 2);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_an_offer_begins_however_late_and_who_has_nothing_recovers() {
+    fn late_node_starts_empty_with_the_offer_and_recovers_without_it() {
         let mut world = World::new();
         world.bootstrap(0, A);
         for (from, to) in [(0, 1), (0, 2), (1, 0), (2, 0)] {

@@ -85,7 +85,7 @@ fn data_is_read_only_under_the_terms_that_it_was_written_under() {
 }
 
 #[test]
-fn what_is_not_a_data_directory_is_left_alone() {
+fn directory_with_foreign_files_is_left_unchanged() {
     let temporary = tempfile::tempdir().expect("a directory");
     fs::write(temporary.path().join("thesis.txt"), "text").expect("written");
     assert!(matches!(

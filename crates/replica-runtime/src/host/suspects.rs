@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_connected_and_silent_is_suspected_until_it_is_heard_from() {
+    fn connected_peer_that_is_silent_is_suspected_until_it_is_heard_from() {
         let mut suspects = suspects();
         assert!(!suspects.note_connected(PEER, true));
         assert_eq!(pass(&mut suspects, 0, 5_000, true), []);
@@ -126,14 +126,14 @@ mod tests {
     }
 
     #[test]
-    fn who_has_never_been_heard_after_it_was_connected_is_suspected_too() {
+    fn peer_that_is_silent_since_it_connected_is_suspected() {
         let mut suspects = suspects();
         suspects.note_connected(PEER, true);
         assert_eq!(pass(&mut suspects, 0, 10_000, false), [PEER]);
     }
 
     #[test]
-    fn of_who_is_not_connected_nothing_is_said() {
+    fn disconnected_peer_is_not_suspected() {
         let mut suspects = suspects();
         assert_eq!(pass(&mut suspects, 0, 1_000, true), []);
         assert_eq!(pass(&mut suspects, 1_000, 10_000, false), []);

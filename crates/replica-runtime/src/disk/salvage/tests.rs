@@ -255,7 +255,7 @@ impl Tally {
 
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn of_a_store_with_a_flipped_bit_each_partition_is_as_it_was_or_lost() {
+fn salvage_after_a_flipped_bit_keeps_or_loses_whole_partitions() {
     let made = made(SyncPolicy::Always, true);
     let mut tally = Tally::default();
     for (n, page) in (0..made.bytes.len()).step_by(PAGE).enumerate() {
