@@ -17,7 +17,7 @@ pub(super) struct SwitchedBackend {
     pub(super) medium: Arc<dyn StorageBackend>,
     /// Whether syncs reach the disk. The database sets this for each transaction.
     pub(super) syncs: Arc<AtomicBool>,
-    pub(super) hold: Hold,
+    pub(super) hold: Arc<Hold>,
     pub(super) reserve: Arc<Reserve>,
 }
 

@@ -35,7 +35,7 @@ impl Commit {
             ));
         }
         for (name, definition) in tables.entries {
-            let name = TableName::of(String::from_utf8_lossy(&name).into_owned());
+            let name = TableName::of(String::from_utf8_lossy(&name));
             let damaged = || {
                 let name = name.as_str();
                 ReadError::Damaged(format!("a page of table {name} is invalid or unreadable"))

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use super::backend::SwitchedBackend;
 use super::changes::Changes;
 use super::check::Commit;
-use super::error::{ReadError, StoreError, failure};
+use super::error::{AtPath as _, ReadError, StoreError, failure};
 use super::hold::Hold;
 use super::options::StoreOptions;
 use super::pages::other_version;
@@ -66,15 +66,15 @@ impl Database {
         options: &StoreOptions,
         accept: impl FnOnce(&ReadTransaction, Life) -> Result<T, ReadError>,
     ) -> Result<(Self, Life, T), StoreError> {
-        let length = medium.len().map_err(|e| StoreError::io(path, e))?;
+        let length = medium.len().at(path)?;
         // redb closes the medium when it refuses the file.
         let version = other_version(&*medium);
         let syncs = Arc::new(AtomicBool::new(true));
-        let hold = Hold::new(length);
+        let hold = Arc::new(Hold::new(length));
         let backend = SwitchedBackend {
             medium: Arc::clone(&medium),
             syncs: Arc::clone(&syncs),
-            hold: hold.clone(),
+            hold: Arc::clone(&hold),
             reserve: Arc::clone(reserve),
         };
         // After an unclean shutdown, redb checks every page while it opens the file.
@@ -87,17 +87,21 @@ impl Database {
         let mut redb = guarded_open(path, || {
             builder
                 .create_with_backend(backend)
-                .map_err(|e| StoreError::opening(path, e).unless_of_version(version))
+                .at(path)
+                .map_err(|e| e.unless_of_version(version))
         })?;
-        if !was_checked.load(Ordering::Relaxed) {
-            guarded_open(path, || check_pages(&mut redb, path))?;
-        }
-        let life = guarded_open(path, || find_life(&redb, path, options.owner))?;
-        let accept = || accept(&redb.begin_read()?, life);
-        let accepted = guarded_open(path, || accept().map_err(|e| e.at_opening(path)))?;
-        reserve
-            .make_room(0, || hold.release(&*medium))
-            .map_err(|e| StoreError::io(path, e))?;
+        let (life, accepted) = guarded_open(path, || {
+            if !was_checked.load(Ordering::Relaxed) && !redb.check_integrity().at(path)? {
+                return Err(StoreError::damaged(
+                    path,
+                    "pages and checksums do not match",
+                ));
+            }
+            let life = find_life(&redb, path, options.owner)?;
+            let accept = || accept(&redb.begin_read()?, life);
+            Ok((life, accept().map_err(|e| StoreError::engine(path, e))?))
+        })?;
+        reserve.make_room(0, || hold.release(&*medium)).at(path)?;
         let database = Self {
             redb,
             medium,
@@ -153,7 +157,7 @@ impl Database {
     pub(super) fn compact(&mut self) -> Result<(), StoreError> {
         guarded_open(&self.path, || {
             let compacted = self.redb.compact().map(drop);
-            compacted.map_err(|e| StoreError::engine(&self.path, e.into()))
+            compacted.map_err(|e| StoreError::engine(&self.path, e))
         })
     }
 }
@@ -230,17 +234,6 @@ impl Writer<'_> {
             report(done);
         }
         Ok(())
-    }
-}
-
-fn check_pages(database: &mut redb::Database, path: &Path) -> Result<(), StoreError> {
-    match database.check_integrity() {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(StoreError::damaged(
-            path,
-            "pages and checksums do not match",
-        )),
-        Err(error) => Err(StoreError::opening(path, error)),
     }
 }
 

@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn rewrite_gives_the_same_entries_as_single_changes() -> Result<(), redb::Error> {
         let random = &mut ChaCha8Rng::seed_from_u64(1);
-        let name = TableName::of("table".into());
+        let name = TableName::of("table");
         let keys: Vec<_> = (0..2_000_u16).map(u16::to_be_bytes).collect();
         let mut databases = [database(), database()];
         let mut rewritten = 0;

@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::changes::{Changes, Encoded};
-use super::create;
+use super::create::directory;
 use super::database::{Database, Durability, Writer};
-use super::error::{ReadError, StoreError};
+use super::error::{AtPath as _, ReadError, StoreError};
 use super::journal::{self, JOURNAL};
 use super::log::{self, EarlierLog, Location, Log};
 use super::metrics::StoreMetrics;
@@ -36,7 +36,7 @@ const RESERVED_BYTES: usize = 2 << 20;
 
 /// The database, its log, its options and the state of the current run.
 pub(super) struct Engine {
-    database: Arc<Database>,
+    pub(super) database: Arc<Database>,
     location: Location,
     cache: PageCache,
     reserve: Arc<Reserve>,
@@ -63,12 +63,13 @@ enum Front {
 impl Engine {
     pub(super) fn open(
         path: &Path,
-        (medium, location): (Arc<dyn StorageBackend>, Location),
+        medium: Arc<dyn StorageBackend>,
+        location: Location,
         cache: PageCache,
         reserve: Reserve,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
-        cache.reload().map_err(|e| StoreError::io(path, e))?;
+        cache.reload().at(path)?;
         let reserve = Arc::new(reserve);
         let read_front = |transaction: &ReadTransaction, life| {
             let (changes, earlier) = match find_log(transaction)? {
@@ -325,15 +326,11 @@ impl Engine {
 
     fn room(&self) -> Room {
         let reserve = self.options.reserve_bytes;
-        let available = fs4::available_space(create::directory(&self.path));
+        let available = fs4::available_space(directory(&self.path));
         match available.map(|bytes| bytes.saturating_add(self.reserve.bytes())) {
             Ok(free) if free < reserve => Room::Low { free, reserve },
             _ => Room::Enough,
         }
-    }
-
-    pub(super) fn damage(&self) -> Option<&str> {
-        self.database.damage()
     }
 
     pub(super) fn metrics(&self) -> MutexGuard<'_, StoreMetrics> {

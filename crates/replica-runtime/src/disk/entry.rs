@@ -67,7 +67,8 @@ impl TableName {
     }
 
     /// Wraps the full name of a table.
-    pub(super) fn of(name: String) -> Self {
+    pub(super) fn of(name: impl Into<String>) -> Self {
+        let name: String = name.into();
         let seed = XxHash3_64::oneshot(name.as_bytes());
         Self { name, seed }
     }
@@ -157,7 +158,7 @@ mod tests {
             "more/1/log",
             "types/1/logs",
         ] {
-            assert_eq!(TableName::of(name.to_owned()).place(), None, "{name}");
+            assert_eq!(TableName::of(name).place(), None, "{name}");
         }
     }
 

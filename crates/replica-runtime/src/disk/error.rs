@@ -103,22 +103,6 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Converts an error that redb returned while it opened a file. An error that only wrong bytes
-    /// can cause counts as corruption. Other I/O errors do not.
-    pub(super) fn opening(path: &Path, error: DatabaseError) -> Self {
-        match error {
-            DatabaseError::DatabaseAlreadyOpen => Self::InUse { path: path.into() },
-            DatabaseError::UpgradeRequired(format) => Self::damaged(
-                path,
-                format!("the file has redb format {format}, which no release uses"),
-            ),
-            DatabaseError::Storage(redb::StorageError::Io(cause)) if !is_damage(&cause) => {
-                Self::io(path, cause)
-            }
-            error => Self::damaged(path, error.to_string()),
-        }
-    }
-
     /// Replaces a report of corruption if the file has another `version` of redb's format. redb
     /// reports both in the same way.
     pub(super) fn unless_of_version(self, version: Option<u8>) -> Self {
@@ -129,28 +113,22 @@ impl StoreError {
     }
 
     /// Converts an error that redb returned after it opened the file.
-    pub(super) fn engine(path: &Path, error: redb::Error) -> Self {
-        match error {
-            redb::Error::Corrupted(cause) => Self::damaged(path, cause),
-            redb::Error::Io(cause) if is_damage(&cause) => Self::damaged(path, cause.to_string()),
-            redb::Error::Io(cause) => Self::io(path, cause),
-            error => Self::Failed {
+    pub(super) fn engine(path: &Path, error: impl Into<ReadError>) -> Self {
+        match error.into() {
+            ReadError::Damaged(cause) => Self::damaged(path, cause),
+            ReadError::Visitor(error) => Self::damaged(path, error),
+            ReadError::Engine(redb::Error::Io(cause)) => Self::io(path, cause),
+            ReadError::Engine(error) => Self::Failed {
                 path: path.to_owned(),
                 cause: StorageError::new("reading the store", error),
             },
         }
     }
 
-    pub(super) fn damaged(path: &Path, cause: impl Into<String>) -> Self {
+    pub(super) fn damaged(path: &Path, cause: impl Display) -> Self {
         Self::Damaged {
             path: path.to_owned(),
-            cause: cause.into(),
-        }
-    }
-
-    pub(super) fn foreign(path: &Path) -> Self {
-        Self::Foreign {
-            path: path.to_owned(),
+            cause: cause.to_string(),
         }
     }
 
@@ -159,6 +137,36 @@ impl StoreError {
             path: path.to_owned(),
             cause,
         }
+    }
+}
+
+/// A result whose error concerns one file of a store.
+pub(super) trait AtPath<T> {
+    /// Converts the error to one that names `path`.
+    fn at(self, path: &Path) -> Result<T, StoreError>;
+}
+
+impl<T> AtPath<T> for io::Result<T> {
+    fn at(self, path: &Path) -> Result<T, StoreError> {
+        self.map_err(|cause| StoreError::io(path, cause))
+    }
+}
+
+/// The result of opening a file with redb. An error that only wrong bytes can cause counts as
+/// corruption. Other I/O errors do not.
+impl<T> AtPath<T> for Result<T, DatabaseError> {
+    fn at(self, path: &Path) -> Result<T, StoreError> {
+        self.map_err(|error| match error {
+            DatabaseError::DatabaseAlreadyOpen => StoreError::InUse { path: path.into() },
+            DatabaseError::UpgradeRequired(format) => StoreError::damaged(
+                path,
+                format!("the file has redb format {format}, which no release uses"),
+            ),
+            DatabaseError::Storage(redb::StorageError::Io(cause)) if !is_damage(&cause) => {
+                StoreError::io(path, cause)
+            }
+            error => StoreError::damaged(path, error),
+        })
     }
 }
 
@@ -171,17 +179,6 @@ pub(super) enum ReadError {
     Engine(redb::Error),
     /// The visitor returned an error.
     Visitor(StorageError),
-}
-
-impl ReadError {
-    /// Converts an error that occurred while the store at `path` was opened.
-    pub(super) fn at_opening(self, path: &Path) -> StoreError {
-        match self {
-            Self::Damaged(cause) => StoreError::damaged(path, cause),
-            Self::Engine(error) => StoreError::engine(path, error),
-            Self::Visitor(error) => StoreError::damaged(path, error.to_string()),
-        }
-    }
 }
 
 impl<E: Into<redb::Error>> From<E> for ReadError {

@@ -5,10 +5,9 @@
 //! unmodified.
 
 use redb::StorageBackend;
-use std::fmt;
 use std::io;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use crate::system::lock;
 
@@ -31,21 +30,21 @@ struct Steps {
 }
 
 /// The buffered operations, and whether buffering is on. A store and its backend share it.
-#[derive(Clone)]
+#[derive(Debug)]
 pub(super) struct Hold {
-    is_holding: Arc<AtomicBool>,
+    is_holding: AtomicBool,
     /// The original length of the backend.
     found: u64,
-    steps: Arc<Mutex<Steps>>,
+    steps: Mutex<Steps>,
 }
 
 impl Hold {
     /// Starts to buffer the operations on a backend whose length is `found`.
     pub(super) fn new(found: u64) -> Self {
         Self {
-            is_holding: Arc::new(AtomicBool::new(true)),
+            is_holding: AtomicBool::new(true),
             found,
-            steps: Arc::default(),
+            steps: Mutex::default(),
         }
     }
 
@@ -136,18 +135,8 @@ impl Hold {
 
 /// Intersects the `length` bytes at `offset` with `start..end`. The result is relative to `offset`.
 fn within(offset: u64, length: usize, start: u64, end: u64) -> std::ops::Range<usize> {
-    let place = |at: u64| usize::try_from(at.saturating_sub(offset)).unwrap_or(length);
-    let start = place(start).min(length);
-    let end = place(end).min(length);
-    start..end.max(start)
-}
-
-impl fmt::Debug for Hold {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Hold")
-            .field("is_holding", &self.is_holding)
-            .finish_non_exhaustive()
-    }
+    let place = |at: u64| at.saturating_sub(offset).min(length as u64) as usize;
+    place(start)..place(end)
 }
 
 #[cfg(test)]

@@ -7,14 +7,13 @@ use redb::ReadableTableMetadata as _;
 use redb::{ReadTransaction, ReadableTable as _, TableDefinition, TableError, WriteTransaction};
 
 use super::changes::Encoded;
-use super::entry::TableName;
+use super::entry::{Entries, TableName};
 use super::error::ReadError;
 
 /// The name of the journal's table.
 pub(super) const JOURNAL_TABLE: &str = "journal";
 
-pub(super) const JOURNAL: TableDefinition<'static, &'static [u8], &'static [u8]> =
-    TableDefinition::new(JOURNAL_TABLE);
+pub(super) const JOURNAL: Entries<'static> = TableDefinition::new(JOURNAL_TABLE);
 
 /// The size from which a commit gains nothing from the journal.
 pub(super) const MAX_ROW_BYTES: usize = 256 << 10;
@@ -28,7 +27,7 @@ pub(super) fn append(transaction: &WriteTransaction, changes: &Encoded) -> Resul
     let key = journal.len()?.to_be_bytes();
     let mut row = postcard::to_stdvec(&changes.parts).expect("a number serialises");
     row.extend_from_slice(&changes.bytes);
-    let sealed = TableName::of(JOURNAL_TABLE.to_owned()).seal(&key, &row);
+    let sealed = TableName::of(JOURNAL_TABLE).seal(&key, &row);
     journal.insert(key.as_slice(), sealed.as_slice())?;
     Ok(())
 }
@@ -37,9 +36,8 @@ pub(super) fn append(transaction: &WriteTransaction, changes: &Encoded) -> Resul
 pub(super) fn read(transaction: &ReadTransaction) -> Result<Vec<u8>, ReadError> {
     let mut changes = Vec::new();
     let journal = match transaction.open_table(JOURNAL) {
-        Ok(journal) => journal,
         Err(TableError::TableDoesNotExist(_)) => return Ok(changes),
-        Err(error) => return Err(error.into()),
+        journal => journal?,
     };
     for row in journal.iter()? {
         let (key, stored) = row?;
@@ -51,7 +49,7 @@ pub(super) fn read(transaction: &ReadTransaction) -> Result<Vec<u8>, ReadError> 
 
 /// Returns the encoded changes in a journal row, or `None` if the row is corrupt.
 pub(super) fn changes_of<'r>(key: &[u8], stored: &'r [u8]) -> Option<&'r [u8]> {
-    let bytes = TableName::of(JOURNAL_TABLE.to_owned()).open(key, stored)?;
+    let bytes = TableName::of(JOURNAL_TABLE).open(key, stored)?;
     let (_parts, changes) = postcard::take_from_bytes::<usize>(bytes).ok()?;
     Some(changes)
 }

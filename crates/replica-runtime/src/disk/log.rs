@@ -114,7 +114,8 @@ impl Log {
         location: &Location,
         earlier: Option<EarlierLog>,
         options: &StoreOptions,
-        (database, reserve): (&Arc<Database>, &Arc<Reserve>),
+        database: &Arc<Database>,
+        reserve: &Arc<Reserve>,
     ) -> io::Result<Option<Self>> {
         let Some(medium) = location.open()? else {
             return Ok(None);

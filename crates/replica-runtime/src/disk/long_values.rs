@@ -10,7 +10,7 @@ use redb::{ReadTransaction, TableError, WriteTransaction};
 
 use super::changes::Change;
 use super::dense;
-use super::entry::{OpenTable, Piece, TableName};
+use super::entry::{OpenTable, TableName};
 use super::error::ReadError;
 use super::record::{LAYOUT, note_layout};
 
@@ -105,10 +105,9 @@ pub(super) fn with_rest(
         Err(TableError::TableDoesNotExist(_)) => None,
         rests => rests?.get(key)?,
     };
-    match name.open_piece(key, stored.ok_or_else(damaged)?.value()) {
-        Some(Piece::Last(rest)) => Ok([head, rest].concat()),
-        _ => Err(damaged()),
-    }
+    let stored = stored.ok_or_else(damaged)?;
+    let rest = name.open(key, stored.value()).ok_or_else(damaged)?;
+    Ok([head, rest].concat())
 }
 
 #[cfg(test)]

@@ -77,8 +77,9 @@ pub struct NodeDir {
     node: NodeId,
     manifest: Option<Manifest>,
     /// The terms that the node is configured with.
-    terms: Option<StoreTerms>,
-    value_type: Option<String>,
+    pub(crate) terms: Option<StoreTerms>,
+    /// The value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join) records.
+    pub(crate) value_type: Option<String>,
     offer: Option<Offer>,
     _lock: File,
 }
@@ -92,8 +93,7 @@ impl NodeDir {
     /// cluster and node.
     pub fn open(path: &Path, node: NodeId) -> Result<Self, NodeDirError> {
         create_directory(path).map_err(|e| io_error(path, e))?;
-        let manifest = read_manifest(path)?;
-        match &manifest {
+        match read_manifest(path)? {
             Some(manifest) if manifest.owner.node != node => {
                 return Err(NodeDirError::Node {
                     path: path.join(MANIFEST),
@@ -109,16 +109,14 @@ impl NodeDir {
             _ => {}
         }
         let lock = lock(path)?;
-        // The previous holder of the lock may have written the manifest.
-        let manifest = read_manifest(path)?;
-        let offer = read_json(&path.join(OFFER))?;
         Ok(Self {
             path: path.to_owned(),
             node,
-            manifest,
+            // The previous holder of the lock may have written the manifest.
+            manifest: read_manifest(path)?,
             terms: None,
             value_type: None,
-            offer,
+            offer: read_json(&path.join(OFFER))?,
             _lock: lock,
         })
     }
@@ -130,15 +128,6 @@ impl NodeDir {
     /// Fails if the manifest cannot be read or is invalid.
     pub fn node_at(path: &Path) -> Result<Option<NodeId>, NodeDirError> {
         Ok(read_manifest(path)?.map(|manifest| manifest.owner.node))
-    }
-
-    /// Sets the value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join)
-    /// records.
-    pub(crate) fn with_value_type(self, value_type: String) -> Self {
-        Self {
-            value_type: Some(value_type),
-            ..self
-        }
     }
 
     /// Checks that the stored data is compatible with the cluster-wide settings `terms`, and
@@ -209,24 +198,9 @@ impl NodeDir {
         })
     }
 
-    pub(crate) const fn terms(&self) -> Option<StoreTerms> {
-        self.terms
-    }
-
     /// Returns the terms under which the data was written.
     pub(crate) fn stored_terms(&self) -> Option<StoreTerms> {
         self.manifest.as_ref()?.terms
-    }
-
-    /// Changes the number of partitions that [`join`](Self::join) records.
-    pub(crate) const fn set_partitions(&mut self, partitions: u32) {
-        if let Some(terms) = &mut self.terms {
-            terms.partitions = partitions;
-        }
-    }
-
-    pub(crate) fn value_type(&self) -> Option<&str> {
-        self.value_type.as_deref()
     }
 
     /// Returns whether the node has ever started in its cluster.
@@ -339,11 +313,11 @@ impl NodeDir {
     }
 
     fn check_value_type(&self, stored: Option<&str>) -> Result<(), NodeDirError> {
-        if stored == self.value_type() {
+        let given = self.value_type.as_deref();
+        if stored == given {
             return Ok(());
         }
-        let [stored, given] =
-            [stored, self.value_type()].map(|name| name.unwrap_or("Redis data").to_owned());
+        let [stored, given] = [stored, given].map(|name| name.unwrap_or("Redis data").to_owned());
         Err(NodeDirError::ValueType {
             path: self.path.join(MANIFEST),
             stored,
@@ -433,14 +407,12 @@ fn write_json(path: &Path, contents: &impl Serialize) -> Result<(), NodeDirError
 }
 
 fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, NodeDirError> {
-    let mut text = String::new();
-    let read =
-        File::open(path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_string(&mut text));
-    match read {
-        Ok(_) => {}
+    let read = |file: File| io::read_to_string(file.take(MAX_MANIFEST_BYTES));
+    let text = match File::open(path).and_then(read) {
+        Ok(text) => text,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(io_error(path, e)),
-    }
+    };
     serde_json::from_str(&text)
         .map(Some)
         .map_err(|e| NodeDirError::Manifest {
@@ -454,10 +426,6 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, NodeDirError> {
     let Some(value) = read_json::<serde_json::Value>(&path)? else {
         return Ok(None);
     };
-    let damaged = |e: serde_json::Error| NodeDirError::Manifest {
-        path: path.clone(),
-        cause: e.to_string(),
-    };
     // Check the version first, because a later layout may have different fields.
     if let Some(found) = value.get("format").and_then(serde_json::Value::as_u64)
         && found != u64::from(FORMAT)
@@ -465,7 +433,12 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, NodeDirError> {
         let found = u32::try_from(found).unwrap_or(u32::MAX);
         return Err(NodeDirError::Format { path, found });
     }
-    serde_json::from_value(value).map(Some).map_err(damaged)
+    serde_json::from_value(value)
+        .map(Some)
+        .map_err(|e| NodeDirError::Manifest {
+            path,
+            cause: e.to_string(),
+        })
 }
 
 /// Returns whether a directory is empty, apart from files left by an interrupted first start.

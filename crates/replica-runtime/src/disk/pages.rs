@@ -96,11 +96,8 @@ impl Pages {
     /// if either commit slot is corrupt, because that slot may have been the newer one.
     pub(super) fn open(medium: Arc<dyn StorageBackend>) -> io::Result<Option<(Self, Tree)>> {
         let length = medium.len()?;
-        if length < PAGE_BYTES {
-            return Ok(None);
-        }
         let mut header = [0; HEADER_BYTES];
-        if !read_at(&*medium, 0, &mut header)? {
+        if length < PAGE_BYTES || !read_at(&*medium, 0, &mut header)? {
             return Ok(None);
         }
         let found = || {
@@ -110,18 +107,16 @@ impl Pages {
             let region = region_header + field(20)? * PAGE_BYTES;
             let [first, second] = SLOTS.map(|at| slot(&header[at..at + SLOT_BYTES]));
             let newest = [first?, second?].into_iter().max_by_key(|slot| slot.0);
-            let root = newest.filter(|_| is_known).and_then(|slot| slot.1)?;
-            Some((region_header, region, root))
-        };
-        Ok(found().map(|(region_header, region, root)| {
+            let root = newest?.1.filter(|_| is_known)?;
             let pages = Self {
                 medium,
                 length,
                 region_header,
                 region,
             };
-            (pages, root)
-        }))
+            Some((pages, root))
+        };
+        Ok(found())
     }
 
     /// Visits a tree until `visit` fails. It does not check the number of entries.

@@ -14,19 +14,9 @@ use super::space::Space;
 /// Under the other policies, it satisfies every rule except durability: a crash can lose recent
 /// commits. To commit to many partitions at once, use [`Store::commit`](super::Store::commit).
 pub struct PartitionStore {
-    engine: Arc<Engine>,
-    space: Space,
-    partition: PartitionId,
-}
-
-impl PartitionStore {
-    pub(super) const fn new(engine: Arc<Engine>, space: Space, partition: PartitionId) -> Self {
-        Self {
-            engine,
-            space,
-            partition,
-        }
-    }
+    pub(super) engine: Arc<Engine>,
+    pub(super) space: Space,
+    pub(super) partition: PartitionId,
 }
 
 impl Storage for PartitionStore {

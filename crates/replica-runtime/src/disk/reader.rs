@@ -18,14 +18,10 @@ use super::snapshot::SnapshotReport;
 /// in the file until the call ends.
 #[derive(Clone)]
 pub struct StoreReader {
-    engine: Arc<Engine>,
+    pub(super) engine: Arc<Engine>,
 }
 
 impl StoreReader {
-    pub(super) const fn new(engine: Arc<Engine>) -> Self {
-        Self { engine }
-    }
-
     /// Checks the whole store for corruption, like [`Store::verify`](super::Store::verify).
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use replica::api::PartitionId;
 use serde::Serialize;
 use std::path::Path;
 
-use super::entry::TableName;
+use super::entry::{Entries, TableName};
 use super::error::{ReadError, StoreError};
 use super::options::StoreOwner;
 use super::space::Space;
@@ -33,8 +33,7 @@ const SEPARATE_SLOTS_KEY: &[u8] = b"separate slots";
 /// The partition that stores the layout.
 pub(super) const LAYOUT: (Space, PartitionId) = (Space::Strings, PartitionId::LAYOUT);
 
-const RECORD: TableDefinition<'static, &'static [u8], &'static [u8]> =
-    TableDefinition::new(RECORD_TABLE);
+const RECORD: Entries<'static> = TableDefinition::new(RECORD_TABLE);
 
 /// Writes the state record in a separate transaction.
 pub(super) fn note_life(
@@ -91,7 +90,7 @@ fn put(
     value: &impl Serialize,
 ) -> Result<(), redb::Error> {
     let bytes = postcard::to_stdvec(value).expect("it serialises into memory without fail");
-    let sealed = TableName::of(RECORD_TABLE.to_owned()).seal(key, &bytes);
+    let sealed = TableName::of(RECORD_TABLE).seal(key, &bytes);
     transaction
         .open_table(RECORD)?
         .insert(key, sealed.as_slice())?;
@@ -112,7 +111,7 @@ pub(super) fn separates_slots(transaction: &ReadTransaction) -> Result<bool, Rea
 
 /// Decodes and checks the state of a log.
 pub(super) fn read_log(stored: &[u8]) -> Result<LogState, ReadError> {
-    let bytes = TableName::of(RECORD_TABLE.to_owned()).open(LOG_KEY, stored);
+    let bytes = TableName::of(RECORD_TABLE).open(LOG_KEY, stored);
     let invalid = || ReadError::Damaged("the store's record of its log is invalid".into());
     bytes.and_then(LogState::decode).ok_or_else(invalid)
 }
@@ -123,6 +122,7 @@ pub(super) fn find_life(
     path: &Path,
     owner: StoreOwner,
 ) -> Result<Life, StoreError> {
+    let foreign = || StoreError::Foreign { path: path.into() };
     let unread = |error: redb::Error| StoreError::engine(path, error);
     let transaction = database.begin_read().map_err(|e| unread(e.into()))?;
     let table = match transaction.open_table(RECORD) {
@@ -130,7 +130,7 @@ pub(super) fn find_life(
         Err(TableError::TableDoesNotExist(_)) => {
             let mut tables = transaction.list_tables().map_err(|e| unread(e.into()))?;
             if tables.next().is_some() {
-                return Err(StoreError::foreign(path));
+                return Err(foreign());
             }
             note_life(database, owner, Life::New).map_err(unread)?;
             return Ok(Life::New);
@@ -138,16 +138,17 @@ pub(super) fn find_life(
         Err(error) => return Err(unread(error.into())),
     };
     let stored = table.get(STATE_KEY).map_err(|e| unread(e.into()))?;
-    let stored = stored.ok_or_else(|| StoreError::foreign(path))?;
+    let stored = stored.ok_or_else(foreign)?;
     read_life(path, stored.value(), owner)
 }
 
 /// Decodes and checks a state record.
 pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result<Life, StoreError> {
-    let bytes = TableName::of(RECORD_TABLE.to_owned());
-    let bytes = bytes.open(STATE_KEY, stored).ok_or_else(|| {
-        StoreError::damaged(path, "the store's metadata record has a wrong checksum")
-    })?;
+    let bytes = TableName::of(RECORD_TABLE)
+        .open(STATE_KEY, stored)
+        .ok_or_else(|| {
+            StoreError::damaged(path, "the store's metadata record has a wrong checksum")
+        })?;
     let undecodable = |error: postcard::Error| {
         let cause = format!("cannot decode the store's metadata record: {error}");
         StoreError::damaged(path, cause)

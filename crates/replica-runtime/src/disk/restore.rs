@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, create_file, holds_only, rename};
 use super::database::guarded_open;
-use super::error::StoreError;
+use super::error::{AtPath as _, StoreError};
 use super::node_dir::{self, LOCK, MANIFEST, NodeDirError, STORE};
 use super::options::{StoreOptions, StoreOwner};
 use super::record::note_life;
@@ -97,7 +97,7 @@ pub fn restore_snapshot(
     } = read_manifest_file(snapshot)?;
     let owner = owner.unwrap_or(manifest.owner);
     let is_new = !data_dir.exists();
-    create_directory(data_dir).map_err(|e| StoreError::io(data_dir, e))?;
+    create_directory(data_dir).at(data_dir)?;
     let _lock = node_dir::lock(data_dir)?;
     // The previous holder of the lock may have filled the directory.
     check_empty(data_dir)?;
@@ -105,7 +105,7 @@ pub fn restore_snapshot(
     let partial = data_dir.join(PARTIAL);
     let store = data_dir.join(STORE);
     let restored = copy_store(&partial, snapshot, &manifest, owner).and_then(|()| {
-        rename(&partial, &store).map_err(|e| StoreError::io(&store, e))?;
+        rename(&partial, &store).at(&store)?;
         Ok(node_dir::write_restored(
             data_dir,
             owner,
@@ -133,7 +133,7 @@ fn copy_store(
     owner: StoreOwner,
 ) -> Result<(), RestoreError> {
     let from = snapshot.join(super::snapshot::STORE);
-    let mut source = File::open(&from).map_err(|e| StoreError::io(&from, e))?;
+    let mut source = File::open(&from).at(&from)?;
     let copied = create_file(to).and_then(|mut target| {
         let copied = copy_bytes(&mut source, &mut target)?;
         target.sync_all()?;
@@ -168,7 +168,7 @@ fn copy_store(
 /// Changes the owner recorded in a copied store.
 fn give_to(path: &Path, owner: StoreOwner) -> Result<(), StoreError> {
     guarded_open(path, || {
-        let database = Database::open(path).map_err(|e| StoreError::opening(path, e))?;
+        let database = Database::open(path).at(path)?;
         note_life(&database, owner, Life::Snapshot).map_err(|e| StoreError::engine(path, e))
     })
 }
@@ -187,10 +187,12 @@ fn check_fits(
     let mut config = Config::new(made_of, terms.nodes);
     terms.configure(&mut config);
     let layout = store.layout(&config);
-    let layout = layout.map_err(|error| StoreError::damaged(path, error.to_string()))?;
+    let layout = layout.map_err(|error| StoreError::damaged(path, error))?;
     if layout.version() == 0 && layout.member(meant_for).is_none() {
-        let nodes = terms.nodes;
-        return Err(RestoreError::NoSuchNode { meant_for, nodes });
+        return Err(RestoreError::NoSuchNode {
+            meant_for,
+            nodes: terms.nodes,
+        });
     }
     let is_shared = |id: PartitionId| {
         let owners = layout.owners(id);

@@ -29,7 +29,7 @@ use super::changes::Changes;
 use super::check::{Gap, Readable, Stop, read_table};
 use super::database::guarded_open;
 use super::entry::TableName;
-use super::error::{ReadError, StoreError};
+use super::error::{AtPath as _, ReadError, StoreError};
 use super::journal::{JOURNAL_TABLE, changes_of};
 use super::log::Location;
 use super::options::StoreOwner;
@@ -73,11 +73,10 @@ impl<'p> Salvage<'p> {
         path: &'p Path,
         owner: StoreOwner,
     ) -> Result<Option<Self>, StoreError> {
-        let io = |e| StoreError::io(path, e);
-        let Some((pages, root)) = Pages::open(medium).map_err(io)? else {
+        let Some((pages, root)) = Pages::open(medium).at(path)? else {
             return Ok(None);
         };
-        let Readable { entries, gaps } = Readable::of(&pages, root).map_err(io)?;
+        let Readable { entries, gaps } = Readable::of(&pages, root).at(path)?;
         if gaps.is_empty() && entries.len() as u64 != root.entries {
             return Ok(None);
         }
@@ -85,7 +84,7 @@ impl<'p> Salvage<'p> {
         let mut record = None;
         let mut journal = None;
         for (name, table) in entries {
-            let name = TableName::of(String::from_utf8_lossy(&name).into_owned());
+            let name = TableName::of(String::from_utf8_lossy(&name));
             match (table_of(&table), name.place()) {
                 (Some(tree), Some(place)) => tables.entry(place).or_default().push((name, tree)),
                 (Some(tree), None) if name.as_str() == RECORD_TABLE => record = tree,
@@ -97,22 +96,21 @@ impl<'p> Salvage<'p> {
         let Some(record) = record else {
             return Ok(None);
         };
-        let record = Readable::of(&pages, record).map_err(io)?;
+        let record = Readable::of(&pages, record).at(path)?;
         // A missing state fails its checksum test.
         let mut life = match read_life(path, record.get(STATE_KEY).unwrap_or_default(), owner) {
-            Ok(life) => life,
             Err(StoreError::Damaged { .. }) => return Ok(None),
-            Err(error) => return Err(error),
+            life => life?,
         };
-        let journal_name = TableName::of(JOURNAL_TABLE.to_owned());
+        let journal_name = TableName::of(JOURNAL_TABLE);
         let log_state = record.get(LOG_KEY);
         let later = match log_state.map(|it| read_changes(log, it, &mut life)) {
             _ if !record.gaps.is_empty() => None,
             Some(Ok(changes)) => changes,
             Some(Err(ReadError::Damaged(_))) => None,
-            Some(Err(error)) => return Err(error.at_opening(path)),
+            Some(Err(error)) => return Err(StoreError::engine(path, error)),
             None if gaps.iter().any(|gap| gap.covers(&journal_name)) => None,
-            None => read_journal(&pages, journal).map_err(io)?,
+            None => read_journal(&pages, journal).at(path)?,
         };
         let Some(later) = later.and_then(Changes::new) else {
             return Ok(None);
@@ -147,7 +145,7 @@ impl<'p> Salvage<'p> {
             let database = Database::builder()
                 .set_cache_size(CACHE_BYTES)
                 .create_with_backend(medium)
-                .map_err(|e| StoreError::opening(to, e))?;
+                .at(to)?;
             let transaction = database.begin_write().map_err(|e| written(e.into()))?;
             let saved = self.save_all(&transaction).map_err(|stop| match stop {
                 Stop::Source(error) => StoreError::io(self.path, error),
@@ -236,7 +234,7 @@ fn read_changes(
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.
 fn read_journal(pages: &Pages, tree: Option<Tree>) -> io::Result<Option<Vec<u8>>> {
-    let name = TableName::of(JOURNAL_TABLE.to_owned());
+    let name = TableName::of(JOURNAL_TABLE);
     let mut changes = Vec::new();
     let read = read_table(pages, &name, tree, |key, stored| {
         changes.extend_from_slice(changes_of(key, stored).ok_or(Stop::Damaged)?);

@@ -6,7 +6,7 @@
 //!   store           a store that is marked as a copy
 //! ```
 
-use redb::{Database, backends::FileBackend};
+use redb::Database;
 use replica::storage::StorageError;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use super::create::{
     create_file, holds_only, private_directory, private_file, rename, sync_directory, with_suffix,
 };
 use super::engine::Engine;
-use super::error::{ReadError, StoreError, failure};
+use super::error::{AtPath as _, ReadError, StoreError, failure};
 use super::long_values::TableWriter;
 use super::options::StoreOwner;
 use super::record::note_life;
@@ -95,13 +95,9 @@ pub fn read_snapshot_manifest(snapshot: &Path) -> Result<SnapshotManifest, Store
 
 pub(super) fn read_manifest_file(snapshot: &Path) -> Result<ManifestFile, StoreError> {
     let path = snapshot.join(MANIFEST);
-    let io = |e| StoreError::io(&path, e);
-    let mut text = String::new();
-    let file = File::open(&path).map_err(io)?;
-    file.take(MAX_MANIFEST_BYTES)
-        .read_to_string(&mut text)
-        .map_err(io)?;
-    let damaged = |e: serde_json::Error| StoreError::damaged(&path, e.to_string());
+    let file = File::open(&path).at(&path)?;
+    let text = io::read_to_string(file.take(MAX_MANIFEST_BYTES)).at(&path)?;
+    let damaged = |e: serde_json::Error| StoreError::damaged(&path, e);
     let value: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
     // Check the version first, because a later format may have different fields.
     let format = value.get("format").and_then(serde_json::Value::as_u64);
@@ -130,10 +126,8 @@ impl Engine {
                      choose another name",
             ));
         }
-        match to.try_exists() {
-            Ok(false) => {}
-            Ok(true) => return Err(failed(&"the path already exists")),
-            Err(error) => return Err(failed(&error)),
+        if to.try_exists().map_err(|e| failed(&e))? {
+            return Err(failed(&"the path already exists"));
         }
         let partial = with_suffix(to, "partial");
         remove_leftover(&partial).map_err(|e| failed(&e))?;
@@ -199,15 +193,13 @@ fn copy(
     failed: impl Fn(redb::Error) -> StorageError,
 ) -> Result<u64, ReadError> {
     let target = |error| ReadError::Visitor(failed(error));
-    let file = private_file()
-        .create_new(true)
-        .open(to)
-        .map_err(|e| target(e.into()))?;
-    let medium = FileBackend::new(file).map_err(|e| target(e.into()))?;
-    let database = Database::builder()
-        .set_cache_size(COPY_CACHE_BYTES)
-        .create_with_backend(medium)
-        .map_err(|e| target(e.into()))?;
+    let create = || -> Result<_, redb::Error> {
+        let file = private_file().create_new(true).open(to)?;
+        Ok(Database::builder()
+            .set_cache_size(COPY_CACHE_BYTES)
+            .create_file(file)?)
+    };
+    let database = create().map_err(target)?;
     let transaction = database.begin_write().map_err(|e| target(e.into()))?;
     let mut entries = 0;
     for name in from.tables()? {

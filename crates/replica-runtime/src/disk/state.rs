@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::options::{StoreOwner, SyncPolicy};
+use super::options::StoreOwner;
 
 /// The version of the table layout. Version 1 has no journal, and version 2 has no split values.
 pub(super) const FORMAT: u32 = 3;
@@ -68,17 +68,6 @@ pub(super) enum Life {
 }
 
 impl Life {
-    pub(super) const fn running(policy: SyncPolicy) -> Self {
-        match policy {
-            SyncPolicy::Always => Self::RunningSynced,
-            SyncPolicy::Interval(_) | SyncPolicy::None => Self::RunningUnsynced,
-        }
-    }
-
-    pub(super) const fn is_running(self) -> bool {
-        matches!(self, Self::RunningSynced | Self::RunningUnsynced)
-    }
-
     pub(super) const fn standing(self) -> Standing {
         match self {
             Self::New => Standing::Empty,

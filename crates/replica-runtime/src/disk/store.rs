@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::create::{create_file, rename, with_suffix};
 use super::database::guarded_open;
 use super::engine::Engine;
-use super::error::StoreError;
+use super::error::{AtPath as _, StoreError};
 use super::log::{Location, log_path};
 use super::options::{StoreOptions, SyncPolicy};
 use super::page_cache::PageCache;
@@ -53,21 +53,26 @@ impl Store {
     /// Fails if the file is in use, is corrupt, has an unsupported format or has another owner, or
     /// if an I/O operation fails.
     pub fn open(path: &Path, options: StoreOptions) -> Result<Self, StoreError> {
-        if !path.try_exists().map_err(|e| StoreError::io(path, e))? {
+        if !path.try_exists().at(path)? {
             create(path, &options)?;
         }
-        let file = File::options().read(true).write(true).open(path);
-        let file = file.map_err(|e| StoreError::io(path, e))?;
-        let length = file.metadata().map_err(|e| StoreError::io(path, e))?.len();
-        if length == 0 {
+        let file = File::options().read(true).write(true).open(path).at(path)?;
+        if file.metadata().at(path)?.len() == 0 {
             // redb would silently turn an empty file into a new store.
             return Err(StoreError::damaged(path, "the file is empty"));
         }
-        let medium = FileBackend::new(file).map_err(|e| StoreError::opening(path, e))?;
+        let medium = FileBackend::new(file).at(path)?;
         let reserve = Reserve::open(with_suffix(path, "reserve"), options.reserve_bytes);
-        let cache = PageCache::of(path).map_err(|e| StoreError::io(path, e))?;
-        let media = (Arc::new(medium) as _, Location::File(log_path(path)));
-        let engine = Arc::new(Engine::open(path, media, cache, reserve, options)?);
+        let cache = PageCache::of(path).at(path)?;
+        let log = Location::File(log_path(path));
+        let engine = Arc::new(Engine::open(
+            path,
+            Arc::new(medium),
+            log,
+            cache,
+            reserve,
+            options,
+        )?);
         Ok(Self { engine })
     }
 
@@ -84,7 +89,7 @@ impl Store {
         medium: impl StorageBackend,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
-        Self::open_custom(path, (Arc::new(medium), Location::Nowhere), options)
+        Self::open_custom(path, Arc::new(medium), Location::Nowhere, options)
     }
 
     /// Opens a store like [`open_medium`](Self::open_medium), with a second backend for its
@@ -99,17 +104,19 @@ impl Store {
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
         let log = Location::Medium(Arc::new(log));
-        Self::open_custom(path, (Arc::new(medium), log), options)
+        Self::open_custom(path, Arc::new(medium), log, options)
     }
 
     fn open_custom(
         path: &Path,
-        media: (Arc<dyn StorageBackend>, Location),
+        medium: Arc<dyn StorageBackend>,
+        log: Location,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
         let engine = Arc::new(Engine::open(
             path,
-            media,
+            medium,
+            log,
             PageCache::default(),
             Reserve::default(),
             options,
@@ -140,12 +147,19 @@ impl Store {
     /// Returns `true` if the store was [closed](Self::close) cleanly after it was last
     /// [started](Self::start), or if it has never been started.
     pub fn was_closed_properly(&self) -> bool {
-        !self.engine.found.is_running()
+        !matches!(
+            self.engine.found,
+            Life::RunningSynced | Life::RunningUnsynced
+        )
     }
 
     /// Returns the tables of one partition.
     pub fn partition(&self, space: Space, partition: PartitionId) -> PartitionStore {
-        PartitionStore::new(Arc::clone(&self.engine), space, partition)
+        PartitionStore {
+            engine: Arc::clone(&self.engine),
+            space,
+            partition,
+        }
     }
 
     /// Reads the stored layout, which may be out of date. `config` describes layout 0.
@@ -303,7 +317,9 @@ impl Store {
 
     /// Returns a handle through which other threads can read the store concurrently.
     pub fn reader(&self) -> StoreReader {
-        StoreReader::new(Arc::clone(&self.engine))
+        StoreReader {
+            engine: Arc::clone(&self.engine),
+        }
     }
 
     /// Returns a description of any corruption found since the store was opened.
@@ -312,7 +328,7 @@ impl Store {
     /// from the callback that the caller passed to a scan. Use this method to decide whether the
     /// store must be quarantined.
     pub fn damage(&self) -> Option<&str> {
-        self.engine.damage()
+        self.engine.database.damage()
     }
 
     /// Checks whether the file system has enough free space for writes.
@@ -354,15 +370,12 @@ impl fmt::Debug for Store {
 /// file with that name was therefore once a valid store.
 fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
     let partial = with_suffix(path, "new");
-    let io = |e| StoreError::io(&partial, e);
-    let file = create_file(&partial).map_err(io)?;
-    let medium = FileBackend::new(file).map_err(|e| StoreError::opening(&partial, e))?;
+    let file = create_file(&partial).at(&partial)?;
     guarded_open(&partial, || {
-        let made = Database::builder().create_with_backend(medium);
-        let database = made.map_err(|e| StoreError::opening(&partial, e))?;
+        let database = Database::builder().create_file(file).at(&partial)?;
         note_life(&database, options.owner, Life::New).map_err(|e| StoreError::engine(&partial, e))
     })?;
-    rename(&partial, path).map_err(|e| StoreError::io(path, e))
+    rename(&partial, path).at(path)
 }
 
 /// Returns the path of the empty file that marks `store` as

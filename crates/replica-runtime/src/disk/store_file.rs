@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::create::{create_file, rename, with_suffix};
-use super::error::{DAMAGED_STORES, StoreError};
+use super::error::{AtPath as _, DAMAGED_STORES, StoreError};
 use super::log::{Location, log_path};
 use super::options::StoreOptions;
 use super::original;
@@ -111,13 +111,13 @@ impl StoreFile {
         let aside = self.free_name(cause)?;
         let partial = with_suffix(&self.path, "saved");
         let saved = self.save(&partial)?;
-        rename(&self.path, &aside).map_err(|e| StoreError::io(&self.path, e))?;
+        rename(&self.path, &aside).at(&self.path)?;
         let log = log_path(&self.path);
         if log.exists() {
-            rename(&log, &log_path(&aside)).map_err(|e| StoreError::io(&log, e))?;
+            rename(&log, &log_path(&aside)).at(&log)?;
         }
         if saved.is_some() {
-            rename(&partial, &self.path).map_err(|e| StoreError::io(&partial, e))?;
+            rename(&partial, &self.path).at(&partial)?;
         }
         Ok(PutAside {
             path: aside,
@@ -129,7 +129,7 @@ impl StoreFile {
     fn free_name(&self, cause: &str) -> Result<PathBuf, StoreError> {
         for number in 1..=DAMAGED_STORES {
             let aside = with_suffix(&self.path, &format!("damaged-{number}"));
-            if !aside.try_exists().map_err(|e| StoreError::io(&aside, e))? {
+            if !aside.try_exists().at(&aside)? {
                 return Ok(aside);
             }
         }
@@ -141,22 +141,22 @@ impl StoreFile {
 
     /// Builds a store from the intact partitions, if there are any.
     fn save(&self, to: &Path) -> Result<Option<BTreeSet<Place>>, StoreError> {
-        let damaged = File::open(&self.path).map_err(|e| StoreError::io(&self.path, e))?;
-        let damaged = FileBackend::new(damaged).map_err(|e| StoreError::opening(&self.path, e))?;
+        let damaged = File::open(&self.path).at(&self.path)?;
+        let damaged = FileBackend::new(damaged).at(&self.path)?;
         let log = Location::File(log_path(&self.path));
         let owner = self.options.owner;
         let Some(salvage) = Salvage::of(Arc::new(damaged), &log, &self.path, owner)? else {
             return Ok(None);
         };
-        let file = create_file(to).map_err(|e| StoreError::io(to, e))?;
-        let medium = FileBackend::new(file).map_err(|e| StoreError::opening(to, e))?;
+        let file = create_file(to).at(to)?;
+        let medium = FileBackend::new(file).at(to)?;
         let standing = salvage.life.standing();
         let had_layout = salvage.has_layout;
         let saved = salvage.save(medium, to)?;
         if matches!(standing, Standing::HeadStart(_)) || (had_layout && !saved.contains(&LAYOUT)) {
             // The renames that follow sync the directory.
             let marker = incomplete_path(&self.path);
-            create_file(&marker).map_err(|e| StoreError::io(&marker, e))?;
+            create_file(&marker).at(&marker)?;
         }
         Ok(Some(saved))
     }

@@ -73,11 +73,10 @@ fn scan(
     visit: &mut Visitor<'_>,
 ) -> Result<(), ReadError> {
     let table = match transaction.open_table(name.definition()) {
-        Ok(table) => table,
         Err(TableError::TableDoesNotExist(_)) => return Ok(()),
-        Err(error) => return Err(error.into()),
+        table => table?,
     };
-    let damaged = |what: &str| ReadError::Damaged(format!("{} in table {}", what, name.as_str()));
+    let damaged = |what: &str| ReadError::Damaged(format!("{what} in table {}", name.as_str()));
     let mut last: Option<Vec<u8>> = None;
     let mut visited = 0;
     for entry in table.iter()? {
@@ -92,9 +91,7 @@ fn scan(
             None => return Err(damaged("the checksum of an entry does not match")),
         };
         taken.map_err(ReadError::Visitor)?;
-        let last = last.get_or_insert_default();
-        last.clear();
-        last.extend_from_slice(key);
+        key.clone_into(last.get_or_insert_default());
         visited += 1;
     }
     if table.len()? == visited {

@@ -134,11 +134,11 @@ impl Home for Directory {
     }
 
     fn terms(&self) -> Option<StoreTerms> {
-        self.dir.terms()
+        self.dir.terms
     }
 
     fn value_type(&self) -> Option<&str> {
-        self.dir.value_type()
+        self.dir.value_type.as_deref()
     }
 
     fn invitation(&self) -> Option<&Invitation> {
@@ -146,7 +146,9 @@ impl Home for Directory {
     }
 
     fn set_partitions(&mut self, partitions: u32) {
-        self.dir.set_partitions(partitions);
+        if let Some(terms) = &mut self.dir.terms {
+            terms.partitions = partitions;
+        }
         for (_, config) in &mut self.keyspaces {
             config.partitions = partitions;
         }

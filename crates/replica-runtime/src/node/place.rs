@@ -79,8 +79,8 @@ impl Opened {
             Self::Storage(stored) => {
                 Box::new(stored.into_home(config.node, identity, invitation)?)
             }
-            Self::Directory(dir) => {
-                let mut dir = dir.with_value_type(identity.value_type);
+            Self::Directory(mut dir) => {
+                dir.value_type = Some(identity.value_type);
                 dir.keep_terms(identity.terms)?;
                 if let Some(invitation) = invitation {
                     dir.accept(&invitation)?;

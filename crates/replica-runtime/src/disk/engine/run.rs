@@ -7,9 +7,10 @@ use std::sync::Arc;
 use super::{Engine, Front};
 use crate::disk::changes::{Changes, Encoded};
 use crate::disk::database::Durability;
-use crate::disk::error::StoreError;
+use crate::disk::error::{AtPath as _, StoreError};
 use crate::disk::journal::JOURNAL;
 use crate::disk::log::{EarlierLog, Log};
+use crate::disk::options::SyncPolicy;
 use crate::disk::record::put_state;
 use crate::disk::reserve::Room;
 use crate::disk::space::Space;
@@ -87,7 +88,8 @@ impl Engine {
             &self.location,
             earlier,
             &self.options,
-            (&self.database, &self.reserve),
+            &self.database,
+            &self.reserve,
         );
         let Some(log) = log.map_err(|e| self.database.failure("opening the log", e))? else {
             return Ok(());
@@ -155,10 +157,9 @@ impl Engine {
     /// Moves the commits that the last run has left into the tables, and shrinks the file. A run
     /// that ends on a full disk leaves its deletes in the log.
     pub(in crate::disk) fn compact(&mut self) -> Result<(), StoreError> {
-        let io = |error| StoreError::io(&self.path, error);
         let applied = self.apply_left_over();
-        applied.map_err(|error| io(std::io::Error::other(error)))?;
-        self.location.remove().map_err(io)?;
+        applied.map_err(std::io::Error::other).at(&self.path)?;
+        self.location.remove().at(&self.path)?;
         let database = Arc::get_mut(&mut self.database);
         database.expect("no log was started").compact()
     }
@@ -179,6 +180,9 @@ impl Engine {
     }
 
     const fn running(&self) -> Life {
-        Life::running(self.options.policy)
+        match self.options.policy {
+            SyncPolicy::Always => Life::RunningSynced,
+            SyncPolicy::Interval(_) | SyncPolicy::None => Life::RunningUnsynced,
+        }
     }
 }

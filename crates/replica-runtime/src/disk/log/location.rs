@@ -80,10 +80,10 @@ impl Location {
     /// Frees the space of a log that the store no longer refers to.
     pub(in crate::disk) fn remove(&self) -> io::Result<()> {
         match self {
-            Self::File(path) => fs::remove_file(path).or_else(|error| match error.kind() {
-                ErrorKind::NotFound => Ok(()),
-                _ => Err(error),
-            }),
+            Self::File(path) => match fs::remove_file(path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                removed => removed,
+            },
             Self::Medium(medium) => medium.set_len(0),
             Self::Nowhere => Ok(()),
         }
