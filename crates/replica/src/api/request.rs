@@ -147,25 +147,21 @@ pub enum Command<W = LwwWrite> {
 impl Command {
     /// Creates a command that writes `value` to `key` in a last-writer-wins store.
     pub fn put(key: Bytes, value: Bytes) -> Self {
-        Self::write(
-            key,
-            LwwWrite {
-                value: Some(value),
-                timestamp: None,
-            },
-        )
+        let write = LwwWrite {
+            value: Some(value),
+            timestamp: None,
+        };
+        Self::write(key, write)
     }
 
     /// Creates a command that deletes `key` in a last-writer-wins store. Deleting an absent key
     /// still counts as a write.
     pub fn delete(key: Bytes) -> Self {
-        Self::write(
-            key,
-            LwwWrite {
-                value: None,
-                timestamp: None,
-            },
-        )
+        let write = LwwWrite {
+            value: None,
+            timestamp: None,
+        };
+        Self::write(key, write)
     }
 
     /// Sets the timestamp of a put or delete, for a store that uses caller-supplied timestamps. Has

@@ -91,7 +91,8 @@ pub struct Partition<P: Policy = Lww> {
     anti_entropy: AntiEntropy,
     lifecycle: Lifecycle,
     gc: TombstoneGc,
-    switch: Switch<P::Cell>,
+    // `P::Cell` would add a bound to the derived `Debug`.
+    switch: Switch<<P as Policy>::Cell>,
 }
 
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends

@@ -214,14 +214,11 @@ impl<P: Policy> StandIn<P> {
 
     fn hand_off(&mut self, to: NodeId, key: &Bytes) {
         if let Some(hint) = self.hints.get(key) {
-            self.send(
-                to,
-                key,
-                HintMessage::HandOff {
-                    number: hint.number,
-                    listing: Arc::clone(&hint.listing),
-                },
-            );
+            let message = HintMessage::HandOff {
+                number: hint.number,
+                listing: Arc::clone(&hint.listing),
+            };
+            self.send(to, key, message);
         }
     }
 

@@ -162,17 +162,11 @@ impl<P: Policy> Coordinator<P> {
         let timer = Timer::new(cx, timeout_ms);
         match command {
             Command::Get { key } => {
-                self.start_read(
-                    cx,
-                    Reader {
-                        request: id,
-                        query: None,
-                    },
-                    key,
-                    level,
-                    floor,
-                    timer,
-                );
+                let reader = Reader {
+                    request: id,
+                    query: None,
+                };
+                self.start_read(cx, reader, key, level, floor, timer);
             }
             Command::Execute { key, write, mode } => {
                 let job = Job {

@@ -191,12 +191,9 @@ impl<P: Policy> Partition<P> {
             Message::WrittenBack { read } => {
                 self.coordinator.handle_written_back(cx, sender, read);
             }
-            Message::Probe { digest } => {
-                let own = cx.local.digest();
-                if digest != own {
-                    cx.counters.probes_differed += 1;
-                    cx.request_entries(from);
-                }
+            Message::Probe { digest } if digest != cx.local.digest() => {
+                cx.counters.probes_differed += 1;
+                cx.request_entries(from);
             }
             Message::Audit { digest, checksum } => {
                 let audits = &mut self.anti_entropy.audits;

@@ -111,13 +111,11 @@ impl<P: Policy> Jobs<P> {
             }
             return send_state(cx, from, query, None);
         }
-        cx.send(
-            from,
-            Message::Refused {
-                read: query.read,
-                fence: cx.fences.bound(key),
-            },
-        );
+        let refusal = Message::Refused {
+            read: query.read,
+            fence: cx.fences.bound(key),
+        };
+        cx.send(from, refusal);
     }
 
     /// Executes the round of `key` as one event at `ballot`, and returns the delta to write back.

@@ -130,31 +130,25 @@ impl<W: Clone> Job<W> {
 
     /// Creates the atomic repetition of an operation that has been executed with this `reply`.
     pub(super) fn of_fallback(write: &NewWrite<W>, reply: Bytes) -> Self {
+        let reader = Reader {
+            request: write.request,
+            query: None,
+        };
         Self {
             write: Some(write.write.clone()),
             mode: Mode::AfterRead,
             first_reply: Some(reply),
-            ..Self::of_read(
-                Reader {
-                    request: write.request,
-                    query: None,
-                },
-                write.met,
-                write.timer,
-            )
+            ..Self::of_read(reader, write.met, write.timer)
         }
     }
 
     /// Creates an atomic operation that completes `write` if its event is the latest of the key.
     pub(super) fn of_doubted(write: PendingWrite<W>) -> Self {
-        let read = Self::of_read(
-            Reader {
-                request: write.id,
-                query: None,
-            },
-            write.met,
-            write.timer,
-        );
+        let reader = Reader {
+            request: write.id,
+            query: None,
+        };
+        let read = Self::of_read(reader, write.met, write.timer);
         Self {
             first_reply: Some(Bytes::new()),
             doubted: Some(Box::new(write)),

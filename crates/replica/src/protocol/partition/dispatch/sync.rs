@@ -191,14 +191,11 @@ impl<P: Policy> Partition<P> {
             cx.members.peers.note_complete(from, sender, origin.view);
         }
         if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
-            cx.members.peers.note_copied(
-                from,
-                sender,
-                Copied {
-                    base: answer.knowledge.base().clone(),
-                    unix_ms: origin.unix_ms.min(cx.now.unix_ms),
-                },
-            );
+            let copied = Copied {
+                base: answer.knowledge.base().clone(),
+                unix_ms: origin.unix_ms.min(cx.now.unix_ms),
+            };
+            cx.members.peers.note_copied(from, sender, copied);
         }
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.note_peer_state(from, answer.reconciled || answer.returning);
