@@ -90,9 +90,10 @@ struct Common {
 }
 
 pub(super) fn cert(options: &CertOptions) -> Result<(), CliError> {
-    let written = make(&options.what).map_err(CliError::other)?;
-    let mut written = written.iter();
-    written.try_for_each(|(what, path)| say(format_args!("{what}  {}", path.display())))
+    for (what, path) in make(&options.what)? {
+        say(format_args!("{what}  {}", path.display()))?;
+    }
+    Ok(())
 }
 
 /// The files that were written, each with what it holds.

@@ -16,24 +16,23 @@ pub(super) struct CompactOptions {
 }
 
 pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
-    let (mut settings, _) = options.settings.load_as_client().map_err(CliError::other)?;
+    let (mut settings, _) = options.settings.load_as_client()?;
     // A node that was started with --ordinal has its ID only in its directory.
     if settings.node.id.is_none() {
-        let stored = NodeDir::node_at(&settings.node.data_dir).map_err(CliError::other)?;
+        let stored = NodeDir::node_at(&settings.node.data_dir)?;
         settings.node.id = stored.map(|node| node.0);
     }
-    settings.check_joining().map_err(CliError::other)?;
+    settings.check_joining()?;
     let path = &settings.node.data_dir;
     if !path.is_dir() {
-        return Err(CliError::Other(format!(
+        return Err(format!(
             "the data directory {} does not exist or is not a directory",
             path.display()
-        )));
+        )
+        .into());
     }
-    let dir = NodeDir::open(path, settings.strings().node);
-    let (before, after) = dir
-        .and_then(|dir| dir.compact_store())
-        .map_err(CliError::other)?;
+    let dir = NodeDir::open(path, settings.strings().node)?;
+    let (before, after) = dir.compact_store()?;
     if options.json {
         print_json(&serde_json::json!({ "bytes_before": before, "bytes": after }))
     } else {

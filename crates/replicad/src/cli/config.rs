@@ -29,11 +29,11 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
         set: options.set.clone(),
         ..ConfigArgs::default()
     };
-    let (settings, clients) = arguments.load_all().map_err(CliError::other)?;
+    let (settings, clients) = arguments.load_all()?;
     if options.joining {
-        settings.check_joining().map_err(CliError::other)?;
+        settings.check_joining()?;
     } else {
-        settings.check().map_err(CliError::other)?;
+        settings.check()?;
     }
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;

@@ -8,9 +8,8 @@ use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
 use super::keys::Keys;
-use super::{CliError, Format, Target, info};
+use super::{CliError, FileError, Format, Target, cannot, info};
 use crate::client::{Client, ClientError, Value};
-use crate::commands::read_command;
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::logs::shown;
 pub(super) use output::LeftOut;
@@ -40,9 +39,9 @@ pub(super) async fn dump(options: &DumpOptions) -> Result<ExitCode, CliError> {
     let output = BufWriter::new(io::stdout().lock());
     match dump_rows(&options.target, keys, options.format, output).await {
         Ok(left_out) if left_out == LeftOut::default() => Ok(ExitCode::SUCCESS),
-        Ok(left_out) => Err(CliError::Other(left_out.to_string())),
+        Ok(left_out) => Err(left_out.to_string().into()),
         // The program at the other end of the pipe has seen enough.
-        Err(CliError::File { cause, .. }) if cause.kind() == io::ErrorKind::BrokenPipe => {
+        Err(error) if error.downcast_ref().is_some_and(FileError::is_broken_pipe) => {
             Ok(ExitCode::SUCCESS)
         }
         Err(error) => Err(error),
@@ -91,8 +90,6 @@ struct Typed {
     key: Bytes,
     /// `None` for a counter.
     kind: Option<Kind>,
-    /// The command that reads the whole value.
-    read_command: &'static str,
 }
 
 impl<W: Write> Dump<'_, W> {
@@ -106,10 +103,11 @@ impl<W: Write> Dump<'_, W> {
                 return Ok(());
             }
         }
-        Err(CliError::Other(format!(
+        Err(format!(
             "the key '{}' changed its type during each of {ATTEMPTS} reads; run the dump again",
             shown(&keys[0])
-        )))
+        )
+        .into())
     }
 
     /// Writes the strings under some keys, and returns the keys that hold none.
@@ -149,39 +147,37 @@ impl<W: Write> Dump<'_, W> {
         let mut typed = Vec::new();
         for key in keys {
             let reply = self.client.receive().await?.accepted()?;
-            let name = match &reply {
-                Value::Bytes(name) if &name[..] == b"none" => continue,
-                Value::Bytes(name) => &name[..],
-                _ => &[],
+            let kind = match &reply {
+                Value::Bytes(name) if name == "none" => continue,
+                Value::Bytes(name) if name == "string" => None,
+                Value::Bytes(name) if name == "set" => Some(Kind::Set),
+                Value::Bytes(name) if name == "hash" => Some(Kind::Hash),
+                _ => return Err(reply.unexpected("TYPE")),
             };
-            typed.push(Typed {
-                key,
-                kind: Kind::named(name),
-                read_command: read_command(name).ok_or_else(|| reply.unexpected("TYPE"))?,
-            });
+            typed.push(Typed { key, kind });
         }
         Ok(typed)
     }
 
     /// Writes counters, sets and hashes, and returns the keys that have another type by now.
     async fn typed_values(&mut self, keys: Vec<Typed>) -> Result<Vec<Bytes>, CliError> {
-        for typed in &keys {
-            match typed.kind.filter(|_| self.can_page) {
-                Some(kind) => queue_page(&mut self.client, kind, &typed.key, b"0"),
-                None => self
-                    .client
-                    .queue(&[typed.read_command.as_bytes(), &typed.key]),
+        for Typed { key, kind } in &keys {
+            match *kind {
+                Some(kind) if self.can_page => queue_page(&mut self.client, kind, key, b"0"),
+                Some(Kind::Set) => self.client.queue(&[b"SMEMBERS", key]),
+                Some(Kind::Hash) => self.client.queue(&[b"HGETALL", key]),
+                None => self.client.queue(&[b"GET", key]),
             }
-            self.client.queue(&[b"PEXPIRETIME", &typed.key]);
+            self.client.queue(&[b"PEXPIRETIME", key]);
         }
         let mut changed = Vec::new();
-        for Typed { key, kind, .. } in keys {
+        for Typed { key, kind } in keys {
             let reply = self.client.receive().await?;
             let Some(deadline) = self.receive_deadline().await? else {
                 continue;
             };
             match (kind, reply) {
-                (_, reply) if is_wrong_type(&reply) => changed.push(key),
+                (_, Value::Error(why)) if why.starts_with("WRONGTYPE") => changed.push(key),
                 (Some(kind), reply) => self.collection(kind, &key, reply, deadline).await?,
                 (None, Value::Bytes(sum)) => match str::from_utf8(&sum).map(str::parse) {
                     Ok(Ok(sum)) => self
@@ -215,7 +211,7 @@ impl<W: Write> Dump<'_, W> {
             let page = reply.accepted()?;
             let (cursor, words) = page.page().ok_or_else(|| page.unexpected(kind.scan()))?;
             let wants_more = self.rows.add(&mut collection, &words);
-            if !wants_more.map_err(cannot_write)? || &cursor[..] == b"0" {
+            if !wants_more.map_err(cannot_write)? || cursor == "0" {
                 return self.rows.close(collection).map_err(cannot_write);
             }
             let pager = match &mut pager {
@@ -250,10 +246,6 @@ fn is_unavailable(reply: &Value) -> bool {
     matches!(reply, Value::Error(why) if why.contains(" is not supported"))
 }
 
-fn is_wrong_type(reply: &Value) -> bool {
-    matches!(reply, Value::Error(why) if why.starts_with("WRONGTYPE"))
-}
-
 /// A field of a map.
 fn field<'a>(reply: &'a Value, name: &[u8]) -> Option<&'a Value> {
     let Value::Array(fields) = reply else {
@@ -265,5 +257,5 @@ fn field<'a>(reply: &'a Value, name: &[u8]) -> Option<&'a Value> {
 }
 
 fn cannot_write(cause: io::Error) -> CliError {
-    CliError::file("write to", "standard output")(cause)
+    cannot("write to", "standard output")(cause)
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use replica::NodeId;
 use std::process::ExitCode;
 
-use super::{CliError, Target, ask_json, print_json, say};
+use super::{CliError, Query, ask_json, listed};
 use crate::backend::HorizonReport;
 
 #[derive(Debug, Args)]
@@ -12,24 +12,17 @@ pub(super) struct HorizonOptions {
     /// The new horizon: nodes will reject writes with a timestamp at or below this value. The
     /// horizon cannot be lowered.
     timestamp: u64,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    target: Target,
+    query: Query,
 }
 
 /// Raises the horizon of all nodes. The exit status is 0 if all have it, and 4 if some did not answer.
 pub(super) async fn horizon(options: &HorizonOptions) -> Result<ExitCode, CliError> {
-    let mut client = options.target.connect().await?;
+    let mut client = options.query.target.connect().await?;
     let timestamp = options.timestamp.to_string();
-    let words: [&[u8]; 3] = [b"REPLICAD", b"HORIZON", timestamp.as_bytes()];
-    let report: HorizonReport = ask_json(&mut client, "REPLICAD HORIZON", &words).await?;
-    if options.json {
-        print_json(&report)?
-    } else {
-        say(sentence(&report))?
-    }
+    let report: HorizonReport =
+        ask_json(&mut client, "REPLICAD HORIZON", &[timestamp.as_bytes()]).await?;
+    options.query.print(&report, &sentence(&report))?;
     Ok(if report.silent.is_empty() {
         ExitCode::SUCCESS
     } else {
@@ -39,10 +32,7 @@ pub(super) async fn horizon(options: &HorizonOptions) -> Result<ExitCode, CliErr
 
 fn sentence(report: &HorizonReport) -> String {
     let time = report.horizon.0;
-    let list = |nodes: &[NodeId]| {
-        let numbers: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
-        numbers.join(", ")
-    };
+    let list = |nodes: &[NodeId]| listed(nodes.iter().map(|node| node.0));
     match &report.silent[..] {
         [] => format!(
             "writes at or below {time} are refused, and a higher horizon stays; what was deleted up to it is forgotten once all \

@@ -10,12 +10,12 @@ mod writing;
 
 use bytes::Bytes;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use super::table::escaped;
-use super::{CliError, Target, info, limit, optional_info, say};
+use super::{CliError, Target, info, limit, optional_info, say, styled};
 use entry::{Found, Limits, Reader};
 use server::{Server, ServerError};
 use source::SourceOptions;
@@ -57,18 +57,15 @@ struct Import {
 pub(super) async fn import(options: &ImportOptions) -> Result<ExitCode, CliError> {
     let started = Instant::now();
     let (mut source, keys) = source::connect(&options.source).await?;
-    let link = options.source.check_link(&mut source).await;
-    link.map_err(CliError::other)?;
+    options.source.check_link(&mut source).await?;
     let (cluster, limits) = connect(&options.target).await?;
-    let bar = ProgressBar::new(keys);
-    if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos} of {len} keys, {eta} left") {
-        bar.set_style(style);
-    }
+    let bar = styled(
+        ProgressBar::new(keys),
+        "{wide_bar} {pos} of {len} keys, {eta} left",
+    );
     let mut import = Import {
-        source: Reader::new(source, limits).await.map_err(CliError::other)?,
-        cluster: Reader::new(cluster, limits)
-            .await
-            .map_err(CliError::other)?,
+        source: Reader::new(source, limits).await?,
+        cluster: Reader::new(cluster, limits).await?,
         replaces: options.replace,
         bar,
         copied: 0,
@@ -77,28 +74,26 @@ pub(super) async fn import(options: &ImportOptions) -> Result<ExitCode, CliError
     };
     let result = import.run(&options.source).await;
     import.bar.finish_and_clear();
-    let Import {
-        copied,
-        present,
-        skipped,
-        ..
-    } = import;
     say(format_args!(
-        "{copied} keys copied, {present} already present, {skipped} skipped in {:.2} s",
+        "{} keys copied, {} already present, {} skipped in {:.2} s",
+        import.copied,
+        import.present,
+        import.skipped,
         started.elapsed().as_secs_f64()
     ))?;
     match result {
-        Ok(()) if skipped == 0 => Ok(ExitCode::SUCCESS),
+        Ok(()) if import.skipped == 0 => Ok(ExitCode::SUCCESS),
         Ok(()) => Ok(ExitCode::FAILURE),
-        Err(error) => Err(CliError::Other(format!(
+        Err(error) => Err(format!(
             "{error}\nthe import is incomplete; run it again to copy the remaining keys"
-        ))),
+        )
+        .into()),
     }
 }
 
 /// Connects to a cluster that can store everything that an import writes.
 async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
-    let refused = |problem| CliError::Other(format!("cannot import into this cluster: {problem}"));
+    let refused = |problem| format!("cannot import into this cluster: {problem}");
     let mut client = (target.connect().await).map_err(|error| refused(error.to_string()))?;
     let state = info(&mut client, "state").await?;
     let conflict = info(&mut client, "conflict").await?;
@@ -117,7 +112,7 @@ async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
         _ => Some(format!("the node's state is {state}")),
     };
     if let Some(problem) = problem {
-        return Err(refused(problem));
+        return Err(refused(problem).into());
     }
     let limits = Limits {
         key_bytes: limit(&mut client, "max_key_bytes").await?,

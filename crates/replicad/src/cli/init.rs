@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use super::cert::label;
 use super::table::escaped;
-use super::{CliError, say};
+use super::{CliError, cannot, say};
 use hosts::{Host, Place};
 
 #[derive(Debug, Args)]
@@ -47,15 +47,13 @@ pub(super) struct InitOptions {
 }
 
 pub(super) fn init(options: &InitOptions) -> Result<(), CliError> {
-    let places = hosts::place(&options.hosts).map_err(CliError::other)?;
+    let places = hosts::place(&options.hosts)?;
     if options.shared && places.iter().any(|place| place.port != places[0].port) {
-        return Err(CliError::other(
-            "with --shared, all hosts need the same port",
-        ));
+        return Err("with --shared, all hosts need the same port".into());
     }
     if !options.no_lookup && !options.shared {
         let look_up = |host: &str| (host, 0).to_socket_addrs().map(drop);
-        hosts::check_names(&places, look_up).map_err(CliError::other)?;
+        hosts::check_names(&places, look_up)?;
     }
     create_private_directory(&options.out)?;
     if let Err(error) = write_all(options, &places) {
@@ -70,13 +68,13 @@ fn write_all(options: &InitOptions, places: &[Place]) -> Result<(), CliError> {
     let out = &options.out;
     let cluster = &options.cluster;
     let days = options.days;
-    let ca = make_authority(&out.join("ca"), cluster, days).map_err(CliError::other)?;
-    let revoked = make_revocation_list(&out.join("ca")).map_err(CliError::other)?;
-    let authority = Authority::load(&out.join("ca")).map_err(CliError::other)?;
+    let ca = make_authority(&out.join("ca"), cluster, days)?;
+    let revoked = make_revocation_list(&out.join("ca"))?;
+    let authority = Authority::load(&out.join("ca"))?;
     let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(CliError::other)?;
+    getrandom::fill(&mut random)?;
     let password = format!("{:032x}\n", u128::from_le_bytes(random));
-    let copy = |from: &Path, to: PathBuf| fs::copy(from, &to).map_err(CliError::file("write", &to));
+    let copy = |from: &Path, to: PathBuf| fs::copy(from, &to).map_err(cannot("write", &to));
     let directory = |name: &str| {
         let directory = out.join(name);
         create_private_directory(&directory)?;
@@ -94,11 +92,10 @@ fn write_all(options: &InitOptions, places: &[Place]) -> Result<(), CliError> {
         let directory = directory(&id.map_or("nodes".into(), |id| format!("node-{id}")))?;
         let hosts = group.iter().flat_map(Place::names);
         let hosts: Vec<String> = hosts.chain(options.alias.iter().cloned()).collect();
-        let made = match id {
-            Some(id) => authority.make_node(&directory, cluster, NodeId(id), &hosts, days),
-            None => authority.make_shared(&directory, cluster, &hosts, days),
+        match id {
+            Some(id) => authority.make_node(&directory, cluster, NodeId(id), &hosts, days)?,
+            None => authority.make_shared(&directory, cluster, &hosts, days)?,
         };
-        made.map_err(CliError::other)?;
         copy(&revoked, directory.join("revoked.pem"))?;
         let text = configuration(cluster, id, &group[0], places);
         write_private(&directory.join("node.toml"), &text)?;
@@ -160,16 +157,13 @@ fn instructions(options: &InitOptions, places: &[Place]) -> String {
     );
     if options.shared {
         let nodes = path("nodes");
-        let _ = writeln!(text, "store the nodes' files in Kubernetes:");
+        text += "store the nodes' files in Kubernetes:\n";
         let _ = writeln!(
             text,
             "  kubectl create secret generic replicad --from-file {nodes}"
         );
     } else {
-        let _ = writeln!(
-            text,
-            "copy each node's directory to its host, and start the node there:"
-        );
+        text += "copy each node's directory to its host, and start the node there:\n";
         for (id, place) in (1..).zip(places) {
             let config = path(&format!("node-{id}/node.toml"));
             let first = if id == 1 { " --bootstrap" } else { "" };
@@ -179,8 +173,7 @@ fn instructions(options: &InitOptions, places: &[Place]) -> String {
                 place.host
             );
         }
-        let host = &places[0].host;
-        let port = places[0].port;
+        let Place { host, port } = &places[0];
         let config = path("node-1/node.toml");
         let ca = path("client/ca.pem");
         let _ = write!(
@@ -219,13 +212,14 @@ fn create_private_directory(path: &Path) -> Result<(), CliError> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
-    parent.map_err(CliError::file("create", path))?;
+    parent.map_err(cannot("create", path))?;
     builder.create(path).map_err(|cause| match cause.kind() {
-        io::ErrorKind::AlreadyExists => CliError::Other(format!(
+        io::ErrorKind::AlreadyExists => format!(
             "{} already exists, and nothing was changed; choose a new directory with --out",
             path.display()
-        )),
-        _ => CliError::file("create", path)(cause),
+        )
+        .into(),
+        _ => cannot("create", path)(cause),
     })
 }
 
@@ -235,5 +229,5 @@ fn write_private(path: &Path, text: &str) -> Result<(), CliError> {
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let file = options.write(true).create_new(true).open(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(CliError::file("write", path))
+    written.map_err(cannot("write", path))
 }

@@ -63,11 +63,11 @@ impl Scan {
             }
             let reply = self.client.call(&words).await?;
             let (next, keys) = reply.page().ok_or_else(|| reply.unexpected("SCAN"))?;
-            self.cursor = (&next[..] != b"0").then_some(next);
+            self.cursor = (next != "0").then_some(next);
             self.page = keys.into();
             // A node stops listing a partition that has moved away.
             if self.cursor.is_none() && layout_version(&mut self.client).await? != self.version {
-                return Err(CliError::other(LAYOUT_CHANGED));
+                return Err(LAYOUT_CHANGED.into());
             }
         }
         Ok(())
@@ -79,9 +79,10 @@ impl Scan {
 async fn check_identity(client: &mut Client, expected: NodeId) -> Result<(), CliError> {
     match info(client, "node").await? {
         found if found == expected.0.to_string() => Ok(()),
-        found => Err(CliError::Other(format!(
+        found => Err(format!(
             "its client address leads to node {found}; set `client` in its entry of `cluster.nodes`"
-        ))),
+        )
+        .into()),
     }
 }
 
@@ -109,9 +110,7 @@ impl Keys {
                     check_identity(&mut client, node.node).await?;
                     Scan::begin(client).await
                 });
-                begun
-                    .await
-                    .map_err(|_| CliError::other("timed out while listing keys"))?
+                begun.await.map_err(|_| "timed out while listing keys")?
             };
             match begin.await {
                 Ok(scan) if scan.version != version => silent.push(format!(
@@ -130,12 +129,13 @@ impl Keys {
         };
         match partitions.iter().find(lacks_quorum) {
             None => Ok(Self(scans)),
-            Some((replicas, quorum)) => Err(CliError::Other(format!(
+            Some((replicas, quorum)) => Err(format!(
                 "cannot list all keys because too few nodes responded: some keys have fewer than \
                  {quorum} of their {} replicas available ({})",
                 replicas.len(),
                 silent.join("; ")
-            ))),
+            )
+            .into()),
         }
     }
 
@@ -190,5 +190,5 @@ async fn read_quorums(
 
 async fn layout_version(client: &mut Client) -> Result<u32, CliError> {
     let version = optional_info(client, "layout_version").await?;
-    version.map_or(Ok(0), |version| version.parse().map_err(CliError::other))
+    Ok(version.map_or(Ok(0), |version| version.parse())?)
 }

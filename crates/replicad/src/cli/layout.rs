@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use super::status::cluster_status;
 use super::table::escaped;
 use super::target::Connection;
-use super::{CliError, Target, ask_json, info, limit, print_json, say};
+use super::{CliError, Query, Target, ask_json, info, limit, print_json, say};
 use crate::backend::NodeState;
 use crate::client::{Client, ClientError, Value};
 use change::{ChangeArgs, node_id};
@@ -52,21 +52,11 @@ enum Action {
         file: PathBuf,
         #[command(flatten)]
         wait: WaitArgs,
-        #[command(flatten)]
-        common: Common,
     },
     /// Show the progress of the running change, and the nodes that it waits for.
-    Status {
-        #[command(flatten)]
-        wait: WaitArgs,
-        #[command(flatten)]
-        common: Common,
-    },
+    Status(WaitArgs),
     /// List the nodes with their addresses, zones, weights and numbers of partitions.
-    Show {
-        #[command(flatten)]
-        common: Common,
-    },
+    Show(Query),
     /// Remove a node that is gone for good, even while a change is running.
     ///
     /// Writes that only this node holds are lost: those below level QUORUM, and unacknowledged
@@ -80,25 +70,9 @@ enum Action {
         accept_loss: bool,
         #[command(flatten)]
         wait: WaitArgs,
-        #[command(flatten)]
-        common: Common,
     },
     /// Stop the running change for the partitions that are still copying.
-    Cancel {
-        #[command(flatten)]
-        wait: WaitArgs,
-        #[command(flatten)]
-        common: Common,
-    },
-}
-
-#[derive(Debug, Args)]
-struct Common {
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    target: Target,
+    Cancel(WaitArgs),
 }
 
 pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
@@ -116,45 +90,40 @@ pub(super) async fn layout(options: &LayoutOptions) -> Result<(), CliError> {
             plan(
                 change,
                 out.as_deref(),
-                &Common {
+                &Query {
                     json: *json,
                     target,
                 },
             )
             .await
         }
-        Action::Apply { file, wait, common } => {
+        Action::Apply { file, wait } => {
             let saved = file::read(file)?;
-            let mut client = common.target.connect().await?;
+            let mut client = wait.query.target.connect().await?;
             let plan = saved.plan_for(&cluster_id(&mut client).await?)?;
-            apply(client, &plan, wait, common).await
+            apply(client, &plan, wait).await
         }
-        Action::Status { wait, common } => status(wait, common).await,
-        Action::Show { common } => {
-            let layout = current(&mut common.target.connect().await?).await?;
-            if common.json {
-                print_json(&show::json(&layout))
-            } else {
-                say(show::text(&layout).trim_end())
-            }
+        Action::Status(wait) => status(wait).await,
+        Action::Show(query) => {
+            let layout = current(&mut query.target.connect().await?).await?;
+            query.print(&show::json(&layout), show::text(&layout).trim_end())
         }
         Action::Dead {
             node,
             accept_loss,
             wait,
-            common,
         } => {
-            let mut client = common.target.connect().await?;
+            let mut client = wait.query.target.connect().await?;
             check_gone(&mut client, &[*node]).await?;
             let mut change = Change::new().dead(*node);
             if *accept_loss {
                 change = change.accept_loss();
             }
-            amend(client, &change, wait, common).await
+            amend(client, &change, wait).await
         }
-        Action::Cancel { wait, common } => {
-            let client = common.target.connect().await?;
-            amend(client, &Change::cancel(), wait, common).await
+        Action::Cancel(wait) => {
+            let client = wait.query.target.connect().await?;
+            amend(client, &Change::cancel(), wait).await
         }
     }
 }
@@ -164,14 +133,14 @@ pub(super) async fn current(client: &mut Client) -> Result<Layout, CliError> {
     ask(client, &[b"SHOW"]).await
 }
 
-async fn plan(change: &ChangeArgs, out: Option<&Path>, common: &Common) -> Result<(), CliError> {
-    let mut client = common.target.connect().await?;
+async fn plan(change: &ChangeArgs, out: Option<&Path>, query: &Query) -> Result<(), CliError> {
+    let mut client = query.target.connect().await?;
     check_gone(&mut client, &change.dead).await?;
     let plan = ask_plan(&mut client, &change.change()).await?;
     if let Some(path) = out {
         file::write(path, &cluster_id(&mut client).await?, &plan)?;
     }
-    if common.json {
+    if query.json {
         return print_json(&summary(&plan));
     }
     describe(&plan)?;
@@ -184,36 +153,26 @@ async fn plan(change: &ChangeArgs, out: Option<&Path>, common: &Common) -> Resul
 }
 
 /// Plans and applies a change in one step.
-async fn amend(
-    mut client: Client,
-    change: &Change,
-    wait: &WaitArgs,
-    common: &Common,
-) -> Result<(), CliError> {
+async fn amend(mut client: Client, change: &Change, wait: &WaitArgs) -> Result<(), CliError> {
     let plan = ask_plan(&mut client, change).await?;
-    if !common.json {
+    if !wait.query.json {
         describe(&plan)?;
     }
-    apply(client, &plan, wait, common).await
+    apply(client, &plan, wait).await
 }
 
-async fn apply(
-    mut client: Client,
-    plan: &Plan,
-    wait: &WaitArgs,
-    common: &Common,
-) -> Result<(), CliError> {
+async fn apply(mut client: Client, plan: &Plan, wait: &WaitArgs) -> Result<(), CliError> {
     let version = send(&mut client, plan).await?;
-    if !common.json {
+    if !wait.query.json {
         say(format_args!(
             "layout {version} is agreed; the change continues without this command"
         ))?;
     }
     let mut result = json!({ "version": version, "plan": summary(plan) });
     if wait.wait {
-        let (status, layout) = progress::wait(&common.target, version, wait).await?;
+        let (status, layout) = progress::wait(version, wait).await?;
         check_carried_out(plan, &layout)?;
-        if !common.json {
+        if !wait.query.json {
             say(&status)?;
             let removed = layout.removed();
             for node in removed.filter(|node| plan.layout().member(*node).is_some()) {
@@ -222,38 +181,35 @@ async fn apply(
         }
         result["status"] = json!(status);
     }
-    if common.json {
+    if wait.query.json {
         print_json(&result)
     } else {
         Ok(())
     }
 }
 
-async fn status(wait: &WaitArgs, common: &Common) -> Result<(), CliError> {
-    let mut status = progress::status(&mut common.target.connect().await?).await?;
+async fn status(wait: &WaitArgs) -> Result<(), CliError> {
+    let mut status = progress::status(&mut wait.query.target.connect().await?).await?;
     if wait.wait {
-        (status, _) = progress::wait(&common.target, status.version, wait).await?;
+        (status, _) = progress::wait(status.version, wait).await?;
     }
-    if common.json {
-        print_json(&status)
-    } else {
-        say(progress::text(&status))
-    }
+    wait.query.print(&status, &progress::text(&status))
 }
 
 /// Sends a plan, and returns the version that the nodes have agreed on.
 async fn send(client: &mut Client, plan: &Plan) -> Result<u32, CliError> {
-    let text = serde_json::to_vec(plan).map_err(CliError::other)?;
+    let text = serde_json::to_vec(plan)?;
     let key_bytes = limit(client, "max_key_bytes").await?;
     let value_bytes = limit(client, "max_value_bytes").await?;
     let mut words: Vec<&[u8]> = vec![b"REPLICAD", b"LAYOUT", b"APPLY"];
     words.extend(text.chunks(key_bytes.max(value_bytes).max(1)));
     match client.call(&words).await {
-        Ok(Value::Integer(version)) => u32::try_from(version).map_err(CliError::other),
+        Ok(Value::Integer(version)) => Ok(u32::try_from(version)?),
         Ok(other) => Err(other.unexpected("REPLICAD LAYOUT APPLY").into()),
-        Err(error @ ClientError::Lost { .. }) => Err(CliError::Other(format!(
+        Err(error @ ClientError::Lost { .. }) => Err(format!(
             "{error}; the plan may still take effect, so check `replicad layout status`"
-        ))),
+        )
+        .into()),
         Err(error) => Err(explained(error.into())),
     }
 }
@@ -265,11 +221,12 @@ async fn check_gone(client: &mut Client, dead: &[NodeId]) -> Result<(), CliError
     }
     let mut nodes = cluster_status(client).await?.nodes.into_iter();
     match nodes.find(|it| it.state == NodeState::Up && dead.contains(&it.node)) {
-        Some(alive) => Err(CliError::Other(format!(
+        Some(alive) => Err(format!(
             "{} is up, so it was not declared dead; remove it with `replicad layout plan --remove \
              {}`, or stop it first",
             alive.node, alive.node.0
-        ))),
+        )
+        .into()),
         None => Ok(()),
     }
 }
@@ -284,11 +241,12 @@ fn check_carried_out(plan: &Plan, layout: &Layout) -> Result<(), CliError> {
     if is_done {
         Ok(())
     } else {
-        Err(CliError::Other(format!(
+        Err(format!(
             "the change was cancelled or amended, and ended at layout {} with other replicas than \
              planned; see `replicad layout show`",
             layout.version()
-        )))
+        )
+        .into())
     }
 }
 
@@ -308,7 +266,7 @@ fn summary(plan: &Plan) -> serde_json::Value {
 }
 
 async fn ask_plan(client: &mut Client, change: &Change) -> Result<Plan, CliError> {
-    let change = serde_json::to_vec(change).map_err(CliError::other)?;
+    let change = serde_json::to_vec(change)?;
     ask(client, &[b"PLAN", &change]).await
 }
 
@@ -323,17 +281,16 @@ async fn ask<T: serde::de::DeserializeOwned>(
     client: &mut Client,
     arguments: &[&[u8]],
 ) -> Result<T, CliError> {
-    let words = [&[&b"REPLICAD"[..], b"LAYOUT"], arguments].concat();
-    let reply = ask_json(client, "REPLICAD LAYOUT", &words).await;
+    let reply = ask_json(client, "REPLICAD LAYOUT", arguments).await;
     reply.map_err(explained)
 }
 
 /// Explains the refusal of a node that does not know the command.
 fn explained(error: CliError) -> CliError {
-    match error {
-        CliError::Client(ClientError::Refused(why)) if why.contains("subcommand 'LAYOUT'") => {
-            CliError::other("the node runs a version without layouts; upgrade all nodes first")
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Refused(why)) if why.contains("subcommand 'LAYOUT'") => {
+            "the node runs a version without layouts; upgrade all nodes first".into()
         }
-        other => other,
+        _ => error,
     }
 }

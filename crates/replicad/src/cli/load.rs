@@ -3,11 +3,11 @@
 pub(super) mod shaping;
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Seek};
+use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words, memory_of};
-use super::{CliError, Target, info, limit, say};
+use super::{CliError, Target, cannot, info, limit, say, styled};
 use crate::backpressure::share::{Bound, Share};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
@@ -103,7 +103,7 @@ pub(super) async fn load_file(options: &LoadOptions) -> Result<Outcome, CliError
         read_rows(rows, options.counter_check().await?, None, options).await
     };
     if let Err(error) = checked.await {
-        return Err(CliError::Other(format!("{error}\nnothing was loaded")));
+        return Err(format!("{error}\nnothing was loaded").into());
     }
     file.rewind().map_err(error)?;
     report.bar.reset();
@@ -136,7 +136,7 @@ impl LoadOptions {
     }
 
     fn cannot_read(&self, cause: io::Error) -> CliError {
-        CliError::file("read", &self.file)(cause)
+        cannot("read", &self.file)(cause)
     }
 }
 
@@ -208,11 +208,11 @@ async fn read_rows(
         }
         for row in batch.drain(..) {
             if let Some(output) = &output {
-                output.send(row).await.map_err(CliError::other)?;
+                output.send(row).await?;
             }
         }
     }
-    let read = reader.await.map_err(CliError::other)?;
+    let read = reader.await?;
     read.map_err(|cause| options.cannot_read(cause))
 }
 
@@ -236,10 +236,11 @@ async fn refuse_existing_counters(
             Value::Error(message) => format!("cannot be looked up ({message})"),
             other => return Err(other.unexpected("EXISTS").into()),
         };
-        return Err(CliError::Other(format!(
+        return Err(format!(
             "the dump's counter '{key}' {reason}, and loading a dump twice doubles its counters; \
              load into an empty cluster, or pass --add-to-counters to add the counts"
-        )));
+        )
+        .into());
     }
     Ok(())
 }
@@ -443,19 +444,15 @@ struct Report {
 impl Report {
     fn new(path: &Path, length: Option<u64>) -> Self {
         let (bar, template) = match length {
-            _ if !io::stderr().is_terminal() => (ProgressBar::hidden(), ""),
             Some(length) => (
                 ProgressBar::new(length),
                 "{wide_bar} {bytes} of {total_bytes}, {eta} left",
             ),
             None => (ProgressBar::new_spinner(), "{spinner} {bytes}"),
         };
-        if let Ok(style) = ProgressStyle::with_template(template) {
-            bar.set_style(style);
-        }
         Self {
             path: path.display().to_string(),
-            bar,
+            bar: styled(bar, template),
             rows: 0,
         }
     }

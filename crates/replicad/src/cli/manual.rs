@@ -4,7 +4,7 @@ use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 use std::path::PathBuf;
 
-use super::{Cli, CliError, say};
+use super::{Cli, CliError, cannot, say};
 
 #[derive(Debug, Args)]
 pub(super) struct CompletionsOptions {
@@ -30,12 +30,10 @@ pub(super) fn completions(options: &CompletionsOptions) -> Result<(), CliError> 
 pub(super) fn man(options: &ManOptions) -> Result<(), CliError> {
     let Some(directory) = &options.out else {
         let mut page = Vec::new();
-        let rendered =
-            clap_mangen::Man::new(Cli::command().disable_help_subcommand(true)).render(&mut page);
-        rendered.map_err(CliError::other)?;
+        clap_mangen::Man::new(Cli::command().disable_help_subcommand(true)).render(&mut page)?;
         return say(String::from_utf8_lossy(&page).trim_end());
     };
     let created = std::fs::create_dir_all(directory);
     let written = created.and_then(|()| clap_mangen::generate_to(Cli::command(), directory));
-    written.map_err(CliError::file("write", directory))
+    written.map_err(cannot("write", directory))
 }

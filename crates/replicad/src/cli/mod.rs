@@ -30,11 +30,12 @@ mod verify;
 use target::Target;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use indicatif::{ProgressBar, ProgressStyle};
 use std::fmt::Display;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::client::{Client, ClientError, Value};
+use crate::client::{Client, Value};
 use crate::program::output;
 use crate::program::run::run_with_page;
 use crate::program::run_options::PageOptions;
@@ -73,7 +74,7 @@ enum Command {
     /// Create a new cluster from nodes that have been started without data.
     ///
     /// Start all nodes first. Then run this command once, against any one of them.
-    Bootstrap(start::BootstrapArgs),
+    Bootstrap(Query),
     /// Add, remove or replace nodes, or change the replication factor, while the cluster serves.
     Layout(layout::LayoutOptions),
     /// Import keys and values from a file into a running cluster.
@@ -93,7 +94,7 @@ enum Command {
     /// Exits with status 1 if some data was omitted because the format cannot represent it.
     Dump(dump::DumpOptions),
     /// Show each node's state, key count, missing writes and checksum.
-    Status(status::StatusOptions),
+    Status(Query),
     /// Show one node's replication metadata for a key.
     Explain(explain::ExplainOptions),
     /// Check that all replicas hold the same data.
@@ -135,60 +136,89 @@ enum Format {
     Commands,
 }
 
-/// Why a subcommand could not do its work.
+/// Why a subcommand could not do its work. The program prints the message and exits.
+type CliError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A file could not be read or written.
 #[derive(Debug, thiserror::Error)]
-enum CliError {
-    /// The cluster could not be asked, or refused.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// A file could not be read or written.
-    #[error("cannot {action} {path}: {cause}")]
-    File {
-        action: &'static str,
-        path: String,
-        cause: std::io::Error,
-    },
-    /// Anything else, in words.
-    #[error("{0}")]
-    Other(String),
+#[error("cannot {action} {path}: {cause}")]
+struct FileError {
+    action: &'static str,
+    path: String,
+    cause: std::io::Error,
 }
 
-impl CliError {
-    /// Wraps the message of any error.
-    fn other(error: impl Display) -> Self {
-        Self::Other(error.to_string())
+impl FileError {
+    fn is_broken_pipe(&self) -> bool {
+        self.cause.kind() == std::io::ErrorKind::BrokenPipe
     }
+}
 
-    /// Returns a function that turns an I/O error into "cannot `action` `path`".
-    fn file(action: &'static str, path: impl AsRef<Path>) -> impl FnOnce(std::io::Error) -> Self {
-        move |cause| Self::File {
-            action,
-            path: path.as_ref().display().to_string(),
-            cause,
+/// The node that a subcommand asks, and the format of the result.
+#[derive(Debug, clap::Args)]
+struct Query {
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Query {
+    /// Prints `result` if the user has asked for JSON, and `text` otherwise.
+    fn print(&self, result: &impl serde::Serialize, text: &str) -> Result<(), CliError> {
+        if self.json {
+            print_json(result)
+        } else {
+            say(text)
         }
     }
 }
 
+/// Returns a function that turns an I/O error into "cannot `action` `path`".
+fn cannot(action: &'static str, path: impl AsRef<Path>) -> impl FnOnce(std::io::Error) -> CliError {
+    move |cause| {
+        CliError::from(FileError {
+            action,
+            path: path.as_ref().display().to_string(),
+            cause,
+        })
+    }
+}
+
+/// Gives a progress bar its layout. The bar is drawn only if standard error is a terminal.
+fn styled(bar: ProgressBar, template: &str) -> ProgressBar {
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style);
+    }
+    bar
+}
+
+/// Joins items with commas.
+fn listed(items: impl IntoIterator<Item: Display>) -> String {
+    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
+    items.join(", ")
+}
+
 /// Writes a line, or lines, of the output of a subcommand.
 fn say(text: impl Display) -> Result<(), CliError> {
-    output::say(text).map_err(CliError::file("write", "standard output"))
+    output::say(text).map_err(cannot("write", "standard output"))
 }
 
 /// Prints an answer as JSON.
 fn print_json(answer: &impl serde::Serialize) -> Result<(), CliError> {
-    let json = serde_json::to_string_pretty(answer).map_err(CliError::other)?;
-    say(json)
+    say(serde_json::to_string_pretty(answer)?)
 }
 
 /// Returns a field of the section `Node` of INFO.
 async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
     let field = optional_info(client, name).await?;
-    field.ok_or_else(|| CliError::Other(format!("the node's reply to INFO has no field {name}")))
+    field.ok_or_else(|| format!("the node's reply to INFO has no field {name}").into())
 }
 
 /// Returns a size limit from the section `Node` of INFO.
 async fn limit(client: &mut Client, name: &str) -> Result<usize, CliError> {
-    info(client, name).await?.parse().map_err(CliError::other)
+    Ok(info(client, name).await?.parse()?)
 }
 
 /// Returns a field of the section `Node` of INFO, or `None` if the node's version lacks the field.
@@ -207,14 +237,13 @@ async fn optional_info(client: &mut Client, name: &str) -> Result<Option<String>
 async fn ask_json<T: serde::de::DeserializeOwned>(
     client: &mut Client,
     command: &'static str,
-    words: &[&[u8]],
+    arguments: &[&[u8]],
 ) -> Result<T, CliError> {
-    match client.call(words).await? {
-        Value::Bytes(json) => serde_json::from_slice(&json).map_err(|error| {
-            CliError::Other(format!(
-                "cannot parse the node's reply to {command}: {error}"
-            ))
-        }),
+    let mut words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+    words.extend(arguments);
+    match client.call(&words).await? {
+        Value::Bytes(json) => serde_json::from_slice(&json)
+            .map_err(|error| format!("cannot parse the node's reply to {command}: {error}").into()),
         other => Err(other.unexpected(command).into()),
     }
 }

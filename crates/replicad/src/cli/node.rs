@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 use tokio::time;
 
 use super::status::{client_address, cluster_status};
-use super::{CliError, Target, info, print_json, say};
+use super::{CliError, Query, Target, info};
 use crate::backend::NodeState;
-use crate::client::Client;
 
 /// How often a recovering node is asked whether it is up.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -27,11 +26,8 @@ enum Action {
     Fail {
         /// ID of the node.
         node: u32,
-        /// Print the result as JSON.
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        target: Target,
+        query: Query,
     },
     /// Recover a node and wait until it has caught up.
     ///
@@ -47,56 +43,52 @@ enum Action {
         /// How long to wait for the node to catch up. Recovery continues after the timeout.
         #[arg(long, default_value_t = 60)]
         timeout_seconds: u64,
-        /// Print the result as JSON.
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        target: Target,
+        query: Query,
     },
 }
 
 pub(super) async fn node(options: &NodeOptions) -> Result<(), CliError> {
     match &options.action {
-        Action::Fail { node, json, target } => {
-            let mut client = target.connect().await?;
+        Action::Fail { node, query } => {
+            let mut client = query.target.connect().await?;
             client
                 .call(&[b"REPLICAD", b"FAIL", node.to_string().as_bytes()])
                 .await?;
-            if *json {
-                return print_json(&serde_json::json!({ "node": node, "state": "failed" }));
-            }
-            say(format_args!(
+            let text = format!(
                 "node {node} has failed; bring it back with `replicad node recover {node}`"
-            ))?;
+            );
+            query.print(
+                &serde_json::json!({ "node": node, "state": "failed" }),
+                &text,
+            )
         }
         Action::Recover {
             node,
             accept_loss,
             timeout_seconds,
-            json,
-            target,
+            query,
         } => {
             let timeout = Duration::from_secs(*timeout_seconds);
-            let mut client = target.connect().await?;
-            let waited = recover((&mut client, target), *node, *accept_loss, timeout).await?;
+            let waited = recover(&query.target, *node, *accept_loss, timeout).await?;
             let seconds = waited.as_secs_f64();
-            if *json {
-                let done = serde_json::json!({ "node": node, "state": "up", "seconds": seconds });
-                return print_json(&done);
-            }
-            say(format_args!("node {node} is up again after {seconds:.2} s"))?;
+            let done = serde_json::json!({ "node": node, "state": "up", "seconds": seconds });
+            query.print(
+                &done,
+                &format!("node {node} is up again after {seconds:.2} s"),
+            )
         }
     }
-    Ok(())
 }
 
 /// Starts a recovery and waits for its end. Returns the time it took.
 pub(super) async fn recover(
-    (client, target): (&mut Client, &Target),
+    target: &Target,
     node: u32,
     accept_loss: bool,
     timeout: Duration,
 ) -> Result<Duration, CliError> {
+    let mut client = target.connect().await?;
     let started = Instant::now();
     let number = node.to_string();
     let mut words: Vec<&[u8]> = vec![b"REPLICAD", b"RECOVER", number.as_bytes()];
@@ -104,16 +96,16 @@ pub(super) async fn recover(
         words.push(b"ACCEPT-LOSS");
     }
     client.call(&words).await?;
-    let address = client_address(&cluster_status(client).await?, NodeId(node))?;
+    let address = client_address(&cluster_status(&mut client).await?, NodeId(node))?;
     let there = target.at(NodeId(node), address);
     let up = time::timeout(timeout, until_up(&there)).await;
-    up.unwrap_or_else(|_| {
-        Err(CliError::Other(format!(
+    up.map_err(|_| {
+        format!(
             "node {node} is still recovering after {} s; recovery continues in the background, \
              and `replicad status` shows its progress",
             timeout.as_secs()
-        )))
-    })?;
+        )
+    })??;
     Ok(started.elapsed())
 }
 

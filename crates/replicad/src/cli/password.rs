@@ -3,7 +3,7 @@
 use encoding_rs::Encoding;
 use std::io::{self, BufRead, IsTerminal};
 
-use super::{CliError, say};
+use super::{CliError, cannot, say};
 use crate::config::decode_text;
 use crate::model::password;
 
@@ -21,11 +21,10 @@ pub(super) fn password() -> Result<(), CliError> {
 }
 
 fn hash_line(input: impl BufRead) -> Result<String, CliError> {
-    let line =
-        first_line(input.take(MAX_LINE_BYTES)).map_err(CliError::file("read", "standard input"))?;
+    let line = first_line(input.take(MAX_LINE_BYTES)).map_err(cannot("read", "standard input"))?;
     let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r'));
     let password = &line[..end.map_or(0, |last| last + 1)];
-    password::hash(password).map_err(CliError::other)
+    Ok(password::hash(password)?)
 }
 
 /// Reads the first line. Input with a byte order mark is decoded like a password file.

@@ -4,7 +4,7 @@ use clap::Args;
 use replica::NodeId;
 use std::path::PathBuf;
 
-use super::{CliError, Target, ask_json, print_json, say};
+use super::{CliError, Query, ask_json, print_json, say};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{SnapshotReport, StoreOwner, read_snapshot_manifest, restore_snapshot};
 
@@ -12,11 +12,8 @@ use replica_runtime::disk::{SnapshotReport, StoreOwner, read_snapshot_manifest, 
 pub(super) struct SnapshotOptions {
     /// The snapshot directory to create, as an absolute path on the node's machine.
     directory: PathBuf,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    target: Target,
+    query: Query,
 }
 
 #[derive(Debug, Args)]
@@ -40,33 +37,30 @@ pub(super) struct RestoreOptions {
 }
 
 pub(super) async fn snapshot(options: &SnapshotOptions) -> Result<(), CliError> {
-    let mut client = options.target.connect().await?;
+    let mut client = options.query.target.connect().await?;
     let directory = options
         .directory
         .to_str()
-        .ok_or_else(|| CliError::Other("the snapshot path must be valid UTF-8".into()))?;
-    let words: [&[u8]; 3] = [b"REPLICAD", b"SNAPSHOT", directory.as_bytes()];
-    let report: SnapshotReport = ask_json(&mut client, "REPLICAD SNAPSHOT", &words).await?;
-    if options.json {
-        return print_json(&report);
-    }
-    say(format_args!(
+        .ok_or("the snapshot path must be valid UTF-8")?;
+    let report: SnapshotReport =
+        ask_json(&mut client, "REPLICAD SNAPSHOT", &[directory.as_bytes()]).await?;
+    let text = format!(
         "a snapshot of {}: {} entries, {} bytes, in {}",
         report.manifest.owner.node,
         report.manifest.entries,
         report.manifest.bytes,
         report.path.display()
-    ))
+    );
+    options.query.print(&report, &text)
 }
 
 pub(super) fn restore(options: &RestoreOptions) -> Result<(), CliError> {
-    let made_of = read_snapshot_manifest(&options.snapshot).map_err(CliError::other)?;
+    let made_of = read_snapshot_manifest(&options.snapshot)?;
     let owner = StoreOwner {
         cluster: options.as_new_cluster.unwrap_or(made_of.owner.cluster),
         node: options.node.map_or(made_of.owner.node, NodeId),
     };
-    let restored = restore_snapshot(&options.snapshot, &options.data_dir, Some(owner));
-    let manifest = restored.map_err(CliError::other)?;
+    let manifest = restore_snapshot(&options.snapshot, &options.data_dir, Some(owner))?;
     if options.json {
         let report = serde_json::json!({
             "data_dir": options.data_dir,

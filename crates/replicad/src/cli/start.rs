@@ -9,7 +9,7 @@ use replica::{Config, NodeId};
 use std::time::Duration;
 use tokio_rustls::TlsAcceptor;
 
-use super::{CliError, Target, print_json, say};
+use super::{CliError, Query};
 use crate::client::Value;
 use crate::config::address::{host, is_wildcard, join, port};
 use crate::config::{ConfigArgs, Conflict, Settings, SyncMode, is_address};
@@ -51,20 +51,11 @@ pub(super) struct StartArgs {
     exit_on_failure: bool,
 }
 
-#[derive(Debug, Args)]
-pub(super) struct BootstrapArgs {
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    target: Target,
-}
-
 /// Runs a node until it is told to stop.
 pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
-    reload::ignore_early_hangups().map_err(other)?;
-    let (mut settings, clients) = arguments.settings.load_all().map_err(other)?;
-    let _logging = logs::install(&settings.log).map_err(other)?;
+    reload::ignore_early_hangups()?;
+    let (mut settings, clients) = arguments.settings.load_all()?;
+    let _logging = logs::install(&settings.log)?;
     let has_joined = joining::find_cluster(&mut settings, arguments)?;
     let mut options = options(&settings, arguments.bootstrap)?;
     if has_joined {
@@ -87,11 +78,12 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
         arguments: arguments.settings.clone(),
         settings,
     };
-    start::start_from(options, clients, Some(origin), arguments.exit_on_failure).map_err(other)
-}
-
-fn other(error: impl std::fmt::Display) -> CliError {
-    CliError::Other(error.to_string())
+    Ok(start::start_from(
+        options,
+        clients,
+        Some(origin),
+        arguments.exit_on_failure,
+    )?)
 }
 
 fn address(text: &str) -> Result<String, &'static str> {
@@ -100,7 +92,7 @@ fn address(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptions, CliError> {
-    let transport = settings.transport().map_err(other)?;
+    let transport = settings.transport()?;
     let listed = settings.cluster.nodes.iter();
     let listed = listed.filter_map(|node| Some((NodeId(node.id), node.client.clone()?)));
     let addresses = [(transport.node, settings.listen.clients.clone())];
@@ -128,7 +120,7 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
         expiries: settings.certificate_expiries(),
         data_dir: settings.node.data_dir.clone(),
         snapshot_dir: settings.storage.snapshot_dir.clone(),
-        liveness: liveness.map_err(other)?,
+        liveness: liveness?,
         store: StoreSettings {
             policy: match settings.storage.sync {
                 SyncMode::Always => SyncPolicy::Always,
@@ -157,26 +149,23 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
 
 /// Returns the TLS configuration and the password for clients.
 fn access(settings: &Settings) -> Result<Access, CliError> {
-    let tls = settings.client_tls().map_err(other)?;
+    let tls = settings.client_tls()?;
     let hash = settings.auth.password_hash.as_deref();
     let password = hash.map(Password::from_hash).transpose();
     Ok(Access {
         tls: tls.map(TlsAcceptor::from),
-        password: password
-            .map_err(|error| CliError::Other(format!("auth.password_hash: {error}")))?,
+        password: password.map_err(|error| format!("auth.password_hash: {error}"))?,
     })
 }
 
 /// Asks a node to create a new cluster.
-pub(super) async fn bootstrap(arguments: &BootstrapArgs) -> Result<(), CliError> {
+pub(super) async fn bootstrap(arguments: &Query) -> Result<(), CliError> {
     let mut client = arguments.target.connect().await?;
     let reply = client.call(&[b"REPLICAD", b"BOOTSTRAP"]).await?;
     let Value::Bytes(cluster) = &reply else {
         return Err(reply.unexpected("REPLICAD BOOTSTRAP").into());
     };
     let cluster = String::from_utf8_lossy(cluster);
-    if arguments.json {
-        return print_json(&serde_json::json!({ "cluster": cluster }));
-    }
-    say(format_args!("a new cluster has begun: {cluster}"))
+    let text = format!("a new cluster has begun: {cluster}");
+    arguments.print(&serde_json::json!({ "cluster": cluster }), &text)
 }

@@ -1,25 +1,15 @@
 //! `replicad status`: what every node holds and lacks.
 
-use clap::Args;
 use replica::NodeId;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::table::columns;
-use super::{CliError, Target, ask_json, layout, print_json, say};
+use super::{CliError, Query, ask_json, layout, listed, print_json, say};
 use crate::backend::{
     ClusterStatus, Impairment, Lack, NodeState, NodeStatus, partitions_without_quorum,
 };
 use crate::client::Client;
-
-#[derive(Debug, Args)]
-pub(super) struct StatusOptions {
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    target: Target,
-}
 
 /// The output of `--json`.
 #[derive(serde::Serialize)]
@@ -29,7 +19,7 @@ struct Report {
     partitions_without_quorum: Option<usize>,
 }
 
-pub(super) async fn status(options: &StatusOptions) -> Result<(), CliError> {
+pub(super) async fn status(options: &Query) -> Result<(), CliError> {
     let mut client = options.target.connect().await?;
     let status = cluster_status(&mut client).await?;
     // A node of version 0.1.0, or one without a cluster, has no layout to report.
@@ -61,7 +51,7 @@ pub(super) async fn status(options: &StatusOptions) -> Result<(), CliError> {
 
 /// Asks a node for the status of the cluster.
 pub(super) async fn cluster_status(client: &mut Client) -> Result<ClusterStatus, CliError> {
-    ask_json(client, "REPLICAD STATUS", &[b"REPLICAD", b"STATUS"]).await
+    ask_json(client, "REPLICAD STATUS", &[]).await
 }
 
 /// Returns the client address of `node`. A node that responds reports its own address. The address
@@ -69,10 +59,11 @@ pub(super) async fn cluster_status(client: &mut Client) -> Result<ClusterStatus,
 pub(super) fn client_address(status: &ClusterStatus, node: NodeId) -> Result<String, CliError> {
     match status.nodes.iter().find(|entry| entry.node == node) {
         Some(entry) if !entry.address.is_empty() => Ok(entry.address.clone()),
-        _ => Err(CliError::Other(format!(
+        _ => Err(format!(
             "no client address is known because {node} did not respond; start that node or check \
              its connection to the cluster, and try again"
-        ))),
+        )
+        .into()),
     }
 }
 
@@ -120,7 +111,6 @@ pub(super) fn table(status: &ClusterStatus) -> String {
 }
 
 fn row(node: &NodeStatus) -> [String; HEAD.len()] {
-    let lacks: Vec<_> = node.lacks.iter().map(lack).collect();
     let failed = !matches!(node.state, NodeState::Up | NodeState::Recovering);
     let shown = |cell: String| if failed { "-".to_owned() } else { cell };
     let or_dash = |cell: &str| if cell.is_empty() { "-" } else { cell }.to_owned();
@@ -136,10 +126,10 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
         shown(node.keys.to_string()),
         shown(node.tombstones.to_string()),
         shown(node.causal_context().to_owned()),
-        shown(if lacks.is_empty() {
+        shown(if node.lacks.is_empty() {
             "nothing".into()
         } else {
-            lacks.join(", ")
+            listed(node.lacks.iter().map(lack))
         }),
         node.checksum.clone().unwrap_or_else(|| "-".into()),
     ]
@@ -175,12 +165,11 @@ fn verdict(status: &ClusterStatus) -> String {
         (count, _) => format!("the checksums of the {count} nodes that are up DIFFER"),
     };
     for node in nodes.iter().filter(|node| !node.disagreeing.is_empty()) {
-        let of: Vec<String> = node.disagreeing.iter().map(NodeId::to_string).collect();
         let _ = write!(
             text,
             "; {} knows the same as {} and holds something else: DAMAGED",
             node.node,
-            of.join(", ")
+            listed(&node.disagreeing)
         );
     }
     for node in nodes {

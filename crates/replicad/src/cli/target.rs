@@ -97,11 +97,11 @@ impl Target {
         let seconds = self.connection.connect_timeout_seconds;
         let greeted = time::timeout(Duration::from_secs(seconds), greet(&route)).await;
         greeted.map_err(|_| {
-            CliError::Other(format!(
+            format!(
                 "{} did not respond within {seconds} s; check that the node is running, or raise \
                  --connect-timeout-seconds",
                 route.address
-            ))
+            )
         })?
     }
 }
@@ -116,7 +116,7 @@ async fn greet(route: &Route) -> Result<Client, CliError> {
                 authority: &files.authority,
                 revoked: files.revoked.as_deref(),
             };
-            let config = tls::for_clients_with(trust, own).map_err(CliError::other)?;
+            let config = tls::for_clients_with(trust, own)?;
             Client::connect_in_tls(&route.address, &files.name, config).await?
         }
     };
@@ -129,11 +129,10 @@ async fn greet(route: &Route) -> Result<Client, CliError> {
     // Unlike PING, this works on a failed node. It also overrides the node's default level.
     match client.call(&[b"R.LEVEL", b"QUORUM"]).await {
         Ok(_) => Ok(client),
-        Err(ClientError::Refused(why)) if why.starts_with("NOAUTH") => {
-            Err(CliError::Other(format!(
-                "{why} (pass --password-file or set the environment variable REPLICAD_PASSWORD)"
-            )))
-        }
+        Err(ClientError::Refused(why)) if why.starts_with("NOAUTH") => Err(format!(
+            "{why} (pass --password-file or set the environment variable REPLICAD_PASSWORD)"
+        )
+        .into()),
         Err(error) => Err(error.into()),
     }
 }

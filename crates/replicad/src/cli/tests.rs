@@ -379,9 +379,8 @@ async fn status_prints_a_dash_for_an_unknown_address_and_incarnation() {
 async fn a_refused_recovery_says_how_to_go_on() {
     let served = Served::new(Limits::default()).await;
     served.fake.state().failed = vec![NodeId(2), NodeId(3)];
-    let mut client = served.client().await;
     let wait = Duration::from_secs(1);
-    let error = node::recover((&mut client, &Target::local(served.port)), 3, false, wait)
+    let error = node::recover(&Target::local(served.port), 3, false, wait)
         .await
         .expect_err("too few nodes");
     assert!(

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time;
 
-use super::{CliError, Target, ask_json, print_json, say};
+use super::{CliError, Query, ask_json};
 use crate::backend::NodeState;
 use crate::backend::verification::{ClusterVerification, StoreVerdict, Verdict};
 
@@ -22,35 +22,28 @@ pub(super) struct VerifyOptions {
     /// How long to wait for lagging replicas to catch up.
     #[arg(long, default_value_t = 10)]
     timeout_seconds: u64,
-    /// Print the result as JSON.
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    target: Target,
+    query: Query,
 }
 
 /// Compares the nodes. The exit status is 0 if all hold the same, 3 if something is damaged, and 4 if nodes are
 /// behind or did not answer.
 pub(super) async fn verify(options: &VerifyOptions) -> Result<ExitCode, CliError> {
-    let mut client = options.target.connect().await?;
-    let mut words: Vec<&[u8]> = vec![b"REPLICAD", b"VERIFY"];
-    if options.stores {
-        words.push(b"STORES");
-    }
+    let mut client = options.query.target.connect().await?;
+    let arguments: &[&[u8]] = if options.stores { &[b"STORES"] } else { &[] };
     let begun = Instant::now();
     let patience = Duration::from_secs(options.timeout_seconds);
     let verification: ClusterVerification = loop {
-        let found: ClusterVerification = ask_json(&mut client, "REPLICAD VERIFY", &words).await?;
+        let found: ClusterVerification =
+            ask_json(&mut client, "REPLICAD VERIFY", arguments).await?;
         if found.outcome != Verdict::Behind || begun.elapsed() >= patience {
             break found;
         }
         time::sleep(INTERVAL).await;
     };
-    if options.json {
-        print_json(&verification)?
-    } else {
-        say(sentences(&verification).trim_end())?
-    }
+    options
+        .query
+        .print(&verification, &sentences(&verification))?;
     Ok(match verification.outcome {
         Verdict::Equal => ExitCode::SUCCESS,
         Verdict::Damaged => ExitCode::from(3),
@@ -95,16 +88,10 @@ fn sentences(verification: &ClusterVerification) -> String {
         };
         let _ = writeln!(text, "{space}, partitions {}: {what}", numbers.join(", "));
     }
-    let _ = writeln!(
-        text,
-        "{}",
-        match verification.outcome {
-            Verdict::Equal => "all nodes hold the same",
-            Verdict::Behind =>
-                "nothing is damaged as far as can be seen, and some nodes are behind",
-            Verdict::Incomplete => "nothing is damaged as far as can be seen, and not all answered",
-            Verdict::Damaged => "something is DAMAGED",
-        }
-    );
-    text
+    text + match verification.outcome {
+        Verdict::Equal => "all nodes hold the same",
+        Verdict::Behind => "nothing is damaged as far as can be seen, and some nodes are behind",
+        Verdict::Incomplete => "nothing is damaged as far as can be seen, and not all answered",
+        Verdict::Damaged => "something is DAMAGED",
+    }
 }

@@ -18,7 +18,6 @@ pub(super) static TYPE: DataType = DataType {
     noun: "a counter",
     space: Space::Types,
     is_in: |kinds| kinds.counter,
-    read_command: "GET",
     commands: COMMANDS,
 };
 

@@ -16,7 +16,6 @@ pub(super) static TYPE: DataType = DataType {
     noun: "a hash",
     space: Space::Types,
     is_in: |kinds| kinds.hash,
-    read_command: "HGETALL",
     commands: COMMANDS,
 };
 

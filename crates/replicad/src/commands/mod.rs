@@ -44,7 +44,6 @@ pub(crate) use session::{Session, Shared};
 pub(crate) use started::Started;
 pub(crate) use table::watch;
 use table::{Removal, Spec};
-pub(crate) use types::read_command;
 
 /// Starts a command: its name and arguments.
 pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {

@@ -16,7 +16,6 @@ pub(super) static TYPE: DataType = DataType {
     noun: "a set",
     space: Space::Types,
     is_in: |kinds| kinds.set,
-    read_command: "SMEMBERS",
     commands: COMMANDS,
 };
 

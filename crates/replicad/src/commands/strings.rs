@@ -24,7 +24,6 @@ pub(super) static TYPE: DataType = DataType {
     noun: "a string",
     space: Space::Strings,
     is_in: |kinds| kinds.string,
-    read_command: "GET",
     commands: COMMANDS,
 };
 

@@ -22,8 +22,6 @@ pub(super) struct DataType {
     pub(super) space: Space,
     /// Returns whether a key holds a value of this type.
     pub(super) is_in: fn(Kinds) -> bool,
-    /// The command that reads a whole value.
-    pub(super) read_command: &'static str,
     pub(super) commands: &'static [Spec],
 }
 
@@ -62,10 +60,4 @@ impl DataType {
         let found = TYPES.iter().position(|it| std::ptr::eq(*it, self));
         found.expect("every data type is registered")
     }
-}
-
-/// Returns the command that reads a whole value of the type that `TYPE` calls `name`.
-pub(crate) fn read_command(name: &[u8]) -> Option<&'static str> {
-    let found = TYPES.iter().find(|it| it.name.as_bytes() == name);
-    found.map(|it| it.read_command)
 }

@@ -8,7 +8,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use crate::cli::markers::Marker;
-use crate::cli::{Format, tsv};
+use crate::cli::{Format, listed, tsv};
 use crate::client::{Value, encode};
 use crate::commands::context_text;
 
@@ -34,31 +34,20 @@ pub(in crate::cli) struct LeftOut {
 
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            counters,
-            sets,
-            hashes,
-            expiring,
-            siblings,
-            timestamps,
-        } = self;
         let all = [
-            ("counters", counters),
-            ("sets", sets),
-            ("hashes", hashes),
-            ("strings with a deadline", expiring),
-            ("keys with siblings", siblings),
-            ("timestamps", timestamps),
+            ("counters", self.counters),
+            ("sets", self.sets),
+            ("hashes", self.hashes),
+            ("strings with a deadline", self.expiring),
+            ("keys with siblings", self.siblings),
+            ("timestamps", self.timestamps),
         ];
-        let some = all.iter().filter(|(_, count)| **count > 0);
-        let some: Vec<String> = some
-            .map(|(name, count)| format!("{name}: {count}"))
-            .collect();
+        let some = all.iter().filter(|(_, count)| *count > 0);
         write!(
             f,
             "the dump omits data that this format cannot represent: {}; use --format commands to \
              export everything",
-            some.join(", ")
+            listed(some.map(|(name, count)| format!("{name}: {count}")))
         )
     }
 }
@@ -71,15 +60,6 @@ pub(super) enum Deadline {
     At(i64),
 }
 
-impl Deadline {
-    fn ms(self) -> Option<i64> {
-        match self {
-            Self::Never => None,
-            Self::At(ms) => Some(ms),
-        }
-    }
-}
-
 /// The type of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -88,15 +68,6 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Returns the collection type that `TYPE` calls `name`, if any.
-    pub(super) fn named(name: &[u8]) -> Option<Self> {
-        match name {
-            b"set" => Some(Self::Set),
-            b"hash" => Some(Self::Hash),
-            _ => None,
-        }
-    }
-
     /// Returns the command that reads a page.
     pub(super) fn scan(self) -> &'static str {
         match self {
@@ -162,8 +133,20 @@ struct CommandWriter<W> {
 
 impl<W: Write> RowWriter<W> {
     pub(super) fn new(format: Format, output: W, has_timestamps: bool) -> io::Result<Self> {
+        let output = match format {
+            Format::Tsv => Output::Tsv(Box::new(tsv::Writer::new(output))),
+            Format::Jsonl => Output::Jsonl(output),
+            Format::Commands => {
+                let mut writer = CommandWriter {
+                    output,
+                    commands: 0,
+                };
+                writer.marker(Marker::Begin)?;
+                Output::Commands(writer)
+            }
+        };
         Ok(Self {
-            output: Output::new(format, output)?,
+            output,
             has_timestamps,
             left_out: LeftOut::default(),
         })
@@ -207,9 +190,12 @@ impl<W: Write> RowWriter<W> {
             return Ok(());
         };
         let nothing = context_text(key, &Floor::default());
-        bytes_of(values).try_for_each(|value| {
-            output.command(&[b"R.SET", key, value, b"CONTEXT", nothing.as_bytes()])
-        })
+        for value in values {
+            if let Value::Bytes(value) = value {
+                output.command(&[b"R.SET", key, value, b"CONTEXT", nothing.as_bytes()])?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn counter(&mut self, key: &[u8], sum: i64, deadline: Deadline) -> io::Result<()> {
@@ -259,7 +245,12 @@ impl<W: Write> RowWriter<W> {
 
     /// Ends the output, and returns what it omits.
     pub(super) fn finish(self) -> io::Result<LeftOut> {
-        self.output.finish().map(|()| self.left_out)
+        match self.output {
+            Output::Tsv(mut writer) => writer.flush()?,
+            Output::Jsonl(mut output) => output.flush()?,
+            Output::Commands(mut writer) => writer.marker(Marker::End(writer.commands))?,
+        }
+        Ok(self.left_out)
     }
 
     /// Writes a piece with the deadline, so that every piece can be loaded by itself.
@@ -282,13 +273,6 @@ impl<W: Write> RowWriter<W> {
             Output::Tsv(_) => unreachable!("`add` keeps no items for TSV"),
         }
     }
-}
-
-fn bytes_of(values: &[Value]) -> impl Iterator<Item = &[u8]> {
-    values.iter().filter_map(|value| match value {
-        Value::Bytes(bytes) => Some(&bytes[..]),
-        _ => None,
-    })
 }
 
 impl<W: Write> CommandWriter<W> {
@@ -317,31 +301,6 @@ impl<W: Write> CommandWriter<W> {
     }
 }
 
-impl<W: Write> Output<W> {
-    fn new(format: Format, output: W) -> io::Result<Self> {
-        Ok(match format {
-            Format::Tsv => Self::Tsv(Box::new(tsv::Writer::new(output))),
-            Format::Jsonl => Self::Jsonl(output),
-            Format::Commands => {
-                let mut writer = CommandWriter {
-                    output,
-                    commands: 0,
-                };
-                writer.marker(Marker::Begin)?;
-                Self::Commands(writer)
-            }
-        })
-    }
-
-    fn finish(self) -> io::Result<()> {
-        match self {
-            Self::Tsv(mut writer) => writer.flush(),
-            Self::Jsonl(mut output) => output.flush(),
-            Self::Commands(mut writer) => writer.marker(Marker::End(writer.commands)),
-        }
-    }
-}
-
 /// A row of JSON Lines, or one field of a hash within a row.
 #[derive(Default, Serialize)]
 struct JsonObject<'a> {
@@ -366,7 +325,10 @@ impl<'a> JsonObject<'a> {
         Self {
             key,
             key_base64,
-            pxat: deadline.ms(),
+            pxat: match deadline {
+                Deadline::Never => None,
+                Deadline::At(ms) => Some(ms),
+            },
             ..Self::default()
         }
     }

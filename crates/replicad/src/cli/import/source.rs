@@ -101,16 +101,13 @@ impl Location {
 
 /// Returns a connection to the chosen database, and the number of its keys.
 pub(super) async fn connect(options: &SourceOptions) -> Result<(Server, u64), CliError> {
-    let mut location = Location::parse(&options.url).map_err(|cause| {
-        CliError::Other(format!(
-            "the source is not a URL like redis://HOST:PORT/0: {cause}"
-        ))
-    })?;
+    let mut location = Location::parse(&options.url)
+        .map_err(|cause| format!("the source is not a URL like redis://HOST:PORT/0: {cause}"))?;
     if let Some(path) = &options.source_password_file {
         location.password = Some(password_in(path)?.into());
     }
     if options.source_tls_ca.is_some() && !location.uses_tls {
-        return Err(CliError::other("--source-tls-ca needs a rediss:// URL"));
+        return Err("--source-tls-ca needs a rediss:// URL".into());
     }
     let tls = location.uses_tls.then(|| tls_config(options)).transpose()?;
     let name = format!("the source {}", location.address);
@@ -127,7 +124,7 @@ pub(super) async fn connect(options: &SourceOptions) -> Result<(Server, u64), Cl
         }
         Ok(Err(error)) => error.to_string(),
     };
-    Err(CliError::Other(format!("cannot read from {name}: {cause}")))
+    Err(format!("cannot read from {name}: {cause}").into())
 }
 
 async fn greet(
@@ -199,19 +196,15 @@ fn tls_config(options: &SourceOptions) -> Result<Arc<ClientConfig>, CliError> {
             .source_tls_cert
             .as_deref()
             .zip(options.source_tls_key.as_deref());
-        return tls::for_clients(authority, own).map_err(CliError::other);
+        return Ok(tls::for_clients(authority, own)?);
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        return Err(CliError::other(
-            "this system has no CA certificates; pass --source-tls-ca",
-        ));
+        return Err("this system has no CA certificates; pass --source-tls-ca".into());
     }
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let builder = builder
-        .with_safe_default_protocol_versions()
-        .map_err(CliError::other)?;
+    let builder = builder.with_safe_default_protocol_versions()?;
     Ok(Arc::new(
         builder.with_root_certificates(roots).with_no_client_auth(),
     ))

@@ -56,10 +56,11 @@ impl ChangeArgs {
         let mut addresses = self.address.iter().filter(|(node, _)| node.is_none());
         match (addresses.next(), addresses.next()) {
             (first, None) => Ok(first.map(|(_, address)| address.clone())),
-            _ => Err(CliError::other(
+            _ => Err(
                 "only one --address can name the node to connect to; write --address ID=ADDRESS \
-                 to change the address of a node",
-            )),
+                 to change the address of a node"
+                    .into(),
+            ),
         }
     }
 

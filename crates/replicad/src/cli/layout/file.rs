@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 use twox_hash::XxHash3_64;
 
-use crate::cli::CliError;
+use crate::cli::{CliError, cannot};
 use crate::config::read_text;
 
 const FORMAT: u32 = 1;
@@ -37,11 +37,12 @@ impl PlanFile {
         if self.cluster == cluster {
             Ok(self.plan)
         } else {
-            Err(CliError::Other(format!(
+            Err(format!(
                 "the plan was made for cluster {}, but the node belongs to cluster {cluster}; \
                  nothing was changed",
                 self.cluster
-            )))
+            )
+            .into())
         }
     }
 }
@@ -53,17 +54,18 @@ pub(super) fn write(path: &Path, cluster: &str, plan: &Plan) -> Result<(), CliEr
         checksum: checksum(cluster, plan)?,
         plan: plan.clone(),
     };
-    let text = serde_json::to_string_pretty(&file).map_err(CliError::other)?;
-    fs::write(path, text + "\n").map_err(CliError::file("write the plan to", path))
+    let text = serde_json::to_string_pretty(&file)?;
+    fs::write(path, text + "\n").map_err(cannot("write the plan to", path))
 }
 
 pub(super) fn read(path: &Path) -> Result<PlanFile, CliError> {
-    let text = read_text(path).map_err(CliError::file("read the plan from", path))?;
+    let text = read_text(path).map_err(cannot("read the plan from", path))?;
     parse(&text).map_err(|problem| {
-        CliError::Other(format!(
+        format!(
             "{} {problem}; nothing was changed; run `replicad layout plan --out FILE` again",
             path.display()
-        ))
+        )
+        .into()
     })
 }
 
@@ -92,6 +94,6 @@ fn parse(text: &str) -> Result<PlanFile, String> {
 }
 
 fn checksum(cluster: &str, plan: &Plan) -> Result<String, CliError> {
-    let bytes = serde_json::to_vec(&(cluster, plan)).map_err(CliError::other)?;
+    let bytes = serde_json::to_vec(&(cluster, plan))?;
     Ok(format!("{:016x}", XxHash3_64::oneshot(&bytes)))
 }

@@ -1,18 +1,18 @@
 //! The progress of a layout change, and waiting for its end.
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use replica::NodeId;
 use replica::api::PartitionId;
 use replica::layout::{Layout, LayoutStatus, WaitReason};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::time::{Duration, Instant};
 use tokio::time;
 
 use super::{ask, current};
 use crate::cli::table::escaped;
-use crate::cli::{CliError, Target};
+use crate::cli::{CliError, Query, Target, styled};
 use crate::client::Client;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -39,6 +39,8 @@ pub(super) struct WaitArgs {
     /// Stop waiting after this time and exit with status 1. The change continues.
     #[arg(long, value_name = "SECONDS", requires = "wait")]
     timeout_seconds: Option<u64>,
+    #[command(flatten)]
+    pub(super) query: Query,
 }
 
 pub(super) async fn status(client: &mut Client) -> Result<LayoutStatus, CliError> {
@@ -62,20 +64,20 @@ fn may_be_deadlocked(status: &LayoutStatus) -> bool {
 
 /// Waits until the node knows at least layout `version` and no change is running.
 pub(super) async fn wait(
-    target: &Target,
     version: u32,
     arguments: &WaitArgs,
 ) -> Result<(LayoutStatus, Layout), CliError> {
-    let watched = watch(target, version);
+    let watched = watch(&arguments.query.target, version);
     let Some(seconds) = arguments.timeout_seconds else {
         return watched.await;
     };
     let result = time::timeout(Duration::from_secs(seconds), watched).await;
     result.unwrap_or_else(|_| {
-        Err(CliError::Other(format!(
+        Err(format!(
             "the change is not complete after {seconds} s; it continues, and `replicad layout \
              status` shows its progress"
-        )))
+        )
+        .into())
     })
 }
 
@@ -85,7 +87,7 @@ async fn watch(target: &Target, version: u32) -> Result<(LayoutStatus, Layout), 
     let mut outage = None::<Instant>;
     loop {
         let polled = time::timeout(POLL_TIMEOUT, poll(target, &mut client)).await;
-        match polled.unwrap_or_else(|_| Err(CliError::other("the node does not reply"))) {
+        match polled.unwrap_or_else(|_| Err("the node does not reply".into())) {
             // A node that has lost its disk starts again from layout 0.
             Ok((status, _)) if status.version < version => outage = None,
             Ok((status, Some(layout))) => return Ok((status, layout)),
@@ -94,11 +96,12 @@ async fn watch(target: &Target, version: u32) -> Result<(LayoutStatus, Layout), 
                 report.show(&status);
             }
             Err(error) if outage.is_some_and(|since| since.elapsed() > MAX_OUTAGE) => {
-                return Err(CliError::Other(format!(
+                return Err(format!(
                     "{error}; stopped waiting after {} s; the change continues, so run `replicad \
                      layout status --wait` against another node",
                     MAX_OUTAGE.as_secs()
-                )));
+                )
+                .into());
             }
             Err(_) if outage.is_some() => {}
             Err(error) => {
@@ -167,16 +170,11 @@ struct Report {
 
 impl Report {
     fn new() -> Self {
-        let bar = if io::stderr().is_terminal() {
-            ProgressBar::new(100)
-        } else {
-            ProgressBar::hidden()
-        };
-        if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos:>3} % {elapsed}, {msg}") {
-            bar.set_style(style);
-        }
         Self {
-            bar,
+            bar: styled(
+                ProgressBar::new(100),
+                "{wide_bar} {pos:>3} % {elapsed}, {msg}",
+            ),
             silent: BTreeSet::new(),
         }
     }

@@ -122,12 +122,10 @@ impl<'a> Objects<'a> {
     }
 
     fn row(&mut self, line: u64, text: &[u8]) -> io::Result<()> {
-        let fields = match fields(text, self.max_row_bytes) {
-            Ok(fields) => fields,
-            Err(reason) => return (self.sink)(line, Content::Bad(reason)),
-        };
-        let commands = match self.commands(&fields) {
-            Ok(commands) => commands,
+        let parsed = fields(text, self.max_row_bytes)
+            .and_then(|fields| Ok((self.commands(&fields)?, fields)));
+        let (commands, fields) = match parsed {
+            Ok(parsed) => parsed,
             Err(reason) => return (self.sink)(line, Content::Bad(reason)),
         };
         let is_hash = self.hash_fields(&fields).is_some();
@@ -249,10 +247,7 @@ fn reason(error: &serde_json::Error) -> String {
 }
 
 /// Returns the field with a name, which must not occur twice.
-fn unique<'a>(
-    fields: &[(String, &'a RawValue)],
-    wanted: &str,
-) -> Result<Option<&'a RawValue>, String> {
+fn unique<'a>(fields: &Fields<'a>, wanted: &str) -> Result<Option<&'a RawValue>, String> {
     let mut found = fields.iter().filter(|(name, _)| name == wanted);
     match (found.next(), found.next()) {
         (first, None) => Ok(first.map(|(_, json)| *json)),
@@ -262,15 +257,14 @@ fn unique<'a>(
 
 /// Returns the bytes of a field, which is either read by `convert` or decoded from base64.
 fn field(
-    fields: &[(String, &RawValue)],
+    fields: &Fields<'_>,
     [name, base64_name]: &[String; 2],
     convert: fn(&RawValue) -> Result<Vec<u8>, String>,
 ) -> Result<Vec<u8>, String> {
-    let find = |wanted| unique(fields, wanted);
     let is_null = |json: &RawValue| json.get() == "null";
     match (
-        find(name)?,
-        find(base64_name)?.filter(|json| !is_null(json)),
+        unique(fields, name)?,
+        unique(fields, base64_name)?.filter(|json| !is_null(json)),
     ) {
         (Some(json), None) => convert(json),
         (None, None) => Err(format!("missing field `{name}` (or `{base64_name}`)")),

@@ -5,7 +5,7 @@ use replica_runtime::disk::NodeDir;
 use replica_runtime::net::tcp::{self, TransportOptions};
 use std::time::Duration;
 
-use super::{StartArgs, ordinal, other};
+use super::{StartArgs, ordinal};
 use crate::cli::CliError;
 use crate::config::{NodeEntry, Settings};
 
@@ -29,16 +29,18 @@ pub(super) fn find_cluster(
         ordinal::choose_id(settings, ordinal, std::mem::take(&mut seeds))?;
     }
     if seeds.is_empty() && settings.own_entry().is_some() {
-        return settings.check().map(|()| false).map_err(other);
+        settings.check()?;
+        return Ok(false);
     }
     let mut has_cluster = false;
     if !seeds.is_empty() || settings.node.data_dir.exists() {
-        settings.check_joining().map_err(other)?;
-        let mut dir = NodeDir::open(&settings.node.data_dir, settings.node_id()).map_err(other)?;
+        settings.check_joining()?;
+        let mut dir = NodeDir::open(&settings.node.data_dir, settings.node_id())?;
         join(&mut dir, settings, seeds)?;
         if let Some(invitation) = dir.invitation() {
             settings.adopt(&invitation.terms);
-            return settings.check_joining().map(|()| true).map_err(other);
+            settings.check_joining()?;
+            return Ok(true);
         }
         has_cluster = dir.cluster().is_some();
     }
@@ -52,12 +54,9 @@ pub(super) fn find_cluster(
     }
     match settings.check() {
         Ok(()) if settings.own_entry().is_some() => Ok(false),
-        Ok(()) => Err(other(format!(
-            "{} is not in cluster.nodes\n{ADVICE}",
-            settings.node_id()
-        ))),
-        Err(errors) if settings.own_entry().is_none() => Err(other(format!("{errors}\n{ADVICE}"))),
-        Err(errors) => Err(other(errors)),
+        Ok(()) => Err(format!("{} is not in cluster.nodes\n{ADVICE}", settings.node_id()).into()),
+        Err(errors) if settings.own_entry().is_none() => Err(format!("{errors}\n{ADVICE}").into()),
+        Err(errors) => Err(errors.into()),
     }
 }
 
@@ -67,12 +66,12 @@ fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), 
     if seeds.is_empty() {
         return Ok(());
     }
-    let mut options = settings.transport().map_err(other)?;
+    let mut options = settings.transport()?;
     options.cluster = dir.cluster();
     let timeout = dir.cluster().map_or(JOIN_TIMEOUT, |_| Duration::ZERO);
     match ask(seeds, &options, dir.invitation(), timeout)? {
-        Ok(invitation) => dir.accept(&invitation).map_err(other),
-        Err(error) if dir.cluster().is_none() || is_final(&error) => Err(other(error)),
+        Ok(invitation) => Ok(dir.accept(&invitation)?),
+        Err(error) if dir.cluster().is_none() || is_final(&error) => Err(error.into()),
         Err(error) => {
             tracing::warn!(%error, "--join failed; the node starts from its data directory");
             Ok(())
@@ -89,7 +88,7 @@ pub(super) fn ask(
     timeout: Duration,
 ) -> Result<Result<Invitation, JoinError>, CliError> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_all().build().map_err(other)?;
+    let runtime = runtime.enable_all().build()?;
     tracing::info!(
         ?seeds,
         "asking a member for the cluster's settings and nodes"

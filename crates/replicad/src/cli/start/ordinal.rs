@@ -35,16 +35,15 @@ pub(super) fn choose_id(
     seeds: &[String],
 ) -> Result<(), CliError> {
     if settings.node.id.is_some() {
-        return Err(CliError::other(
-            "--ordinal chooses the node's ID, so node.id must not be set",
-        ));
+        return Err("--ordinal chooses the node's ID, so node.id must not be set".into());
     }
-    if let Some(stored) = NodeDir::node_at(&settings.node.data_dir).map_err(CliError::other)? {
+    if let Some(stored) = NodeDir::node_at(&settings.node.data_dir)? {
         if stored.0 % ORDINALS != (ordinal + 1) % ORDINALS {
-            return Err(CliError::Other(format!(
+            return Err(format!(
                 "{} holds the data of {stored}, which does not belong to ordinal {ordinal}",
                 settings.node.data_dir.display()
-            )));
+            )
+            .into());
         }
         settings.node.id = Some(stored.0);
         return Ok(());
@@ -58,7 +57,7 @@ pub(super) fn choose_id(
     seeds.extend(others.map(|node| node.address.clone()));
     for id in (ordinal + 1..=MAX_NODES).step_by(ORDINALS as usize) {
         settings.node.id = Some(id);
-        settings.check_joining().map_err(CliError::other)?;
+        settings.check_joining()?;
         // A founding node must not wait, because the cluster may not exist without it.
         let is_founder = settings.own_entry().is_some();
         let timeout = if is_founder {
@@ -69,27 +68,21 @@ pub(super) fn choose_id(
         if seeds.is_empty() {
             return Ok(());
         }
-        match ask(
-            &seeds,
-            &settings.transport().map_err(CliError::other)?,
-            None,
-            timeout,
-        )? {
+        match ask(&seeds, &settings.transport()?, None, timeout)? {
             Ok(invitation) => {
-                let dir = NodeDir::open(&settings.node.data_dir, NodeId(id));
-                return dir
-                    .and_then(|mut dir| dir.accept(&invitation))
-                    .map_err(CliError::other);
+                let mut dir = NodeDir::open(&settings.node.data_dir, NodeId(id))?;
+                return Ok(dir.accept(&invitation)?);
             }
             Err(JoinError::Removed(_)) => {}
             Err(_) if is_founder => return Ok(()),
-            Err(error) => return Err(CliError::other(error)),
+            Err(error) => return Err(error.into()),
         }
     }
-    Err(CliError::Other(format!(
+    Err(format!(
         "the cluster has removed every ID up to {MAX_NODES} that ordinal {ordinal} may use; start \
          this node with --node-id and --join instead"
-    )))
+    )
+    .into())
 }
 
 #[cfg(test)]

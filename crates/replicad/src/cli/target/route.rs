@@ -8,7 +8,7 @@ use replica_runtime::net::tls::{cluster_of, node_name};
 use std::path::{Path, PathBuf};
 
 use super::Target;
-use crate::cli::CliError;
+use crate::cli::{CliError, cannot};
 use crate::config::address::{host, is_wildcard, join, port};
 use crate::config::{ConfigArgs, read_password};
 use crate::program::run_options::DEFAULT_PORT;
@@ -78,7 +78,7 @@ impl Route {
         let own = match flags.tls_cert.clone().zip(flags.tls_key.clone()) {
             None if path("TLS_CERT").is_some() != path("TLS_KEY").is_some() => {
                 let advice = "set both REPLICAD_TLS_CERT and REPLICAD_TLS_KEY, or neither";
-                return Err(CliError::other(advice));
+                return Err(advice.into());
             }
             None => path("TLS_CERT").zip(path("TLS_KEY")).or(file.own),
             given => given,
@@ -95,7 +95,7 @@ impl Route {
             None if file.uses_tls || own.is_some() || name.is_some() => {
                 let advice =
                     "a TLS connection needs the CA of the node's certificate: pass --tls-ca";
-                return Err(CliError::other(advice));
+                return Err(advice.into());
             }
             None => None,
         };
@@ -124,7 +124,7 @@ impl Configured {
             config: Some(path),
             ..ConfigArgs::default()
         };
-        let (settings, password_file) = arguments.load_as_client().map_err(CliError::other)?;
+        let (settings, password_file) = arguments.load_as_client()?;
         let listen = &settings.listen.clients;
         let local = if !is_wildcard(listen) {
             listen.clone()
@@ -157,7 +157,7 @@ impl Configured {
 }
 
 pub(in crate::cli) fn password_in(path: &Path) -> Result<String, CliError> {
-    read_password(path).map_err(CliError::file("read the password from", path))
+    read_password(path).map_err(cannot("read the password from", path))
 }
 
 #[cfg(test)]
