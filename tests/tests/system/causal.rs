@@ -663,7 +663,7 @@ fn a_session_goes_on_without_what_is_lost() {
 
 /// C2: a session that is handed a token chooses its guarantees, its level and how long it waits.
 #[test]
-fn who_takes_a_token_over_chooses_what_it_asks_for() {
+fn session_that_takes_over_a_token_chooses_its_guarantees_level_and_timeout() {
     const SOON: Duration = Duration::from_millis(50);
     let mut token = None;
     let store = with_a_stale_node_and_limit(TOO_LATE_MS, |store| {

@@ -373,7 +373,7 @@ fn values_that_merge_travel_in_any_format() {
 }
 
 #[test]
-fn what_is_no_message_is_refused_in_any_format() {
+fn malformed_message_is_refused_in_any_format() {
     refuses::<Postcard>();
     refuses::<Json>();
     refuses::<ProtocolBuffers>();

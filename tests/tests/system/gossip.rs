@@ -435,7 +435,7 @@ fn loss_rate_outside_zero_to_one_is_refused_and_changes_nothing() {
 
 /// E2, E6: n and k are configuration, and what a gossip store cannot do says so.
 #[test]
-fn what_counts_owners_is_not_offered() {
+fn gossip_store_refuses_levels_that_count_replicas() {
     let mut partial = config(10, 3);
     partial.replication_factor = 3;
     partial.write_quorum = 2;

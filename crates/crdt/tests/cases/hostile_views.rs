@@ -125,7 +125,7 @@ fn a_last_writer_wins_cell_with_a_counter_of_zero_is_refused() {
 
 /// What a join changed names each key and each event once, and no event is new without more being known.
 #[test]
-fn what_no_join_can_have_changed_is_refused() {
+fn join_report_with_impossible_changes_is_refused() {
     let shape = |keys: &[Key], dots: &[(u64, u64)], knowledge_grew| Joined {
         changed: keys.iter().map(|key| (*key, Change::Added)).collect(),
         based: dots.iter().map(|&(r, c)| (dot(r, c), 10)).collect(),

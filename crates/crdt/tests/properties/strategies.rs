@@ -43,7 +43,7 @@ mod by_proptest {
     }
 
     #[test]
-    fn what_it_makes_is_varied() {
+    fn generated_values_are_varied() {
         check_scripts(&many());
         check_contexts(&many());
         assert!(
@@ -81,7 +81,7 @@ mod by_quickcheck {
     }
 
     #[test]
-    fn what_it_makes_is_varied() {
+    fn generated_values_are_varied() {
         check_scripts(&many());
         check_contexts(&many());
         assert!(
@@ -100,7 +100,7 @@ mod by_quickcheck {
     }
 
     #[test]
-    fn what_shrinks_stays_valid() {
+    fn shrunk_values_stay_valid() {
         for dot in many::<Dot>() {
             assert!(dot.shrink().all(|d| d.counter > 0 && d != dot));
         }
@@ -156,7 +156,7 @@ mod by_arbitrary {
     }
 
     #[test]
-    fn what_it_makes_is_varied() {
+    fn generated_values_are_varied() {
         check_scripts(&many());
         check_contexts(&many());
         assert!(

@@ -749,7 +749,7 @@ fn a_rolled_back_disk_is_noticed_at_the_first_contact() {
 }
 
 #[test]
-fn what_was_asked_under_an_identity_that_was_given_up_proves_nothing() {
+fn request_under_an_abandoned_replica_id_proves_nothing() {
     let mut bench = Bench::new(3, |config| config.durable = true);
     let first = bench.put(C, "k", "first");
     bench.run(|_| true);

@@ -61,7 +61,7 @@ fn a_cut_node_tells_of_a_change_when_it_hears_of_it() {
 }
 
 #[test]
-fn who_does_not_keep_up_is_told_that_it_has_lagged_and_hears_of_what_changes_later() {
+fn slow_subscriber_is_told_that_it_lagged_and_receives_later_changes() {
     let cluster = Cluster::new(3).expect("a valid configuration");
     let node = cluster.node(NodeId(1));
     let mut slow = node.subscribe_within("", 10);

@@ -15,7 +15,7 @@ mod printed {
 }
 
 #[test]
-fn what_is_printed_is_a_test_that_compiles_and_does_what_the_schedule_does() {
+fn printed_schedule_compiles_as_a_test_and_equals_its_original() {
     let mut node = Config::new(NodeId(1), 5);
     node.clock = ClockKind::Hybrid { drift_bound_ms: 50 };
     node.durable = true;

@@ -278,7 +278,7 @@ fn a_laggard_does_not_bring_back_what_was_removed_and_purged() {
 }
 
 #[test]
-fn who_was_away_and_brings_nothing_that_was_forgotten_is_joined() {
+fn lagging_map_without_purged_entries_is_joined() {
     let mut map = Map::from_iter([(1, 7, Timestamp(5)), (2, 7, Timestamp(5))]);
     let laggard = map.clone();
     let _delta = map.insert(2, 8, Timestamp(6));

@@ -19,7 +19,7 @@ proptest! {
 
     /// Against two plain sets of all that was ever inserted, and ever removed.
     #[test]
-    fn what_was_ever_removed_is_not_there(ops in prop::collection::vec((0_usize..3, 0_u8..12, any::<bool>()), 0..40)) {
+    fn element_that_was_ever_removed_is_absent(ops in prop::collection::vec((0_usize..3, 0_u8..12, any::<bool>()), 0..40)) {
         let mut replicas = vec![TwoPhaseSet::default(); 3];
         let mut inserted = BTreeSet::new();
         let mut removed = BTreeSet::new();

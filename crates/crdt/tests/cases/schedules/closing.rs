@@ -14,8 +14,7 @@ use super::{
 /// An event of the dead that was known of its key alone, and was replaced, is in the base: what is told of the key names
 /// it.
 #[test]
-fn what_was_replaced_before_its_writer_was_closed_does_not_come_back() -> Result<(), IdentityReused>
-{
+fn value_replaced_before_its_writer_was_closed_does_not_return() -> Result<(), IdentityReused> {
     let changes: [fn(&mut Mv) -> Listing<_, _>; 2] = [|p| add(p, "k", 2), |p| clear(p, "k")];
     for (change, left) in changes.into_iter().zip([vec![2], vec![]]) {
         let [mut dead, mut p, mut q] = mv();
@@ -35,8 +34,7 @@ fn what_was_replaced_before_its_writer_was_closed_does_not_come_back() -> Result
 
 /// The same where the replacement came from another replica, and where a tombstone was forgotten since.
 #[test]
-fn what_was_deleted_before_its_writer_was_closed_does_not_come_back() -> Result<(), IdentityReused>
-{
+fn value_deleted_before_its_writer_was_closed_does_not_return() -> Result<(), IdentityReused> {
     let [mut dead, mut p, mut q] = lww();
     for key in ["a", "b"] {
         let _lost = put(&mut dead, key, 1, Some("old"));

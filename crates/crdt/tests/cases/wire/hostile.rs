@@ -514,7 +514,7 @@ fn views_with_an_empty_position_are_refused() {
 }
 
 #[test]
-fn what_is_no_map_is_refused_by_the_name_of_the_map() {
+fn number_in_place_of_a_map_is_refused_with_the_name_of_the_map() {
     let error = serde_json::from_str::<OwnerView>(r#"{"positions":7}"#);
     let error = error.expect_err("a number").to_string();
     assert!(

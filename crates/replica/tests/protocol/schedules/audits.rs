@@ -103,7 +103,7 @@ fn without_a_majority_nobody_gives_up_anything_and_all_say_so() {
 
 /// A node that knows something else may hold something else: no audit compares the two.
 #[test]
-fn whoever_knows_more_or_less_is_not_audited() {
+fn replica_with_another_causal_context_is_not_audited() {
     let mut bench = bench(3);
     let passed = bench.node(C).counters().audits_passed;
     bench.write_one(A, "k", Some("newer"));
@@ -169,7 +169,7 @@ fn an_audit_compares_what_is_held_now() {
 }
 
 #[test]
-fn what_an_owner_showed_before_it_lost_its_data_is_no_disagreement() {
+fn failed_audit_of_a_replica_is_forgotten_once_it_loses_its_data() {
     let mut bench = bench(4);
     damage(&mut bench, D, Some(b"wrong"));
     show(&mut bench, D, &[A]);
@@ -197,7 +197,7 @@ fn more_than_half_of_all_owners_decide() {
 
 /// The two clusters take the same steps, so their nodes know the same under the same names.
 #[test]
-fn who_does_not_audit_looks_at_no_audit() {
+fn node_with_audits_turned_off_ignores_an_audit() {
     let flight = {
         let mut bench = bench(3);
         bench.tick(A);

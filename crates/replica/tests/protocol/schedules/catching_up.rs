@@ -96,7 +96,7 @@ fn only_a_complete_answer_of_one_who_serves_brings_promises() {
 }
 
 #[test]
-fn whoever_is_asked_by_one_who_knows_more_asks_in_turn() {
+fn node_asked_to_sync_by_a_peer_that_knows_more_asks_back() {
     let mut bench = Bench::new(3, |_| ());
     bench.write_one(B, K, Some("v"));
     bench.lose_all();
@@ -333,7 +333,7 @@ fn one_exception_of_many_ranges_takes_many_bytes() {
 }
 
 #[test]
-fn who_cannot_be_reached_is_not_asked_for_a_transfer() {
+fn unreachable_peer_is_not_asked_for_a_transfer() {
     let mut bench = with_exceptions(4, &["a", "b"]);
     bench.talk(&[C, D]);
     ask(&mut bench, C, A, false);
@@ -394,7 +394,7 @@ fn one_transfer_is_under_way_at_a_time_and_is_given_up_after_four_intervals() {
 }
 
 #[test]
-fn what_is_forgotten_and_who_is_retired_is_counted() {
+fn purged_tombstones_and_retired_incarnations_are_counted() {
     let mut bench = Bench::new(3, |_| ());
     bench.settle();
     assert_eq!(bench.node(A).counters().incarnations, 1);

@@ -163,7 +163,7 @@ fn no_clock_stops_a_node_where_time_decides_nothing() {
 }
 
 #[test]
-fn who_comes_back_under_its_name_takes_over_no_clock_from_far_ahead() {
+fn node_that_rejoins_with_its_replica_id_adopts_no_clock_from_far_ahead() {
     let mut bench = Bench::new(3, |config| {
         config.clock = ClockKind::Hybrid {
             drift_bound_ms: BOUND_MS,
@@ -182,7 +182,7 @@ fn who_comes_back_under_its_name_takes_over_no_clock_from_far_ahead() {
 
 /// What seed 925 of system A has found.
 #[test]
-fn who_refuses_a_write_asks_whether_the_other_clocks_are_still_behind() {
+fn node_that_refuses_a_write_asks_whether_the_other_clocks_are_still_behind() {
     let mut bench = bench(3);
     bench.set_clock(C, FAR_MS);
     bench.settle();

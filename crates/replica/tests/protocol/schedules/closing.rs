@@ -131,7 +131,7 @@ fn an_event_of_the_dead_that_one_owner_has_is_not_closed_away() {
 
 /// E has said that it has retired the dead, and loses its own data: what it said no longer counts.
 #[test]
-fn what_a_dead_owner_had_retired_does_not_count() {
+fn retirement_by_a_replica_that_then_lost_its_data_does_not_count() {
     let mut bench = Bench::new(3, |_| ());
     let first = bench.put(C, "k", "v");
     bench.run(|_| true);
@@ -166,7 +166,7 @@ fn what_a_dead_owner_had_retired_does_not_count() {
 /// A node that comes back learns that a writer is closed together with the entries that it has left,
 /// never before them.
 #[test]
-fn who_comes_back_learns_of_the_closing_with_the_entries() {
+fn recovering_node_learns_of_a_closed_writer_only_with_its_entries() {
     let mut bench = Bench::new(3, |config| config.chunk_keys = 1);
     let keys = ["a", "b", "c", "d"];
     for key in keys {
@@ -283,7 +283,7 @@ fn nobody_is_retired_for_answers_that_are_not_complete() {
 
 /// It has all that the dead have left: that it has more than another says is no sign of an old disk.
 #[test]
-fn who_has_retired_a_writer_gives_nothing_up_for_what_is_said_to_be_lost() {
+fn node_that_retired_a_writer_keeps_events_that_a_peer_reports_as_lost() {
     let mut bench = Bench::new(3, |_| ());
     let write = bench.put(C, "k", "v");
     bench.run(|_| true);
@@ -321,7 +321,7 @@ fn who_has_retired_a_writer_gives_nothing_up_for_what_is_said_to_be_lost() {
 /// Of five nodes only A has closed a writer. The others have lost their data since and know of one key that the writer
 /// had written another, which nobody has.
 #[test]
-fn who_has_heard_of_a_lost_event_and_never_held_it_keeps_its_data() {
+fn node_that_heard_of_a_lost_event_and_never_held_it_keeps_its_data() {
     let mut bench = Bench::<MultiValue>::with_policy(5, |_| ());
     bench.settle();
     let write = |key: &'static [u8], level| {
@@ -362,7 +362,7 @@ fn who_has_heard_of_a_lost_event_and_never_held_it_keeps_its_data() {
 
 /// What a read has brought to one owner is not lost with its writer, at no moment on the way to its closing.
 #[test]
-fn what_a_reader_has_kept_is_never_called_lost() {
+fn event_that_a_read_has_copied_is_never_reported_as_lost() {
     let mut bench = Bench::<MultiValue>::with_policy(3, |_| ());
     let key = Bytes::from_static(b"k");
     let write = Command::write(key, SiblingWrite::Put(Bytes::from_static(b"v")));
@@ -394,7 +394,7 @@ fn what_a_reader_has_kept_is_never_called_lost() {
 
 /// B has an event of C by the first chunk of a transfer, and so for some keys only, when C loses its data.
 #[test]
-fn what_a_chunk_has_brought_of_the_dead_is_in_the_base_before_anybody_is_answered() {
+fn transferred_event_of_a_previous_incarnation_enters_the_base_before_any_reply() {
     for (is_recovering, is_transferring) in [(false, false), (true, false), (true, true)] {
         let mut bench = Bench::new(3, |config| {
             config.durable = true;

@@ -24,7 +24,7 @@ fn probes(bench: &mut Bench, node: u32) -> Vec<Flight> {
 }
 
 #[test]
-fn who_knows_the_same_says_nothing_and_who_does_not_asks() {
+fn probed_node_asks_to_sync_only_if_its_context_differs() {
     let mut bench = bench();
     let told = probes(&mut bench, A);
     assert_eq!(told.len(), 2);

@@ -124,7 +124,7 @@ fn a_node_whose_place_was_taken_goes_on_as_another() {
 /// C loses the last of its commits, and hears of what it has lost by a write, a repair or a chunk, before any
 /// synchronisation.
 #[test]
-fn what_a_node_has_lost_is_noticed_in_whatever_it_is_sent() {
+fn node_that_lost_commits_notices_it_in_a_write_a_repair_or_a_chunk() {
     // B holds C's event; or has overwritten it; or shows it in a chunk of a transfer.
     for way in ["live", "covered", "chunk"] {
         let mut bench = Bench::new(3, |config| config.durable = true);
@@ -180,7 +180,7 @@ fn what_a_node_has_lost_is_noticed_in_whatever_it_is_sent() {
 
 /// A chunk from somebody who knows less of this node's own events than the node itself is no sign of a loss.
 #[test]
-fn who_knows_less_of_a_node_than_itself_does_not_make_it_give_up_its_identity() {
+fn node_keeps_its_replica_id_if_a_peer_knows_fewer_of_its_events() {
     let mut bench = Bench::new(3, |_| ());
     bench.write_one(C, "first", Some("v"));
     bench.run(|_| true);
@@ -233,7 +233,7 @@ fn an_exception_is_counted_where_it_is_left() {
 }
 
 #[test]
-fn what_changes_is_told_once_to_who_wants_to_know() {
+fn changed_key_is_reported_once_and_only_while_changes_are_watched() {
     let mut bench = Bench::new(3, |_| ());
     let changed = |bench: &mut Bench, node| {
         let mut keys = Vec::new();
@@ -320,7 +320,7 @@ fn the_log_is_stored_with_the_entries_and_trimmed_with_them() {
 }
 
 #[test]
-fn what_brings_nothing_new_is_not_stored() {
+fn message_that_changes_nothing_is_not_stored() {
     let mut bench = Bench::new(3, |config| config.durable = true);
     bench.write_one(B, K, Some("v"));
     let flight = bench.take(|f| f.goes(B, A)).remove(0);

@@ -207,7 +207,7 @@ fn an_answer_of_an_owner_that_then_loses_its_data_has_said_what_it_knew() {
 
 /// What the coordinator learns while it writes back is on itself and where it came from, no more.
 #[test]
-fn what_is_learnt_after_the_write_back_is_not_returned() {
+fn value_learnt_after_the_write_back_is_not_returned() {
     for learns_by_answer in [false, true] {
         let mut bench = Bench::new(5, |_| ());
         let first = write_after_asking(&mut bench, B, "first", &[A, B, C]);

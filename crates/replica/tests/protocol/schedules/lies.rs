@@ -254,7 +254,7 @@ fn a_lie_costs_who_was_confirmed_after_a_restart_its_name_and_nothing_else() {
 /// The clock of A is an hour ahead, and C is told that another has taken its place. Others may have forgotten tombstones on
 /// the strength of what the other promised.
 #[test]
-fn who_takes_a_new_name_writes_above_the_clocks_of_the_others() {
+fn node_with_a_new_replica_id_writes_above_the_clocks_of_its_peers() {
     [false, true].into_iter().for_each(check_new_name);
 }
 

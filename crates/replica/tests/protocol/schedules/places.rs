@@ -34,7 +34,7 @@ fn go_on(bench: &mut Bench, node: u32) {
 
 /// A write of somebody else waits at A while a session writes there at level `One`, and then through B.
 #[test]
-fn what_a_session_was_told_is_written_does_not_come_back_over_what_it_wrote_next() {
+fn acknowledged_write_of_a_session_does_not_overwrite_its_next_write() {
     for waits in [Level::Quorum, Level::All] {
         let mut bench = bench(3);
         let other = bench.put_at(A, K, "of another", waits);

@@ -151,7 +151,7 @@ fn a_first_attempt_that_arrives_after_its_retry_is_not_carried_out_beside_it() {
 }
 
 #[test]
-fn of_two_retries_at_once_one_is_carried_out() {
+fn two_concurrent_retries_execute_the_write_once() {
     let mut bench = counters(3, |_| ());
     let both = [B, C].map(|node| bench.ask(node, add(5).retry_of(ONE)));
     bench.run(|_| true);
@@ -391,7 +391,7 @@ fn pipelined_writes_are_each_found_although_one_acknowledgement_has_answered_bot
 }
 
 #[test]
-fn what_an_owner_remembers_survives_a_restart() {
+fn idempotency_keys_of_a_replica_survive_a_restart() {
     let mut bench = counters(3, |config| config.durable = true);
     let first = bench.ask(A, add(5).named(ONE));
     bench.run(|f| f.among(&[A, B]));
@@ -418,7 +418,7 @@ fn what_an_owner_remembers_survives_a_restart() {
 }
 
 #[test]
-fn who_has_lost_its_data_cannot_say_that_nothing_was_carried_out() {
+fn node_that_lost_its_data_cannot_report_a_write_as_not_executed() {
     let mut bench = counters(3, |config| config.operation_memory = 2);
     // The event is with A, and C has it by synchronisation, without the name.
     bench.ask(A, add(5).named(ONE));
@@ -453,7 +453,7 @@ fn who_has_lost_its_data_cannot_say_that_nothing_was_carried_out() {
 }
 
 #[test]
-fn who_has_lost_its_data_begins_no_retry_on_the_word_of_the_others() {
+fn node_that_lost_its_data_executes_no_retry_that_only_its_peers_deny() {
     let mut bench = counters(3, |_| ());
     // The event is with A under its name, and with C by synchronisation, without the name.
     bench.ask(A, add(5).named(ONE));
@@ -476,7 +476,7 @@ fn who_has_lost_its_data_begins_no_retry_on_the_word_of_the_others() {
 }
 
 #[test]
-fn who_comes_back_without_data_remembers_what_its_sources_remember() {
+fn node_that_recovers_without_data_gets_the_idempotency_keys_of_its_sources() {
     let mut bench = counters(3, |_| ());
     let first = bench.ask(A, add(5).named(ONE));
     bench.run(|f| f.among(&[A, B]));
@@ -497,7 +497,7 @@ fn who_comes_back_without_data_remembers_what_its_sources_remember() {
 
 /// C alone knows its last write when it comes back with its disk, and the others tell it of what it has forgotten.
 #[test]
-fn what_others_remember_does_not_push_out_what_one_owner_alone_does() {
+fn idempotency_keys_from_peers_do_not_evict_a_key_that_only_one_replica_has() {
     let mut bench = counters(3, |config| {
         config.durable = true;
         config.operation_memory = 2;
@@ -564,7 +564,7 @@ fn an_event_that_is_lost_for_good_answers_no_retry() {
 }
 
 #[test]
-fn what_the_dead_have_still_sent_is_not_carried_out_beside_a_retry() {
+fn late_write_of_a_previous_incarnation_is_not_executed_beside_a_retry() {
     // A mints; its message to C is late. A loses its data and B hears of that, not C.
     let mut bench = counters(3, |_| ());
     bench.ask(A, add(5).named(ONE));
@@ -587,7 +587,7 @@ fn what_the_dead_have_still_sent_is_not_carried_out_beside_a_retry() {
 }
 
 #[test]
-fn what_an_owner_said_before_it_lost_its_data_does_not_bind_who_comes_after_it() {
+fn denial_by_a_previous_incarnation_does_not_bind_the_next() {
     let d = 4;
     let e = 5;
     let mut bench = counters(5, |config| config.request_timeout_ms = 1 << 40);
@@ -710,7 +710,7 @@ fn a_write_at_level_one_is_sent_on_if_it_is_an_event_and_only_then() {
 }
 
 #[test]
-fn what_changes_nothing_is_an_event_only_under_a_name_or_for_others_to_confirm() {
+fn write_without_effect_is_an_event_only_with_an_idempotency_key_or_a_quorum() {
     let mut bench = Bench::<CausalValue<Change>>::with_policy(3, |_| ());
     let write = |change, level| Request::new(Command::write(K.into(), change), level);
     let remove_absent = |level| write(Change::Remove(1..2), level);

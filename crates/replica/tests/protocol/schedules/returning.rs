@@ -41,7 +41,7 @@ fn with_a_head_start(max_log_events: usize) -> Bench {
 
 /// Of five owners of which four hold each write, two others show what a node must know.
 #[test]
-fn who_has_come_back_says_how_many_have_to_confirm_it() {
+fn rejoining_node_reports_how_many_peers_must_confirm_it() {
     let mut bench = Bench::new(5, |config| {
         config.durable = true;
         config.restart_patience_ms = 1 << 40;
@@ -62,7 +62,7 @@ fn who_has_come_back_says_how_many_have_to_confirm_it() {
 }
 
 #[test]
-fn what_is_missing_beside_a_head_start_comes_at_once() {
+fn node_that_recovers_with_local_data_gets_the_missing_writes_at_once() {
     for (max_log_events, transfers) in [(1 << 20, false), (0, true)] {
         let mut bench = with_a_head_start(max_log_events);
         assert!(!bench.is_up(C));
@@ -78,7 +78,7 @@ fn what_is_missing_beside_a_head_start_comes_at_once() {
 /// The old B is closed everywhere when C comes back with a disk from before that: it lacks no event, and still
 /// does not know all.
 #[test]
-fn who_lacks_a_closing_alone_asks_for_a_transfer_at_once() {
+fn node_that_lacks_only_a_closing_asks_for_a_transfer_at_once() {
     let mut bench = Bench::new(3, |config| config.durable = true);
     let write = bench.put(B, K, "v");
     bench.run(|_| true);

@@ -321,7 +321,7 @@ fn an_operator_lets_a_node_serve_that_waits_for_others() {
 }
 
 #[test]
-fn who_is_the_only_owner_has_nobody_to_wait_for() {
+fn sole_replica_serves_at_once_after_a_restart() {
     let mut bench = Bench::new(3, |config| {
         *config = config.clone().with_owners(1);
         config.durable = true;
@@ -338,7 +338,7 @@ fn who_is_the_only_owner_has_nobody_to_wait_for() {
 
 /// Its patience ended before anybody had confirmed its disk, which is an old one.
 #[test]
-fn who_serves_unconfirmed_and_hears_of_an_event_that_it_has_lost_starts_over() {
+fn unconfirmed_node_that_hears_of_an_event_that_it_lost_recovers_again() {
     let mut bench = patient(3, |config| config.restart_patience_ms = 5_000);
     let old = bench.disk(A);
     let write = bench.put(A, "k", "v");
@@ -358,7 +358,7 @@ fn who_serves_unconfirmed_and_hears_of_an_event_that_it_has_lost_starts_over() {
 
 /// What a node that waits for others knows may be less than it had acknowledged.
 #[test]
-fn who_has_lost_its_data_does_not_count_on_who_waits_for_others() {
+fn node_that_lost_its_data_does_not_count_a_rejoining_peer_as_a_source() {
     let mut bench = patient(3, |_| ());
     bench.lose_data(C);
     bench.run(|f| f.kind().starts_with("hello"));

@@ -110,7 +110,7 @@ fn an_incarnation_that_came_back_unheard_of_is_not_taken_for_the_one_before() {
 
 /// What was pruned is known to whoever comes back, also where the one that pruned it is gone.
 #[test]
-fn who_comes_back_after_the_prune_covers_what_was_pruned() {
+fn node_that_recovers_after_a_token_was_pruned_has_the_pruned_events() {
     let mut bench = Bench::new(5, |_| ());
     let mut session = session(5);
     let write = bench.put(A, K, "v");
@@ -131,7 +131,7 @@ fn who_comes_back_after_the_prune_covers_what_was_pruned() {
 
 /// Closing counts all that a dead writer could have written as known. What is lost is not stable by that.
 #[test]
-fn what_is_lost_stays_in_the_token_until_the_session_gives_it_up() {
+fn lost_event_stays_in_the_token_until_the_session_discards_it() {
     let mut bench = Bench::new(3, |_| ());
     let mut session = session(3);
     let kept = bench.put(C, K, "kept");

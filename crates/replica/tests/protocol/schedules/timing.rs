@@ -191,7 +191,7 @@ fn a_write_back_is_sent_again_to_those_that_have_not_confirmed() {
 }
 
 #[test]
-fn what_cannot_succeed_fails_as_soon_as_it_is_known() {
+fn request_that_cannot_reach_a_quorum_fails_at_once() {
     let mut bench = Bench::new(3, |_| ());
     let all = [
         bench.put_at(A, "all", "v", Level::All),
@@ -250,7 +250,7 @@ fn nobody_is_asked_in_turn_who_cannot_be_reached_while_another_can() {
 }
 
 #[test]
-fn who_was_just_asked_is_not_asked_again() {
+fn peer_that_was_just_asked_to_sync_is_not_asked_again() {
     for (resend_ms, patience) in [(1 << 40, 500), (200, 200)] {
         let mut bench = Bench::new(3, |config| config.resend_ms = resend_ms);
         bench.write_one(B, K, Some("v"));
@@ -321,7 +321,7 @@ fn an_owner_that_holds_the_same_says_so_in_a_few_bytes() {
 }
 
 #[test]
-fn who_differs_is_repaired_once() {
+fn replica_that_differs_is_repaired_once() {
     let mut bench = Bench::new(3, |_| ());
     bench.write_one(A, K, Some("v"));
     bench.lose_all();
@@ -360,7 +360,7 @@ fn an_answer_about_another_key_is_no_answer() {
 }
 
 #[test]
-fn who_has_seen_what_a_session_has_asks_nobody() {
+fn node_that_has_the_dependencies_of_a_session_queries_no_peer() {
     let mut bench = resending();
     let write = bench.put_at(A, K, "v", Level::One);
     bench.lose_all();

@@ -157,7 +157,7 @@ fn run(seed: u64, nodes: u32, clock: ClockKind, seen: &mut Seen) {
 #[test]
 #[expect(clippy::disallowed_macros, reason = "a run that fails says its seed")]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn what_is_explained_is_what_is_done_and_what_is_stable_is_known() {
+fn purges_match_their_explanations_and_stable_events_are_known() {
     let mut seen = Seen::default();
     for seed in 0..60 {
         for clock in [ClockKind::Lamport, ClockKind::Caller] {

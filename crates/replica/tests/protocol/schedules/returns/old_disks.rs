@@ -74,7 +74,7 @@ fn let_fetch(bench: &mut Bench, node: u32) {
 }
 
 #[test]
-fn what_was_given_up_for_lost_does_not_come_back_with_an_old_disk() {
+fn write_declared_lost_does_not_return_with_an_old_disk() {
     for way in WAYS {
         for value in [Some("lost"), None] {
             let mut bench = patient(3, |_| ());
@@ -94,7 +94,7 @@ fn what_was_given_up_for_lost_does_not_come_back_with_an_old_disk() {
 
 /// Before all have said that they know what is left.
 #[test]
-fn what_was_deleted_meanwhile_does_not_come_back_with_an_old_disk() {
+fn key_deleted_meanwhile_does_not_return_with_an_old_disk() {
     for way in WAYS {
         let mut bench = patient(3, |_| ());
         let old = write_and_replace(&mut bench, Some("lost"));
@@ -194,7 +194,7 @@ fn found_behind_the_back_of_d() -> Bench {
 }
 
 #[test]
-fn who_has_retired_a_writer_before_its_disk_was_found_closes_it_only_when_it_has_caught_up() {
+fn node_that_retired_a_writer_before_its_disk_was_found_closes_it_only_after_catching_up() {
     let mut bench = found_behind_the_back_of_d();
     for node in [A, B, C, E] {
         bench.hint(node, D, false);
