@@ -88,7 +88,7 @@ fn history(seed: u64) -> Both {
         } else if rng.random_range(0..8) == 0 {
             // The client gives up; the operation may still take effect.
             threads[at] = fresh;
-            fresh = fresh + 1;
+            fresh += 1;
         } else {
             if let RegisterOp::Write(value) = both.running[&threads[at]].1 {
                 last = value;

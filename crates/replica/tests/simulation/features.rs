@@ -20,8 +20,8 @@ fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
     for (report, _) in seeds.clone().map(|seed| shipped.record_seed(seed)) {
         assert!(report.violations.is_empty(), "{report}");
         probes.note(&report);
-        succeeded = succeeded + report.succeeded.0;
-        failed = failed + report.refused;
+        succeeded += report.succeeded.0;
+        failed += report.refused;
         unjudged += report.unjudged;
     }
     assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");

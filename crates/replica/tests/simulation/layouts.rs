@@ -66,8 +66,8 @@ fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
         for seed in first..first + each {
             let report = run_shipped(workload, seed, Campaign::default().actions);
             probes.note(&report);
-            succeeded = succeeded + report.succeeded.0;
-            failed = failed + report.refused;
+            succeeded += report.succeeded.0;
+            failed += report.refused;
         }
     }
     assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");
