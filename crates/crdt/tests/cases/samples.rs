@@ -9,7 +9,7 @@ use proptest::test_runner::{Config, TestCaseResult, TestRunner};
 pub(crate) fn check_values<S: Strategy>(
     [usual, full]: [u32; 2],
     values: &S,
-    check: impl Fn(S::Value) -> TestCaseResult,
+    check: &dyn Fn(S::Value) -> TestCaseResult,
 ) {
     let config = Config {
         failure_persistence: None,
@@ -20,5 +20,5 @@ pub(crate) fn check_values<S: Strategy>(
 }
 
 pub(crate) fn check_scripts(cases: [u32; 2], check: fn(&Script) -> Result<(), LawViolation>) {
-    check_values(cases, &any::<Script>(), |script| Ok(check(&script)?));
+    check_values(cases, &any::<Script>(), &|script| Ok(check(&script)?));
 }

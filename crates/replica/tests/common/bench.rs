@@ -220,8 +220,13 @@ impl<P: Policy, S: Storage> Bench<P, S> {
 
     /// Delivers matching messages until none is in flight, and returns their number.
     pub(crate) fn run(&mut self, matches: impl Fn(&Flight<P::Cell>) -> bool) -> usize {
+        self.run_erased(&matches)
+    }
+
+    /// Is compiled once per policy, and not once per closure.
+    fn run_erased(&mut self, matches: &dyn Fn(&Flight<P::Cell>) -> bool) -> usize {
         let mut delivered = 0;
-        while let Some(at) = self.bag.iter().position(&matches) {
+        while let Some(at) = self.bag.iter().position(matches) {
             let flight = self.bag.remove(at);
             self.arrive(flight);
             delivered += 1;

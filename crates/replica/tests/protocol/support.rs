@@ -157,9 +157,12 @@ impl<P: Policy> Bench<P> {
         &mut self,
         matches: impl Fn(&Flight<P::Cell>) -> bool,
     ) -> Vec<Flight<P::Cell>> {
-        let (taken, rest) = std::mem::take(&mut self.bag)
-            .into_iter()
-            .partition(|f| matches(f));
+        self.take_erased(&matches)
+    }
+
+    /// Is compiled once per policy, and not once per closure.
+    fn take_erased(&mut self, matches: &dyn Fn(&Flight<P::Cell>) -> bool) -> Vec<Flight<P::Cell>> {
+        let (taken, rest) = std::mem::take(&mut self.bag).into_iter().partition(matches);
         self.bag = rest;
         taken
     }

@@ -290,9 +290,9 @@ impl Merge for Touchy {
 
 #[test]
 fn value_with_a_tag_that_its_own_type_ignores_is_replaced_by_the_next_edit() {
-    let [mut document]: [Document<Merged<Touchy>>; 1] = copies();
+    let [mut document]: [Document<(Text, Merged<Touchy>)>; 1] = copies();
     for owner in 1..4 {
-        (document.change(|it| it.update(|it| it.owner = owner))).unwrap();
+        (document.change(|it| it.second().update(|it| it.owner = owner))).unwrap();
         document = Document::open(&document.save().unwrap()).unwrap();
     }
     assert_eq!(document.dots().count(), 1);

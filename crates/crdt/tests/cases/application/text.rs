@@ -9,7 +9,8 @@ use crdt::laws::{Choices, Generate, Generated, Script, SmallScope};
 use crdt::laws::{check_script, check_small_scope};
 use crdt::sequence::{Bias, PositionError, Unit};
 use crdt::{Causal, CausalReplica, Edit, ObjectId, OrMap, ReplicaId, Text};
-use proptest::test_runner::{Config, TestRunner};
+
+use crate::samples::check_values;
 
 pub(crate) fn replica<S: DotStore>(id: u64) -> CausalReplica<S> {
     CausalReplica::new(ObjectId(1), ReplicaId(id))
@@ -29,11 +30,7 @@ pub(crate) fn exchange<S: DotStore>(a: &mut CausalReplica<S>, b: &mut CausalRepl
 /// Checks the laws with proptest, with quickcheck and exhaustively in a small scope.
 pub(crate) fn check_laws<T: Generate>() {
     let laws = |script| Ok(check_script::<Generated<T>>(&script)?);
-    let mut runner = TestRunner::new(Config {
-        failure_persistence: None,
-        ..Config::with_cases(32)
-    });
-    runner.run(&Script::strategy(0..20), laws).unwrap();
+    check_values([32, 32], &Script::strategy(0..20), &laws);
     let laws: fn(Script) -> bool = |script| check_script::<Generated<T>>(&script).is_ok();
     let quickcheck = quickcheck::QuickCheck::new().rng(quickcheck::Gen::new(20));
     quickcheck.tests(32).quickcheck(laws);

@@ -136,7 +136,12 @@ fn board() -> New {
 }
 
 fn edit(board: &mut New, change: impl FnOnce(&mut crdt::Edit<'_, Card>)) {
-    board.change(|it| it.cards().update(0, change)).unwrap();
+    type Change<'a> = Box<dyn FnOnce(&mut crdt::Edit<'_, Card>) + 'a>;
+    // Compiled once, and not once per closure.
+    fn erased(board: &mut New, change: Change<'_>) {
+        board.change(|it| it.cards().update(0, change)).unwrap();
+    }
+    erased(board, Box::new(change));
 }
 
 fn card(board: &New) -> (String, i128, String) {

@@ -26,7 +26,7 @@ const STEPS: usize = 32;
 fn run<T: Debug>(
     cases: u32,
     strategy: &impl Strategy<Value = T>,
-    check: impl Fn(T) -> Result<(), LawViolation>,
+    check: &dyn Fn(T) -> Result<(), LawViolation>,
 ) {
     let config = Config {
         cases: crate::cases(cases),
@@ -40,7 +40,7 @@ fn run<T: Debug>(
 }
 
 pub(crate) fn by_proptest<S: Subject>() {
-    run(SCRIPTS, &Script::strategy(0..=STEPS), |script| {
+    run(SCRIPTS, &Script::strategy(0..=STEPS), &|script| {
         check_script::<S>(&script)
     });
 }
@@ -168,7 +168,7 @@ pub(crate) fn canonical<S: Subject>()
 where
     S::State: Serialize + DeserializeOwned,
 {
-    run(ENCODED_SCRIPTS, &Script::strategy(0..=STEPS), |script| {
+    run(ENCODED_SCRIPTS, &Script::strategy(0..=STEPS), &|script| {
         let states = reached_states::<S>(&script)?;
         for pair in states.windows(2) {
             let [a, b] = pair else { unreachable!() };
@@ -231,7 +231,7 @@ where
     let noise = prop::collection::vec(any::<u8>(), 0..40);
     let scripts = Script::strategy(4..=STEPS);
     let inputs = (scripts, damages(), damages(), noise);
-    run(SCRIPTS, &inputs, |(script, some, others, noise)| {
+    run(SCRIPTS, &inputs, &|(script, some, others, noise)| {
         let states = reached_states::<S>(&script)?;
         let mut decoded: Vec<S::State> = postcard::from_bytes(&noise).into_iter().collect();
         for state in states.iter().rev().step_by(3) {

@@ -1,6 +1,6 @@
 //! The bytes of files and messages, and the input that is refused.
 
-use crdt::MvCell;
+use crdt::Text;
 use crdt::document::{DocumentError, MAX_DOCUMENT_BYTES};
 use crdt::encoding::EnvelopeError;
 
@@ -68,7 +68,7 @@ fn every_truncation_and_bit_flip_is_refused_and_changes_nothing() {
 #[test]
 fn data_of_another_type_or_kind_is_refused() {
     let mut doc = empty();
-    let mut other = Document::<MvCell<u8>>::new_with_random(ID, 1);
+    let mut other = Document::<Text>::new_with_random(ID, 1);
     let file = other.save().expect("the document is small");
     let hello = other.sync_message("peer").ok().flatten().expect("unsynced");
     for error in [

@@ -145,9 +145,10 @@ fn remote_edit_in_nested_small_maps_visits_few_values() {
     assert_eq!(*sender, *receiver);
 }
 
+type Notes = Document<OrMap<u32, (Text, Counted)>>;
+
 #[test]
 fn remote_paste_in_one_note_visits_no_other_notes() {
-    type Notes = Document<OrMap<u32, (Text, Counted)>>;
     let [few, many] = [200, 2_000].map(|count| {
         let mut sender = Notes::new().unwrap();
         for key in 0..count {
@@ -170,14 +171,14 @@ fn remote_paste_in_one_note_visits_no_other_notes() {
 
 #[test]
 fn first_batch_of_overwrites_visits_no_other_values() {
-    type Values = Document<OrMap<u32, Counted>>;
+    let overwrite = |note: &mut Edit<'_, (Text, Counted)>| write(&mut note.second());
     let [few, many] = [200, 2_000].map(|count| {
-        let mut sender = Values::new().unwrap().with_format(Format::Compact);
-        sender.change(|values| (0..count).for_each(|key| values.update(key, write)));
-        let mut receiver = Values::open(&sender.save().unwrap()).unwrap();
+        let mut sender = Notes::new().unwrap().with_format(Format::Compact);
+        sender.change(|values| (0..count).for_each(|key| values.update(key, overwrite)));
+        let mut receiver = Notes::open(&sender.save().unwrap()).unwrap();
         sync([&mut sender, &mut receiver]);
         let messages = [7, 8].map(|key| {
-            sender.change(|values| values.update(key, write));
+            sender.change(|values| values.update(key, overwrite));
             sender.sync_message("peer").unwrap().unwrap()
         });
         VISITS.set(0);

@@ -40,13 +40,18 @@ fn every_plain_lattice_works_as_a_field() {
     }
 }
 
+thread_local! {
+    /// Selects the bug of `Wrong`. A type parameter would compile the law kit once per bug.
+    static BUG: std::cell::Cell<u8> = const { std::cell::Cell::new(0) };
+}
+
 /// A number whose merge has the bug with the number `BUG`.
 #[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
-struct Wrong<const BUG: u8>(u8, u8);
+struct Wrong(u8, u8);
 
-impl<const BUG: u8> Merge for Wrong<BUG> {
+impl Merge for Wrong {
     fn merge(&mut self, other: &Self) {
-        match BUG {
+        match BUG.get() {
             0 => {}
             1 => *self = Self(other.0, other.1),
             2 if (other.0, *self == Self(0, 0)) > (self.0, false) => *self = Self(other.0, other.1),
@@ -62,19 +67,17 @@ fn wrong_merge_is_reported_with_its_field() {
     struct Game<T: Merge> {
         best: OrMap<u8, Merged<T>>,
     }
-    let violations = [
-        ("commutativity", check::<Game<Wrong<0>>>()),
-        ("commutativity", check::<Game<Wrong<1>>>()),
-        ("commutativity", check::<Game<Wrong<2>>>()),
-        ("idempotence", check::<Game<Wrong<3>>>()),
-        (
-            "commutativity",
-            check_document::<OrMap<u8, Merged<Wrong<2>>>>(),
-        ),
-    ];
-    for (index, (law, result)) in violations.into_iter().enumerate() {
-        let violation = result.unwrap_err();
-        let field = if index < 4 { "\"/best/" } else { "\"/" };
+    let in_struct: fn() -> _ = check::<Game<Wrong>>;
+    let in_document: fn() -> _ = check_document::<OrMap<u8, Merged<Wrong>>>;
+    for (bug, run, law, field) in [
+        (0, in_struct, "commutativity", "\"/best/"),
+        (1, in_struct, "commutativity", "\"/best/"),
+        (2, in_struct, "commutativity", "\"/best/"),
+        (3, in_struct, "idempotence", "\"/best/"),
+        (2, in_document, "commutativity", "\"/"),
+    ] {
+        BUG.set(bug);
+        let violation = run().unwrap_err();
         assert_eq!(violation.law, law, "{violation}");
         assert!(
             violation
