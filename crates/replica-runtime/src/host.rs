@@ -42,6 +42,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time;
+use tokio_util::sync::CancellationToken;
 
 pub use actor::{Actor, Router};
 pub use admission::Admission;
@@ -54,12 +55,11 @@ pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
 pub use mailbox::{InboxLimits, Mailbox};
 pub(crate) use watchdog::timed_out;
 
-use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError};
+use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError, StoreTerms};
 use crate::disk::StoreReader;
 use crate::net::tcp::Versions;
 use crate::net::{Frame, Handler, Transport};
 use crate::system::{lock, milliseconds};
-use layouts::Membership;
 use links::Links;
 use startup::{Event, Startup};
 use wire::InvalidMessage;
@@ -125,7 +125,10 @@ pub trait Service: Send + Sync + 'static {
 pub struct Host {
     node: NodeId,
     peers: Vec<NodeId>,
-    membership: Membership,
+    terms: Option<StoreTerms>,
+    value_type: Option<String>,
+    /// The version in the node's invitation. An older layout is known to be out of date.
+    invited_at: u32,
     service: Arc<dyn Service>,
     transport: OnceLock<Arc<dyn Transport>>,
     links: Mutex<Links>,
@@ -134,7 +137,7 @@ pub struct Host {
     events: mpsc::Sender<Event>,
     running: OnceLock<(ClusterId, Control)>,
     store: Mutex<Option<StoreReader>>,
-    is_stopping: tokio::sync::watch::Sender<bool>,
+    stopping: CancellationToken,
     invalid_messages: AtomicU64,
 }
 
@@ -152,14 +155,16 @@ impl Host {
             node,
             links: Mutex::new(Links::new(peers.as_slice().into(), detector)),
             peers,
-            membership: Membership::of(&*home),
+            terms: home.terms(),
+            value_type: home.value_type().map(str::to_owned),
+            invited_at: home.invitation().map_or(0, |it| it.layout_version),
             service,
             transport: OnceLock::new(),
             startup: Arc::new(Some(Startup { home, events }).into()),
             events: sender,
             running: OnceLock::new(),
             store: Mutex::default(),
-            is_stopping: tokio::sync::watch::Sender::new(false),
+            stopping: CancellationToken::new(),
             invalid_messages: AtomicU64::new(0),
         })
     }
@@ -180,7 +185,9 @@ impl Host {
         let host = Arc::downgrade(self);
         let started = Instant::now();
         tokio::spawn(async move {
-            while let Some(host) = host.upgrade().filter(|host| !*host.is_stopping.borrow()) {
+            while let Some(host) = host.upgrade()
+                && !host.stopping.is_cancelled()
+            {
                 lock(&host.links).detect_silence(milliseconds(started.elapsed()));
                 drop(host);
                 time::sleep(suspects::LOOK_INTERVAL).await;
@@ -216,7 +223,7 @@ impl Host {
         match self.control().map(Control::state) {
             Some(NodeState::Up | NodeState::Recovering) if self.is_joining() => NodeState::Starting,
             Some(state) => state,
-            None if *self.is_stopping.borrow() => NodeState::Stopped,
+            None if self.stopping.is_cancelled() => NodeState::Stopped,
             None => NodeState::Starting,
         }
     }
@@ -229,12 +236,12 @@ impl Host {
 
     /// Returns whether messages flow in both directions between this node and `peer`.
     pub fn is_reachable(&self, peer: NodeId) -> bool {
-        lock(&self.links).is_reachable(peer)
+        lock(&self.links).reachable.contains(&peer)
     }
 
     /// Returns the reachable nodes, including those that are not members.
     pub(crate) fn reachable_nodes(&self) -> Vec<NodeId> {
-        lock(&self.links).reachable()
+        lock(&self.links).reachable.iter().copied().collect()
     }
 
     pub(crate) fn set_learned_peers(&self, peers: &[(NodeId, Option<String>)]) {
@@ -253,7 +260,7 @@ impl Host {
 
     /// Returns whether `peer` is connected but unresponsive.
     pub fn is_suspected(&self, peer: NodeId) -> bool {
-        lock(&self.links).is_suspected(peer)
+        lock(&self.links).suspects.contains(peer)
     }
 
     /// Returns why `peer` is unreachable, if the transport knows.
@@ -315,7 +322,7 @@ impl Host {
     /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to
     /// it. It then processes its queued inputs, closes its store and stops its transport.
     pub async fn stop(&self, timeout: Duration) {
-        self.is_stopping.send_replace(true);
+        self.stopping.cancel();
         let mut startup = self.startup.lock().await;
         *lock(&self.store) = None;
         if let Some(control) = self.control() {
@@ -329,11 +336,6 @@ impl Host {
         if let Some(transport) = self.transport.get() {
             transport.stop().await;
         }
-    }
-
-    async fn stopping(&self) {
-        let mut is_stopping = self.is_stopping.subscribe();
-        let _never_closed = is_stopping.wait_for(|is| *is).await;
     }
 
     fn run(self: &Arc<Self>, cluster: ClusterId, control: Control, store: Option<StoreReader>) {

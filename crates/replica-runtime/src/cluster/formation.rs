@@ -96,22 +96,18 @@ impl Formation {
     /// Starts the cluster if all other nodes have accepted this node's offer. A cluster of one node
     /// has no others.
     pub(crate) fn begin_if_agreed(&self) -> Step {
-        let is_agreed = self.missing().is_some_and(|missing| missing.is_empty());
-        let offer = self.offer.filter(|_| is_agreed);
-        offer.map_or(Step::Wait, |offer| Step::Begin(offer.cluster))
+        let has_agreed = |id: NodeId| id == self.node || self.agreed.contains(&id);
+        let is_agreed = (1..=self.nodes).map(NodeId).all(has_agreed);
+        match self.offer {
+            Some(offer) if offer.by == self.node && is_agreed => Step::Begin(offer.cluster),
+            _ => Step::Wait,
+        }
     }
 
     /// Returns the state to report to peers.
     pub(crate) fn standing(&self) -> ClusterStanding {
         self.offer
             .map_or(ClusterStanding::Nothing, ClusterStanding::Offered)
-    }
-
-    /// Returns the nodes that have not accepted this node's offer, or `None` if it has made none.
-    pub(crate) fn missing(&self) -> Option<Vec<NodeId>> {
-        self.offer.filter(|offer| offer.by == self.node)?;
-        let others = (1..=self.nodes).map(NodeId).filter(|id| *id != self.node);
-        Some(others.filter(|id| !self.agreed.contains(id)).collect())
     }
 
     /// Handles the state that a peer has reported.
@@ -218,7 +214,7 @@ mod tests {
             world.show(from, to);
         }
         assert_eq!(world.begun, [None; 3], "node 3 has not been heard");
-        assert_eq!(world.nodes[1].missing(), Some(vec![NodeId(3)]));
+        assert_eq!(world.nodes[1].agreed, BTreeSet::from([NodeId(1)]));
         world.show_all();
         assert_eq!(world.begun, [Some(Step::Begin(B)); 3]);
     }

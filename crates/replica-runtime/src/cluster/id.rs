@@ -34,13 +34,11 @@ impl FromStr for ClusterId {
     type Err = ParseClusterIdError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let refused = || ParseClusterIdError(text.chars().take(64).collect());
-        if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(refused());
+        let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        match u128::from_str_radix(text, 16) {
+            Ok(id) if is_hex => Ok(Self(id)),
+            _ => Err(ParseClusterIdError(text.chars().take(64).collect())),
         }
-        u128::from_str_radix(text, 16)
-            .map(Self)
-            .map_err(|_| refused())
     }
 }
 

@@ -97,12 +97,8 @@ impl StoreTerms {
     /// Returns the first setting that differs.
     pub fn check_peer(&self, theirs: &Self) -> Result<(), TermsDifference> {
         self.check_stored(theirs)?;
-        same(
-            "store.write_quorum",
-            &self.write_quorum,
-            &theirs.write_quorum,
-        )?;
-        same("store.read_quorum", &self.read_quorum, &theirs.read_quorum)
+        same("store.write_quorum", self.write_quorum, theirs.write_quorum)?;
+        same("store.read_quorum", self.read_quorum, theirs.read_quorum)
     }
 
     /// Checks that this node can use data that was written under the terms `theirs`.
@@ -114,15 +110,18 @@ impl StoreTerms {
     /// # Errors
     /// Returns the first setting that differs.
     pub fn check_stored(&self, theirs: &Self) -> Result<(), TermsDifference> {
-        let conflict = [self.conflict, theirs.conflict].map(ConflictPolicy::as_str);
-        same("store.conflict", &conflict[0], &conflict[1])?;
-        same("the number of cluster.nodes", &self.nodes, &theirs.nodes)?;
+        same(
+            "store.conflict",
+            self.conflict.as_str(),
+            theirs.conflict.as_str(),
+        )?;
+        same("the number of cluster.nodes", self.nodes, theirs.nodes)?;
         same(
             "store.replication_factor",
-            &self.replication_factor,
-            &theirs.replication_factor,
+            self.replication_factor,
+            theirs.replication_factor,
         )?;
-        same("store.partitions", &self.partitions, &theirs.partitions)
+        same("store.partitions", self.partitions, theirs.partitions)
     }
 
     /// Returns whether reads could miss a write that was acknowledged under the `earlier` terms.
@@ -139,10 +138,10 @@ impl StoreTerms {
     }
 }
 
-fn same<T: PartialEq + fmt::Display>(
+fn same<T: Copy + PartialEq + fmt::Display>(
     name: &'static str,
-    ours: &T,
-    theirs: &T,
+    ours: T,
+    theirs: T,
 ) -> Result<(), TermsDifference> {
     if ours == theirs {
         return Ok(());

@@ -326,7 +326,7 @@ impl Page {
 }
 
 fn number(bytes: &[u8], at: usize) -> Option<usize> {
-    usize::try_from(number_32(bytes, at)?).ok()
+    number_32(bytes, at)?.try_into().ok()
 }
 
 fn number_32(bytes: &[u8], at: usize) -> Option<u32> {

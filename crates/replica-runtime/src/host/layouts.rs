@@ -6,7 +6,7 @@ use replica::layout::{ApplyError, Change, Layout, Plan, PlanError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Control, Home, Host, NodeState};
+use super::{Control, Host, NodeState};
 use crate::cluster::{ClusterId, Invitation, JoinError, StoreTerms};
 use crate::system::lock;
 
@@ -37,25 +37,6 @@ pub enum LayoutError {
     Interrupted,
 }
 
-/// What a host must know about its home after the actor has taken over the store.
-#[derive(Debug)]
-pub(super) struct Membership {
-    terms: Option<StoreTerms>,
-    value_type: Option<String>,
-    /// The version in the node's invitation. An older layout is known to be out of date.
-    invited_at: u32,
-}
-
-impl Membership {
-    pub(super) fn of(home: &dyn Home) -> Self {
-        Self {
-            terms: home.terms(),
-            value_type: home.value_type().map(str::to_owned),
-            invited_at: home.invitation().map_or(0, |it| it.layout_version),
-        }
-    }
-}
-
 impl Host {
     /// Returns the node's layout.
     ///
@@ -64,13 +45,13 @@ impl Host {
     /// new as the one under which it was [invited](Self::invite).
     pub fn layout(&self) -> Option<Arc<Layout>> {
         let layout = self.control()?.layout()?;
-        (layout.version() >= self.membership.invited_at).then_some(layout)
+        (layout.version() >= self.invited_at).then_some(layout)
     }
 
     /// Returns the other members of the current layout, or the [initial peers](Self::peers) while
     /// the node has no layout.
     pub fn current_peers(&self) -> Arc<[NodeId]> {
-        lock(&self.links).peers()
+        Arc::clone(&lock(&self.links).peers)
     }
 
     /// Returns the address at which the transport reaches `node`. For this node's own ID, returns
@@ -186,9 +167,9 @@ impl Host {
             terms: StoreTerms {
                 // The node may have taken the number from its peers when it joined.
                 partitions: layout.partitions().count() as u32,
-                ..self.membership.terms.ok_or(JoinError::Fixed)?
+                ..self.terms.ok_or(JoinError::Fixed)?
             },
-            value_type: self.membership.value_type.clone(),
+            value_type: self.value_type.clone(),
             layout_version: layout.version(),
             members: members.collect(),
         })
@@ -196,7 +177,7 @@ impl Host {
 
     /// Returns whether the node has yet to learn the layout of its invitation.
     pub(super) fn is_joining(&self) -> bool {
-        self.membership.invited_at > 0 && self.layout().is_none()
+        self.invited_at > 0 && self.layout().is_none()
     }
 
     /// Returns the layout, or the reason why the node has none.
@@ -214,7 +195,7 @@ impl Host {
             self.follow(layout);
         }
         let host = Arc::downgrade(self);
-        let invited_at = self.membership.invited_at;
+        let invited_at = self.invited_at;
         tokio::spawn(async move {
             while let Ok(layout) = control
                 .layout_when(|it| it.version() >= invited_at && followed.as_deref() != Some(it))

@@ -12,16 +12,16 @@ use super::{Control, Signal};
 #[derive(Debug)]
 pub(super) struct Links {
     /// The other members.
-    peers: Arc<[NodeId]>,
+    pub(super) peers: Arc<[NodeId]>,
     /// The reachable nodes, including those that are not members.
-    reachable: BTreeSet<NodeId>,
-    suspects: Suspects,
+    pub(super) reachable: BTreeSet<NodeId>,
+    pub(super) suspects: Suspects,
     /// The actor, once it runs.
     actor: Option<Control>,
 }
 
 impl Links {
-    pub(super) const fn new(peers: Arc<[NodeId]>, detector: Option<PhiAccrual>) -> Self {
+    pub(super) fn new(peers: Arc<[NodeId]>, detector: Option<PhiAccrual>) -> Self {
         Self {
             peers,
             reachable: BTreeSet::new(),
@@ -30,29 +30,13 @@ impl Links {
         }
     }
 
-    pub(super) fn peers(&self) -> Arc<[NodeId]> {
-        Arc::clone(&self.peers)
-    }
-
-    pub(super) fn is_reachable(&self, node: NodeId) -> bool {
-        self.reachable.contains(&node)
-    }
-
-    pub(super) fn reachable(&self) -> Vec<NodeId> {
-        self.reachable.iter().copied().collect()
-    }
-
-    pub(super) fn is_suspected(&self, node: NodeId) -> bool {
-        self.suspects.contains(node)
-    }
-
     /// Sends the current state to a new actor, and all later changes too.
     pub(super) fn attach(&mut self, actor: Control) {
         self.actor = Some(actor);
         self.report_unreachable(self.peers.iter());
         for &node in &self.reachable {
             self.signal(Signal::Reachable(node, true));
-            if self.is_suspected(node) {
+            if self.suspects.contains(node) {
                 self.signal(Signal::Suspected(node, true));
             }
         }
@@ -95,7 +79,7 @@ impl Links {
 
     /// The protocol takes a member for reachable until it is told otherwise.
     fn report_unreachable<'a>(&self, peers: impl Iterator<Item = &'a NodeId>) {
-        for &peer in peers.filter(|peer| !self.is_reachable(**peer)) {
+        for &peer in peers.filter(|peer| !self.reachable.contains(*peer)) {
             self.signal(Signal::Reachable(peer, false));
         }
     }

@@ -2,7 +2,7 @@
 
 use replica::api::{PartitionId, RequestId};
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::protocol::{NodeOutput, Now, State};
+use replica::protocol::{Counters, MessageOf, Node, NodeOutput, Now, State};
 use replica::storage::{StorageError, WriteBatch};
 use replica::{Config, NodeId, Policy, RequestError};
 use std::collections::BTreeMap;
@@ -163,7 +163,7 @@ pub trait Keyspace {
     }
 
     /// Returns the sum of the partitions' counters.
-    fn counters(&self) -> replica::protocol::Counters;
+    fn counters(&self) -> Counters;
 
     /// Returns the nodes whose clocks are too far ahead, and by how many milliseconds.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, u64>;
@@ -197,7 +197,7 @@ pub trait Keyspace {
     }
 }
 
-impl<P: Policy> Keyspace for replica::protocol::Node<P> {
+impl<P: Policy> Keyspace for Node<P> {
     fn config(&self) -> &Config {
         self.config()
     }
@@ -242,12 +242,9 @@ impl<P: Policy> Keyspace for replica::protocol::Node<P> {
         self.unsaved_keys()
     }
 
-    fn counters(&self) -> replica::protocol::Counters {
+    fn counters(&self) -> Counters {
         let counters = self.partitions().map(|(_, partition)| partition.counters());
-        counters.fold(
-            replica::protocol::Counters::default(),
-            replica::protocol::Counters::plus,
-        )
+        counters.fold(Counters::default(), Counters::plus)
     }
 
     fn clocks_ahead(&self) -> BTreeMap<NodeId, u64> {
@@ -305,9 +302,9 @@ pub(super) fn worst(states: impl Iterator<Item = State>) -> State {
 /// `unsent` holds the messages that were waiting for that commit. If one of them is a reply to a
 /// forwarded request, the node sends an error instead.
 pub fn fail<P: Policy>(
-    node: &mut replica::protocol::Node<P>,
+    node: &mut Node<P>,
     error: &StorageError,
-    unsent: Vec<(NodeId, replica::protocol::MessageOf<P>)>,
+    unsent: Vec<(NodeId, MessageOf<P>)>,
 ) {
     let send = |(to, message)| NodeOutput::Send { to, message };
     let mut dropped: Vec<_> = unsent.into_iter().map(send).collect();

@@ -121,15 +121,12 @@ impl<M: Machine> Mailbox<M> {
         client: M::Client,
         bytes: usize,
     ) -> Result<(), RequestError> {
-        let arrived = Instant::now();
-        self.push(
-            Box::new(Input::Request {
-                request,
-                client,
-                arrived,
-            }),
-            bytes,
-        )
+        let input = Input::Request {
+            request,
+            client,
+            arrived: Instant::now(),
+        };
+        self.push(input, bytes)
     }
 
     /// Queues a peer's message whose values have `bytes` bytes, or drops it if the inbox is full.
@@ -140,7 +137,7 @@ impl<M: Machine> Mailbox<M> {
         {
             return slot.send((Box::new(Input::Message(from, message)), 0));
         }
-        if let Err(cause) = self.push(Box::new(Input::Message(from, message)), bytes) {
+        if let Err(cause) = self.push(Input::Message(from, message), bytes) {
             tracing::debug!(node = self.node.0, %cause, "dropped a message");
         }
     }
@@ -179,19 +176,18 @@ impl<M: Machine> Mailbox<M> {
     /// which also covers writes to other keys, and a crash must not lose any write in a context
     /// that a client has received.
     pub fn read_durable(&self) -> Option<RwLockReadGuard<'_, M>> {
-        let machine = self.shared.machine.try_read().ok()?;
-        let is_current = self.shared.is_durable.load(Ordering::Acquire) && !self.inbox.is_closed();
-        is_current.then_some(machine)
+        let machine = self.try_read()?;
+        let is_durable = self.shared.is_durable.load(Ordering::Acquire);
+        is_durable.then_some(machine)
     }
 
     /// Locks the state machine as [`read`](Self::read) does, unless that would have to wait.
-    #[cfg(feature = "documents")]
     pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, M>> {
         let machine = self.shared.machine.try_read().ok()?;
         (!self.inbox.is_closed()).then_some(machine)
     }
 
-    fn push(&self, input: Box<Input<M>>, bytes: usize) -> Result<(), RequestError> {
+    fn push(&self, input: Input<M>, bytes: usize) -> Result<(), RequestError> {
         let InboxLimits {
             inputs,
             bytes: limit,
@@ -211,7 +207,7 @@ impl<M: Machine> Mailbox<M> {
                 return Err(RequestError::TooMuchWaiting { waiting, limit });
             }
         }
-        slot.send((input, bytes));
+        slot.send((Box::new(input), bytes));
         Ok(())
     }
 }

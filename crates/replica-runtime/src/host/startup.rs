@@ -49,7 +49,7 @@ impl Host {
             Some(cluster) => cluster,
             None => tokio::select! {
                 formed = self.form(startup, proposes, &mut waiting) => formed?,
-                () = self.stopping() => return Err(stopped()),
+                () = self.stopping.cancelled() => return Err(stopped()),
             },
         };
         startup.events.close();

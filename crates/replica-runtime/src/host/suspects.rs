@@ -18,7 +18,7 @@ pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_STEP_MS: u64 = 200;
 
 /// The connected peers, and those among them whose silence is improbably long.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Suspects {
     /// The failure detector. Without one, no peer is suspected.
     detector: Option<PhiAccrual>,
@@ -31,13 +31,10 @@ pub(super) struct Suspects {
 }
 
 impl Suspects {
-    pub(super) const fn new(detector: Option<PhiAccrual>) -> Self {
+    pub(super) fn new(detector: Option<PhiAccrual>) -> Self {
         Self {
             detector,
-            connected: BTreeSet::new(),
-            suspected: BTreeSet::new(),
-            awake_ms: 0,
-            looked_ms: None,
+            ..Self::default()
         }
     }
 

@@ -15,8 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Watch {
     node: NodeId,
     checked: Instant,
-    /// The numbers of failed checksum comparisons, and of partitions that this node discarded.
-    damage: (u64, u64),
+    counters: Counters,
     clocks: BTreeMap<NodeId, u64>,
 }
 
@@ -25,7 +24,7 @@ impl Watch {
         Self {
             node,
             checked: Instant::now(),
-            damage: (0, 0),
+            counters: Counters::default(),
             clocks: BTreeMap::new(),
         }
     }
@@ -48,23 +47,26 @@ impl Watch {
             counters = counters.plus(keyspace.counters());
             ahead.extend(keyspace.clocks_ahead());
         }
-        self.log_damage((counters.audits_failed, counters.damages_given_up));
+        self.log_damage(counters);
         self.log_clocks(ahead);
     }
 
-    fn log_damage(&mut self, found: (u64, u64)) {
+    fn log_damage(&mut self, found: Counters) {
         let node = self.node;
-        let (failed, given_up) = self.damage;
-        if found.0 > failed {
-            let audits = found.0 - failed;
+        let audits = found
+            .audits_failed
+            .saturating_sub(self.counters.audits_failed);
+        if audits > 0 {
             tracing::error!(%node, audits, "a peer with the same causal context has different data: this node or the peer is \
                  corrupt");
         }
-        if found.1 > given_up {
-            let partitions = found.1 - given_up;
+        let partitions = found
+            .damages_given_up
+            .saturating_sub(self.counters.damages_given_up);
+        if partitions > 0 {
             tracing::error!(%node, partitions, "this node's data was corrupt; fetching it again from the other replicas");
         }
-        self.damage = found;
+        self.counters = found;
     }
 
     fn log_clocks(&mut self, ahead: BTreeMap<NodeId, u64>) {

@@ -14,6 +14,7 @@ mod slices;
 
 use bytes::Bytes;
 use crdt::causal::DotStore as _;
+use crdt::store::{Claim, Listing};
 use replica::protocol::{MessageOf, NodeMessage, StoreListing};
 use replica::{Command, Outcome, Policy};
 use serde::Serialize;
@@ -172,36 +173,34 @@ pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
 pub fn memory_bytes<P: Policy>(message: &MessageOf<P>) -> usize {
     let of_entry = |cell: &P::Cell| size_of::<StoreListing<P::Cell>>() + cell.heap_bytes();
     let of_listing = |listing: &StoreListing<P::Cell>| match listing {
-        crdt::store::Listing::Key(one) => {
+        Listing::Key(one) => {
             let ranges = match one.claim() {
-                crdt::store::Claim::Context(known) => known.range_count(),
-                crdt::store::Claim::Itself => 0,
+                Claim::Context(known) => known.range_count(),
+                Claim::Itself => 0,
             };
             let context = size_of_val(one.covered()) + ranges * size_of::<crdt::causal::DotRange>();
             one.key().len() + context + of_entry(one.cell())
         }
-        crdt::store::Listing::Interval(range) => {
-            range.cells().iter().map(|(_, it)| of_entry(it)).sum()
-        }
+        Listing::Interval(range) => range.cells().iter().map(|(_, it)| of_entry(it)).sum(),
     };
-    let overhead = match (message, message.envelope()) {
-        (_, Some((_, envelope))) => envelope.message.listings().iter().map(of_listing).sum(),
-        (
-            NodeMessage::Answer {
-                result: Ok(Outcome::Read { cell, .. }),
-                ..
-            },
-            _,
-        ) => cell.heap_bytes(),
-        _ => 0,
+    let overhead = if let Some((_, envelope)) = message.envelope() {
+        envelope.message.listings().iter().map(of_listing).sum()
+    } else if let NodeMessage::Answer {
+        result: Ok(Outcome::Read { cell, .. }),
+        ..
+    } = message
+    {
+        cell.heap_bytes()
+    } else {
+        0
     };
     weight::<P>(message) + overhead
 }
 
 fn listing_weight<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {
     match listing {
-        crdt::store::Listing::Key(listing) => P::weight(listing.cell()),
-        crdt::store::Listing::Interval(listing) => listing
+        Listing::Key(listing) => P::weight(listing.cell()),
+        Listing::Interval(listing) => listing
             .cells()
             .iter()
             .map(|(key, cell)| key.len() + P::weight(cell))

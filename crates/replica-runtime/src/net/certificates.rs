@@ -136,7 +136,10 @@ impl Authority {
     /// # Errors
     /// Fails if a file is missing or invalid, or if the key does not belong to the certificate.
     pub fn load(directory: &Path) -> Result<Self, CertificateError> {
-        let (path, key_path) = paths(directory, "ca");
+        let Written {
+            certificate: path,
+            key: key_path,
+        } = paths(directory, "ca");
         let key = KeyPair::from_pem(&read(&key_path)?)?;
         let text = read(&path)?;
         let issuer = Issuer::from_ca_cert_pem(&text, key)?;
@@ -282,9 +285,11 @@ fn parameters(common_name: &str, days: u32) -> Result<CertificateParams, Certifi
     Ok(params)
 }
 
-fn paths(directory: &Path, stem: &str) -> (PathBuf, PathBuf) {
-    let file = |end: &str| directory.join(format!("{stem}{end}"));
-    (file(".pem"), file("-key.pem"))
+fn paths(directory: &Path, stem: &str) -> Written {
+    Written {
+        certificate: directory.join(format!("{stem}.pem")),
+        key: directory.join(format!("{stem}-key.pem")),
+    }
 }
 
 /// Returns a function that converts an I/O error to one that names `action` and `path`.
@@ -307,13 +312,10 @@ fn write(
     key: &KeyPair,
 ) -> Result<Written, CertificateError> {
     fs::create_dir_all(directory).map_err(cannot("write", directory))?;
-    let (certificate, key_path) = paths(directory, stem);
-    create(&key_path, &key.serialize_pem(), true).map_err(cannot("write", &key_path))?;
-    create(&certificate, certificate_pem, false).map_err(cannot("write", &certificate))?;
-    Ok(Written {
-        certificate,
-        key: key_path,
-    })
+    let to = paths(directory, stem);
+    create(&to.key, &key.serialize_pem(), true).map_err(cannot("write", &to.key))?;
+    create(&to.certificate, certificate_pem, false).map_err(cannot("write", &to.certificate))?;
+    Ok(to)
 }
 
 /// Writes a new file, and fails if the file exists.

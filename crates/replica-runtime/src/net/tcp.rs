@@ -218,38 +218,7 @@ impl TcpTransport {
     /// The frame is dropped and counted if the peer is unknown or disconnected, if its queue is
     /// full, or if the frame is empty or exceeds the size limit.
     pub fn send(&self, to: NodeId, frame: impl Into<Frame>) {
-        self.send_frame(to, frame.into());
-    }
-
-    fn send_frame(&self, to: NodeId, frame: Frame) {
-        let limits = &self.shared.options.limits;
-        let Some(peer) = self.shared.peers.get(to) else {
-            self.shared.counters.dropped_unknown.fetch_add(1, Relaxed);
-            return;
-        };
-        let bytes = frame.len();
-        if bytes == 0 || bytes > limits.max_frame_bytes {
-            let dropped = peer.counters.dropped_length.fetch_add(1, Relaxed) + 1;
-            // The protocol keeps resending the message, so limit the logging.
-            if dropped.is_power_of_two() {
-                let limit = limits.max_frame_bytes;
-                tracing::error!(
-                    node = to.0,
-                    bytes,
-                    limit,
-                    dropped,
-                    "a message is too large to send, so the peer cannot catch up: raise \
-                     limits.peer_frame_bytes on all nodes"
-                );
-            }
-            return;
-        }
-        let lane = if bytes < limits.large_frame_bytes {
-            Lane::Small
-        } else {
-            Lane::Large
-        };
-        peer.queue(lane).push(frame, peer.counters.lane(lane));
+        Transport::send(self, to, frame.into());
     }
 
     /// Returns the wire version that was negotiated when `node` last connected.
@@ -294,11 +263,9 @@ impl TcpTransport {
     /// Connections that were made without the ID are re-established, so that peers learn it.
     /// Connections to another cluster are closed.
     pub fn set_cluster(&self, cluster: ClusterId) {
-        self.shared.cluster.send_if_modified(|current| {
-            let changes = *current != Some(cluster);
-            *current = Some(cluster);
-            changes
-        });
+        self.shared
+            .cluster
+            .send_if_modified(|current| current.replace(cluster) != Some(cluster));
     }
 
     /// Returns the address on which the transport listens.
@@ -362,7 +329,34 @@ impl TcpTransport {
 
 impl Transport for TcpTransport {
     fn send(&self, to: NodeId, frame: Frame) {
-        self.send_frame(to, frame);
+        let limits = &self.shared.options.limits;
+        let Some(peer) = self.shared.peers.get(to) else {
+            self.shared.counters.dropped_unknown.fetch_add(1, Relaxed);
+            return;
+        };
+        let bytes = frame.len();
+        if bytes == 0 || bytes > limits.max_frame_bytes {
+            let dropped = peer.counters.dropped_length.fetch_add(1, Relaxed) + 1;
+            // The protocol keeps resending the message, so limit the logging.
+            if dropped.is_power_of_two() {
+                let limit = limits.max_frame_bytes;
+                tracing::error!(
+                    node = to.0,
+                    bytes,
+                    limit,
+                    dropped,
+                    "a message is too large to send, so the peer cannot catch up: raise \
+                     limits.peer_frame_bytes on all nodes"
+                );
+            }
+            return;
+        }
+        let lane = if bytes < limits.large_frame_bytes {
+            Lane::Small
+        } else {
+            Lane::Large
+        };
+        peer.queue(lane).push(frame, peer.counters.lane(lane));
     }
 
     fn set_peers(&self, peers: &[(NodeId, Option<String>)]) {

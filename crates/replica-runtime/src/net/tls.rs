@@ -172,7 +172,7 @@ impl Verifier {
         Self::new(&trust.read()?).map_err(unusable(trust.authority))
     }
 
-    fn new(trusted: &Trusted) -> Result<Self, String> {
+    fn new(trusted: &Trusted) -> Result<Self, Cause> {
         Ok(Self {
             of_clients: trusted.of_clients()?,
             revoked: trusted.revoked.as_slice().into(),
@@ -205,6 +205,9 @@ impl Verifier {
     }
 }
 
+/// An error of rustls, for [`TlsError::Unusable`].
+type Cause = Box<dyn std::error::Error>;
+
 /// The parsed contents of a [`Trust`].
 struct Trusted {
     roots: Vec<CertificateDer<'static>>,
@@ -213,19 +216,21 @@ struct Trusted {
 
 impl Trusted {
     /// Returns a verifier for the certificates of incoming connections.
-    fn of_clients(&self) -> Result<Arc<dyn ClientCertVerifier>, String> {
-        WebPkiClientVerifier::builder_with_provider(root_store(&self.roots)?, provider())
-            .with_crls(self.revoked.clone())
-            .build()
-            .map_err(|error| error.to_string())
+    fn of_clients(&self) -> Result<Arc<dyn ClientCertVerifier>, Cause> {
+        Ok(
+            WebPkiClientVerifier::builder_with_provider(root_store(&self.roots)?, provider())
+                .with_crls(self.revoked.clone())
+                .build()?,
+        )
     }
 
     /// Returns a verifier for the certificates of dialled servers.
-    fn of_servers(&self) -> Result<Arc<WebPkiServerVerifier>, String> {
-        WebPkiServerVerifier::builder_with_provider(root_store(&self.roots)?, provider())
-            .with_crls(self.revoked.clone())
-            .build()
-            .map_err(|error| error.to_string())
+    fn of_servers(&self) -> Result<Arc<WebPkiServerVerifier>, Cause> {
+        Ok(
+            WebPkiServerVerifier::builder_with_provider(root_store(&self.roots)?, provider())
+                .with_crls(self.revoked.clone())
+                .build()?,
+        )
     }
 }
 
@@ -324,10 +329,10 @@ fn unusable<E: ToString>(certificate: &Path) -> impl FnOnce(E) -> TlsError {
     }
 }
 
-fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, String> {
+fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, Cause> {
     let mut roots = RootCertStore::empty();
     for root in authority {
-        roots.add(root.clone()).map_err(|error| error.to_string())?;
+        roots.add(root.clone())?;
     }
     Ok(Arc::new(roots))
 }
@@ -364,9 +369,7 @@ fn read_all<T: PemObject>(path: &Path, what: &'static str) -> Result<Vec<T>, Tls
         path: path.to_owned(),
         cause,
     };
-    let found: Result<Vec<_>, _> = T::pem_file_iter(path)
-        .map_err(|e| error(e.to_string()))?
-        .collect();
+    let found: Result<Vec<_>, _> = T::pem_file_iter(path).and_then(Iterator::collect);
     match found {
         Ok(found) if found.is_empty() => Err(error(format!("the file contains no {what}"))),
         Ok(found) => Ok(found),

@@ -128,11 +128,6 @@ impl Changes {
             next,
         }
     }
-
-    pub(super) fn close(&self) {
-        self.local.close();
-        self.cluster.close();
-    }
 }
 
 impl Log {

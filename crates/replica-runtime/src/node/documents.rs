@@ -23,8 +23,8 @@ pub(crate) use resources::{Budget, Resources, Share};
 pub(crate) use room::Membership;
 pub(crate) use state::{Application, Recipient};
 
+use super::Engine;
 use super::notices::Notice;
-use super::{Engine, Subscription};
 use crate::host::NodeState;
 
 /// The number of partitions whose replicas a node lists for its devices.
@@ -43,10 +43,6 @@ impl Engine<Chunks> {
 impl<P: Policy> Engine<P> {
     pub(crate) fn documents(&self) -> &Registry {
         &self.service.documents
-    }
-
-    pub(crate) fn subscribe_to_key(&self, key: Bytes) -> Subscription {
-        self.service.changes.cluster.add_matching(key, true)
     }
 
     /// Lists some replicas for `ToDevice::Replicas`. Devices store the pairs, and nodes of all

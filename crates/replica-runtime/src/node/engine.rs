@@ -80,20 +80,22 @@ impl<P: Policy> Engine<P> {
         loop {
             let stall = self.host.control().and_then(Control::disk_stall);
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
-                Ok(_) if stall.is_some() => time::sleep(FIRST_PAUSE).await,
+                Ok(_) if stall.is_some() => {}
                 Ok(NodeState::Up) if self.config.gossip.is_some() || self.host.reaches_quorum() => {
                     return Ok(());
                 }
                 Ok(NodeState::Failed) => {
                     return Err(Error::Failed("its storage has failed".into()));
                 }
-                Ok(NodeState::Recovering) => match self.service.outdated.message_error(false) {
-                    Some(error) => return Err(error),
-                    None => time::sleep(FIRST_PAUSE).await,
-                },
+                Ok(NodeState::Recovering) => {
+                    if let Some(error) = self.service.outdated.message_error(false) {
+                        return Err(error);
+                    }
+                }
                 Err(error) if !error.is_transient() => return Err(error),
-                _ => time::sleep(FIRST_PAUSE).await,
+                _ => {}
             }
+            time::sleep(FIRST_PAUSE).await;
         }
     }
 
@@ -200,7 +202,8 @@ impl<P: Policy> Engine<P> {
             // A running snapshot keeps the store open.
             let _turn = snapshots.lock().await;
             host.stop(LEAVE_TIMEOUT).await;
-            changes.close();
+            changes.local.close();
+            changes.cluster.close();
         })
     }
 }

@@ -92,15 +92,12 @@ impl Status {
     pub(super) fn of<P: Policy>(engine: &Engine<P>) -> Self {
         let host = &engine.host;
         let service = &engine.service;
-        let partitions: Vec<replica::protocol::Status> =
-            service.mailbox().map_or_else(Vec::new, |mailbox| {
-                mailbox
-                    .read()
-                    .node
-                    .partitions()
-                    .map(|(_, partition)| partition.status())
-                    .collect()
-            });
+        let mut partitions = Vec::new();
+        if let Some(mailbox) = service.mailbox() {
+            for (_, partition) in mailbox.read().node.partitions() {
+                partitions.push(partition.status());
+            }
+        }
         let peer = |&node: &NodeId| {
             let lacks = partitions.iter().flat_map(|partition| &partition.lacks);
             let lacks = lacks.filter(|(from, _)| *from == node);

@@ -48,7 +48,17 @@ impl Writers {
     }
 
     pub(super) fn queue(&self, key: &Bytes) -> Arc<Queue> {
-        lock(&self.locks).queue_of(key)
+        let mut locks = lock(&self.locks);
+        if let Some(queue) = locks.keys.get(key).and_then(Weak::upgrade) {
+            return queue;
+        }
+        if locks.keys.len() >= locks.sweep_at {
+            locks.keys.retain(|_, queue| queue.strong_count() > 0);
+            locks.sweep_at = MIN_SWEPT.max(2 * locks.keys.len());
+        }
+        let queue = Arc::default();
+        locks.keys.insert(key.clone(), Arc::downgrade(&queue));
+        queue
     }
 
     /// Returns the epoch of the keys that this node replicates as `incarnation`.
@@ -79,21 +89,6 @@ impl Writers {
         if remote.epoch == epoch {
             *remote = Remote::new(self.placement);
         }
-    }
-}
-
-impl Locks {
-    fn queue_of(&mut self, key: &Bytes) -> Arc<Queue> {
-        if let Some(queue) = self.keys.get(key).and_then(Weak::upgrade) {
-            return queue;
-        }
-        if self.keys.len() >= self.sweep_at {
-            self.keys.retain(|_, queue| queue.strong_count() > 0);
-            self.sweep_at = MIN_SWEPT.max(2 * self.keys.len());
-        }
-        let queue = Arc::default();
-        self.keys.insert(key.clone(), Arc::downgrade(&queue));
-        queue
     }
 }
 

@@ -30,7 +30,6 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
     let is_protocol_2 = socket.protocol().is_some_and(|it| it == PROTOCOL_2);
     let (sink, frames) = socket.split();
     let output = Arc::new(Output::new(&server, is_protocol_2));
-    let close = |output: &Output, error| output.push(CONNECTION, &ToDevice::Closed(error));
     let mut writer = Writer {
         server: Arc::clone(&server),
         output: Arc::clone(&output),
@@ -39,14 +38,14 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
     // In a task of its own, a write does not poll the reading half.
     let writer = AbortOnDropHandle::new(tokio::spawn(async move {
         if let Err(error) = writer.run().await {
-            close(&writer.output, SyncError::unavailable(error));
+            writer.output.close(SyncError::unavailable(error));
         }
     }));
     let session = Session::new(&server, Arc::clone(&output), upgrade);
     tokio::select! {
-        Err(error) = read(frames, &session) => close(&output, error),
-        error = session.send_heartbeats() => close(&output, error),
-        Some(error) = session.make_way() => close(&output, error),
+        Err(error) = read(frames, &session) => output.close(error),
+        error = session.send_heartbeats() => output.close(error),
+        Some(error) = session.make_way() => output.close(error),
         never = session.reauthorise() => match never {},
         never = output.reassure() => match never {},
         () = output.closed.cancelled() => {}

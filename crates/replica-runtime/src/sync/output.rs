@@ -98,6 +98,10 @@ impl Output {
         }
     }
 
+    pub(super) fn close(&self, error: SyncError) {
+        self.push(CONNECTION, &ToDevice::Closed(error));
+    }
+
     /// Waits for messages, and takes all. The previous batch must have been written.
     pub(super) async fn take(&self) -> Batch {
         lock(&self.queue).taken.set(0);
@@ -174,8 +178,9 @@ impl Output {
         let is_slow = queue.taken.own() > 0 && queue.taken_at.elapsed() >= SLOW_WRITE;
         let shares = if is_slow { 1 } else { 2 };
         if own > OWN_BYTES && queue.queued.total() > self.total_limit.saturating_mul(shares) {
-            let limit = self.total_limit;
-            return Err(self.resources.exhausted("total_buffer_bytes", limit));
+            return Err(self
+                .resources
+                .exhausted("total_buffer_bytes", self.total_limit));
         }
         SyncError::check_limit("queued output", queue.queued.own(), self.limit)
     }

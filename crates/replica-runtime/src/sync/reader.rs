@@ -12,7 +12,6 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{self, Instant};
 
 use super::limits::Rate;
@@ -60,10 +59,12 @@ pub(super) async fn read(
             }
             silence.as_mut().await;
         };
+        // The box keeps the future of an idle connection small.
+        let pause = async { Box::pin(time::sleep(FRAME_TIME)).await };
         let frame = tokio::select! {
             biased;
             frame = frames.next() => frame,
-            () = pause(reader.long.is_some()) => {
+            () = pause, if reader.long.is_some() => {
                 reader.check_pace()?;
                 continue;
             }
@@ -82,15 +83,6 @@ pub(super) async fn read(
         reader.handle(&frame).await?;
         silence.as_mut().reset(Instant::now() + limits.timeout());
     }
-}
-
-/// Waits for the time of one frame while a long message arrives, and otherwise for ever.
-async fn pause(is_long: bool) {
-    if !is_long {
-        std::future::pending::<()>().await;
-    }
-    // The box keeps the future of an idle connection small.
-    Box::pin(time::sleep(FRAME_TIME)).await;
 }
 
 impl Reader<'_> {
@@ -134,11 +126,11 @@ impl Reader<'_> {
         let frames = self.decoder.buffered_bytes() / MAX_FRAME_BYTES;
         let allowed = (FRAME_TIME * (2 + frames as u32)).min(server.limits.timeout());
         // A semaphore has no permits while anything waits for it.
-        let is_in_the_way = |(advance, started): &(Advance, Instant)| {
-            let is_wanted = |it: &OwnedSemaphorePermit| it.semaphore().available_permits() == 0;
-            started.elapsed() > allowed && advance.buffer.as_ref().is_some_and(is_wanted)
-        };
-        if self.long.as_ref().is_some_and(is_in_the_way) {
+        if let Some((advance, started)) = &self.long
+            && started.elapsed() > allowed
+            && let Some(buffer) = &advance.buffer
+            && buffer.semaphore().available_permits() == 0
+        {
             let limit = server.limits.total_buffer_bytes;
             return Err(server.resources().exhausted("total_buffer_bytes", limit));
         }

@@ -138,7 +138,11 @@ impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Node<Table<K, T>> {
 
     /// Returns an iterator over all pages of a scan.
     pub fn pages(&self, key: impl AsRef<[u8]>, scan: Scan) -> Pages<K, T> {
-        Pages::new(self.clone(), to_key(key), scan)
+        Pages {
+            node: self.clone(),
+            key: to_key(key),
+            rest: Some(scan),
+        }
     }
 
     /// Reads the number of entries of a partition key.

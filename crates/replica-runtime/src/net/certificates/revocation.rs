@@ -34,11 +34,11 @@ pub fn make_revocation_list(directory: &Path) -> Result<PathBuf, CertificateErro
 }
 
 fn write_list(directory: &Path, added: Option<&Path>) -> Result<PathBuf, CertificateError> {
-    let own = paths(directory, "ca").0;
+    let own = paths(directory, "ca").certificate;
     let list = directory.join("revoked.pem");
-    let pem = open(&own, "certificate", |pem| Some(pem.clone()))?;
+    let pem = open(&own, |pem| Some(pem.clone()))?;
     let authority = pem.parse_x509().map_err(|_| foreign(&own, "certificate"))?;
-    let serial = added.map(|path| open(path, "certificate", |pem| serial(pem, &authority)));
+    let serial = added.map(|path| open(path, |pem| serial(pem, &authority)));
     let serial = serial.transpose()?;
     let mut revoked = if list.exists() {
         all_listed(&read(&list)?, &authority).ok_or_else(|| foreign(&list, "revocation list"))?
@@ -70,17 +70,13 @@ fn write_list(directory: &Path, added: Option<&Path>) -> Result<PathBuf, Certifi
     Ok(list)
 }
 
-/// Reads a PEM file and extracts a value. If there is none, reports that the file is not a `what`
-/// of this CA.
-fn open<T>(
-    path: &Path,
-    what: &'static str,
-    find: impl FnOnce(&Pem) -> Option<T>,
-) -> Result<T, CertificateError> {
+/// Reads a PEM file and extracts a value. If there is none, reports that the file is not a
+/// certificate of this CA.
+fn open<T>(path: &Path, find: impl FnOnce(&Pem) -> Option<T>) -> Result<T, CertificateError> {
     let text = read(path)?;
     let pem = parse_x509_pem(text.as_bytes()).ok();
     let found = pem.and_then(|(_, pem)| find(&pem));
-    found.ok_or_else(|| foreign(path, what))
+    found.ok_or_else(|| foreign(path, "certificate"))
 }
 
 fn foreign(path: &Path, what: &'static str) -> CertificateError {

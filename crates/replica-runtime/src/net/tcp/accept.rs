@@ -20,7 +20,7 @@ use super::joining;
 use super::protocol::{Lane, Versions};
 use super::receiving::Receiving;
 use super::shared::{Shared, stopped};
-use super::stream::{Stream, read_frame, write_frame, write_heartbeat};
+use super::stream::{Stream, read_frame, unless_dead, write_frame, write_heartbeat};
 use crate::cluster::ClusterId;
 use crate::net::tls::Identity;
 use crate::system::lock;
@@ -325,8 +325,7 @@ impl Incoming {
         let shared = &self.lane.shared;
         let from = self.lane.from;
         let dead = shared.options.timeouts.dead;
-        let read = time::timeout(dead, self.stream.read_buf(self.receiving.room())).await;
-        let bytes = read.map_err(|_| LinkError::Dead(dead))??;
+        let bytes = unless_dead(dead, self.stream.read_buf(self.receiving.room())).await?;
         if bytes == 0 {
             return Err(LinkError::Closed);
         }

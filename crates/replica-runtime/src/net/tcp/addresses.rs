@@ -9,9 +9,9 @@ pub(super) struct Addresses {
     listed: Option<String>,
     configured: Option<String>,
     /// The address from the peer's latest handshake, and the boot ID of that process.
-    announced: Option<(String, u64)>,
+    pub(super) announced: Option<(String, u64)>,
     /// The address of the latest outgoing connection that completed its handshake.
-    working: Option<String>,
+    pub(super) working: Option<String>,
 }
 
 impl Addresses {
@@ -47,13 +47,5 @@ impl Addresses {
             self.working = None;
         }
         self.listed = address;
-    }
-
-    pub(super) fn set_announced(&mut self, address: String, process: u64) {
-        self.announced = Some((address, process));
-    }
-
-    pub(super) fn set_working(&mut self, address: String) {
-        self.working = Some(address);
     }
 }

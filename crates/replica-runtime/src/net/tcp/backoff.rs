@@ -26,18 +26,15 @@ impl Backoff {
         let longest = self.next;
         self.next = longest.saturating_mul(2).min(self.max);
         let half = (longest / 2).max(self.min);
-        half + longest.saturating_sub(half).mul_f64(unit_random())
+        // If randomness is unavailable, the delays have no jitter.
+        let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
+        half + longest.saturating_sub(half).mul_f64(jitter)
     }
 
     /// Resets the delay after a successful connection.
     pub(super) const fn reset(&mut self) {
         self.next = self.min;
     }
-}
-
-/// Returns a random number from 0 to 1. If randomness is unavailable, the delays have no jitter.
-fn unit_random() -> f64 {
-    getrandom::u32().map_or(0.0, |random| f64::from(random) / f64::from(u32::MAX))
 }
 
 #[cfg(test)]

@@ -21,7 +21,9 @@ use super::handshake::{self, Answer, Hello};
 use super::peer::Peer;
 use super::protocol::{LAYOUT_VERSION, Lane, Versions};
 use super::shared::{Shared, stopped};
-use super::stream::{Stream, connect_to_one, read_frame, write_frame, write_heartbeat};
+use super::stream::{
+    Stream, connect_to_one, read_frame, unless_dead, write_frame, write_heartbeat,
+};
 use crate::cluster::ClusterId;
 use crate::net::frame::Frame;
 use crate::net::tls::Identity;
@@ -151,7 +153,7 @@ impl Dialler {
         for name in names {
             match self.connect(&name).await {
                 Ok(greeted) => {
-                    self.peer().addresses().set_working(name);
+                    self.peer().addresses().working = Some(name);
                     return Ok(greeted);
                 }
                 Err(error) => failed = failed.or(Some(error)),
@@ -262,7 +264,14 @@ impl Dialler {
         let peer = &shared.peers[&self.to];
         let times = &shared.options.timeouts;
         let dead = times.dead;
-        let mut writer = Writer::new(peer, self.lane, dead);
+        let mut writer = Writer {
+            peer,
+            lane: self.lane,
+            dead,
+            alive: Instant::now(),
+            batch: Batch::default(),
+            frames: Vec::new(),
+        };
         let mut ticks = time::interval(times.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut echo = [0; 64];
@@ -316,18 +325,7 @@ struct Writer<'a> {
     frames: Vec<Frame>,
 }
 
-impl<'a> Writer<'a> {
-    fn new(peer: &'a Peer, lane: Lane, dead: Duration) -> Self {
-        Self {
-            peer,
-            lane,
-            dead,
-            alive: Instant::now(),
-            batch: Batch::default(),
-            frames: Vec::new(),
-        }
-    }
-
+impl Writer<'_> {
     /// Writes the oldest queued frames. Returns false if there were none.
     async fn write_some(&mut self, stream: &mut Stream) -> Result<bool, LinkError> {
         let queue = self.peer.queue(self.lane);
@@ -362,8 +360,7 @@ impl<'a> Writer<'a> {
                 waited |= polled.is_pending();
                 polled
             });
-            let written = time::timeout(self.dead, write).await;
-            let written = written.map_err(|_| LinkError::Dead(self.dead))??;
+            let written = unless_dead(self.dead, write).await?;
             if written == 0 {
                 return Err(LinkError::Closed);
             }
@@ -372,7 +369,6 @@ impl<'a> Writer<'a> {
             }
             self.batch.advance(written);
         }
-        let flushed = time::timeout(self.dead, stream.flush()).await;
-        Ok(flushed.map_err(|_| LinkError::Dead(self.dead))??)
+        unless_dead(self.dead, stream.flush()).await
     }
 }

@@ -125,8 +125,7 @@ impl Peer {
     /// between the two handshakes.
     pub(super) fn version(&self) -> u16 {
         let [small, large] = &self.lanes;
-        let versions = [small, large].map(|lane| lane.version.load(Relaxed));
-        versions[0].min(versions[1])
+        small.version.load(Relaxed).min(large.version.load(Relaxed))
     }
 
     /// Records a handshake from `process`. If two processes run as this peer, returns the other's

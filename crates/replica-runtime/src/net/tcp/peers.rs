@@ -40,10 +40,10 @@ impl Shared {
         let peer = self.peer_or_new(node).ok_or(Refusal::UnknownNode(node))?;
         let is_connected = peer.has_incoming();
         let mut addresses = peer.addresses();
-        match addresses.rival_of(&address, hello.process) {
-            Some(address) if is_connected => return Err(Refusal::InUse { node, address }),
-            _ => addresses.set_announced(address, hello.process),
+        if is_connected && let Some(address) = addresses.rival_of(&address, hello.process) {
+            return Err(Refusal::InUse { node, address });
         }
+        addresses.announced = Some((address, hello.process));
         Ok(())
     }
 

@@ -12,9 +12,6 @@ use tokio_util::codec::Decoder as _;
 use super::error::LinkError;
 use super::receiving::codec;
 
-/// An empty frame.
-const HEARTBEAT: [u8; 4] = [0; 4];
-
 /// Reads and writes bytes.
 pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -70,7 +67,7 @@ pub(super) async fn read_frame(
     }
 }
 
-/// Writes one frame of a handshake.
+/// Writes and flushes one frame.
 pub(super) async fn write_frame(
     stream: &mut (impl AsyncWrite + Unpin),
     frame: &[u8],
@@ -81,12 +78,16 @@ pub(super) async fn write_frame(
     stream.flush().await
 }
 
-/// Writes a heartbeat. Fails if the peer does not accept it within `dead`.
+/// Writes an empty frame. Fails if the peer does not accept it within `dead`.
 pub(super) async fn write_heartbeat(stream: &mut Stream, dead: Duration) -> Result<(), LinkError> {
-    let write = async {
-        stream.write_all(&HEARTBEAT).await?;
-        stream.flush().await
-    };
-    let written = time::timeout(dead, write).await;
-    Ok(written.map_err(|_| LinkError::Dead(dead))??)
+    unless_dead(dead, write_frame(stream, &[])).await
+}
+
+/// Awaits a read or a write. Fails if the peer does not let it complete within `dead`.
+pub(super) async fn unless_dead<T>(
+    dead: Duration,
+    transfer: impl Future<Output = io::Result<T>>,
+) -> Result<T, LinkError> {
+    let done = time::timeout(dead, transfer).await;
+    Ok(done.map_err(|_| LinkError::Dead(dead))??)
 }

@@ -12,8 +12,10 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, rustls, server};
 
-use super::{TlsError, Trust, Trusted, Verifier, any_node, certificates, inspect, node_name};
-use super::{private_key, provider, unusable};
+use super::{
+    Cause, TlsError, Trust, Trusted, Verifier, any_node, certificates, inspect, node_name,
+    private_key, provider, unusable,
+};
 
 /// The configuration for mutual TLS between a node and its peers.
 ///
@@ -162,23 +164,17 @@ impl Loaded {
         chain: &[CertificateDer<'static>],
         key: PrivateKeyDer<'static>,
         certificate: &Path,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Cause> {
         let of_clients = Verifier::new(trusted)?;
         let of_servers = trusted.of_servers()?;
         let server = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&version::TLS13])
-            .and_then(|config| {
-                let config = config.with_client_cert_verifier(Arc::clone(&of_clients.of_clients));
-                config.with_single_cert(chain.to_vec(), key.clone_key())
-            })
-            .map_err(|error| error.to_string())?;
+            .with_protocol_versions(&[&version::TLS13])?
+            .with_client_cert_verifier(Arc::clone(&of_clients.of_clients))
+            .with_single_cert(chain.to_vec(), key.clone_key())?;
         let client = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&version::TLS13])
-            .and_then(|config| {
-                let config = config.with_webpki_verifier(Arc::clone(&of_servers));
-                config.with_client_auth_cert(chain.to_vec(), key)
-            })
-            .map_err(|error| error.to_string())?;
+            .with_protocol_versions(&[&version::TLS13])?
+            .with_webpki_verifier(Arc::clone(&of_servers))
+            .with_client_auth_cert(chain.to_vec(), key)?;
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),

@@ -67,7 +67,7 @@ impl Task {
             room,
             kind,
             engine: Arc::downgrade(engine),
-            changes: engine.subscribe_to_key(key(name)),
+            changes: engine.service.changes.cluster.add_matching(key(name), true),
             request: None,
             is_loading: false,
             requested_at: Instant::now(),

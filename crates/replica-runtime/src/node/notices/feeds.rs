@@ -171,8 +171,9 @@ impl Feeds {
     fn check_given_up(&self, previous: &Layout, layout: &Layout) {
         let is_given_up = |id| {
             let before = previous.owners(id);
-            let now = layout.owners(id);
-            before.len() > 1 && before.contains(&self.node) && !now.contains(&self.node)
+            before.len() > 1
+                && before.contains(&self.node)
+                && !layout.owners(id).contains(&self.node)
         };
         if layout.partitions().any(is_given_up) {
             self.subscribers

@@ -103,18 +103,13 @@ impl<K: SortKey, T: DeserializeOwned> Page<K, T> {
 /// ```
 #[must_use = "no page is read until `next_page` is called"]
 pub struct Pages<K: SortKey, T: Serialize + DeserializeOwned + 'static> {
-    node: Node<Table<K, T>>,
-    key: Bytes,
+    pub(super) node: Node<Table<K, T>>,
+    pub(super) key: Bytes,
     /// The rest of the scan, or `None` after the last page.
-    rest: Option<Scan>,
+    pub(super) rest: Option<Scan>,
 }
 
 impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Pages<K, T> {
-    pub(super) const fn new(node: Node<Table<K, T>>, key: Bytes, scan: Scan) -> Self {
-        let rest = Some(scan);
-        Self { node, key, rest }
-    }
-
     /// Returns the call that reads the entries of the next page, or `None` after the last page.
     pub fn next_page(&mut self) -> Option<Call<'_, Vec<(K, T)>>> {
         let scan = self.rest.clone()?;
