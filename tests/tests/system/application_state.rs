@@ -99,7 +99,8 @@ fn simulate(seed: u64) {
 
 #[test]
 fn every_write_counts_once_despite_losses_partitions_and_restarts() {
-    let seeds = std::env::var("APPLICATION_SEEDS").map_or(Ok(8), |seeds| seeds.parse());
+    let seeds =
+        std::env::var("APPLICATION_SEEDS").map_or(Ok(super::sample(2, 8)), |seeds| seeds.parse());
     for seed in 0..seeds.expect("a number") {
         println!("seed {seed}");
         simulate(seed);

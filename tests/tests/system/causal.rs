@@ -469,7 +469,7 @@ fn a_node_that_comes_back_gets_what_it_missed() {
 fn sessions_hold_over_a_bad_network() {
     let mut answered = 0;
     let mut unmet = 0;
-    for seed in 0..40_u64 {
+    for seed in 0..super::sample(4_u64, 40) {
         let mut simulation = simulation(5, 3, seed);
         simulation.network.loss = 0.2;
         simulation.network.duplication = 0.1;
@@ -515,10 +515,12 @@ fn sessions_hold_over_a_bad_network() {
         }
         assert_eq!(simulation.violations(), Vec::<String>::new(), "seed {seed}");
     }
-    assert!(
-        answered > 500 && unmet > 0,
-        "{answered} answered, {unmet} refused"
-    );
+    if super::is_full() {
+        assert!(
+            answered > 500 && unmet > 0,
+            "{answered} answered, {unmet} refused"
+        );
+    }
 }
 
 /// C5: a request says how long it may take, and is answered by then.

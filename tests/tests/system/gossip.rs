@@ -225,7 +225,9 @@ fn partial_peer_lists_and_short_logs_are_enough() {
     // Everyone knows three nodes; nobody knows the membership.
     let peers = vec![NodeId(1), NodeId(7), NodeId(20)];
     config.gossip = Some(Gossip { fanout: 2, peers });
-    let mut simulation = Simulation::<Lww>::shipped(SimConfig::new(config, 4));
+    let mut config = SimConfig::new(config, 4);
+    config.checks_every_step = super::is_full();
+    let mut simulation = Simulation::<Lww>::shipped(config);
     simulation.network.loss = 0.1;
     for i in 0..100 {
         put(&mut simulation, 1 + (i * 11) % 30, &format!("k{i}"), "v");
@@ -239,6 +241,7 @@ fn partial_peer_lists_and_short_logs_are_enough() {
         assert!(status.log_events <= 10, "{}", status.log_events);
         assert_eq!((status.entries, status.tombstones), (100, 1), "at {node}");
     }
+    simulation.check_all();
     assert_eq!(simulation.violations(), Vec::<String>::new());
 }
 

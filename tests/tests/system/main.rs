@@ -14,7 +14,12 @@ mod own_merge;
 mod siblings;
 mod timestamped;
 
-/// Returns `full` under `tests/full`, and otherwise `usual`.
+/// Whether `FULL_TESTS` is set, as in the long checks. Only their volume reaches every rare case.
+fn is_full() -> bool {
+    std::env::var_os("FULL_TESTS").is_some()
+}
+
+/// Returns `full` in the long checks, and otherwise `usual`.
 fn sample<T>(usual: T, full: T) -> T {
-    std::env::var_os("FULL_TESTS").map_or(usual, |_| full)
+    if is_full() { full } else { usual }
 }

@@ -131,11 +131,11 @@ fn a4_concurrent_writes_resolve_to_one_winner() {
     let mut steps = vec![Step::Concurrent(writes.collect()), Step::Settle];
     let one_of = Expect::OneOf(values.to_vec());
     steps.extend((1..=5).map(|node| Step::Ask(node, Request::Get("k"), one_of.clone())));
-    for seed in 0..20 {
+    for seed in 0..super::sample(3, 20) {
         let mut simulated = Simulated::new(&config(5, OFTEN_MS), seed);
         play(&mut simulated, &steps).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
-    for _ in 0..20 {
+    for _ in 0..super::sample(3, 20) {
         play_everywhere(5, OFTEN_MS, &steps);
     }
 }

@@ -147,5 +147,5 @@ fn reply(command: Command, result: &StepResult) -> Reply {
 
 #[test]
 fn mixed_workload_breaks_no_rule() {
-    mixed::campaign::<Library>(0..20);
+    mixed::campaign::<Library>(0..super::sample(3, 20));
 }

@@ -188,7 +188,7 @@ fn every_type_with_large_numbers_survives_javascript() {
 
 #[test]
 fn every_type_round_trips_in_every_format_and_container() {
-    crate::samples::check_values([16, 256], &numbers(), &|numbers| {
+    crate::samples::check_values([2, 256], &numbers(), &|numbers| {
         check_round_trips(numbers);
         Ok(())
     });

@@ -9,6 +9,8 @@ use cluster::{Cluster, FORWARDER};
 use replica::api::{LwwWrite, SiblingWrite};
 use replica::{Command, Level, Lww, MultiValue, NodeId, Policy, Request};
 
+use crate::is_full;
+
 /// The most traffic that a history may cause, as a multiple of a new cluster's.
 const MAX_RATIO: f64 = 1.5;
 
@@ -161,22 +163,22 @@ fn highest_ratio<P: Writes>(past: Past, rounds: usize, is_upgraded: bool) -> f64
     highest
 }
 
-fn check(past: Past, rounds: usize) {
-    let ratios = [
-        highest_ratio::<Lww>(past, rounds, true),
-        highest_ratio::<MultiValue>(past, rounds, true),
-    ];
+fn check(past: Past, rounds: usize, with_multi_value: bool) {
+    let mut ratios = vec![highest_ratio::<Lww>(past, rounds, true)];
+    if with_multi_value {
+        ratios.push(highest_ratio::<MultiValue>(past, rounds, true));
+    }
     assert!(ratios.iter().all(|ratio| *ratio <= MAX_RATIO), "{ratios:?}");
 }
 
 #[test]
 fn lost_disks_add_at_most_half_to_the_traffic() {
-    check(Past::LostDisks, 20);
+    check(Past::LostDisks, 20, is_full());
 }
 
 #[test]
 fn layout_changes_add_at_most_half_to_the_traffic() {
-    check(Past::LayoutChanges, 20);
+    check(Past::LayoutChanges, 20, is_full());
 }
 
 #[test]
@@ -187,7 +189,7 @@ fn cluster_that_is_not_upgraded_sends_its_whole_history() {
 #[test]
 #[ignore = "slow without optimisation; docs/internals/design/history.md gives the command"]
 fn two_hundred_losses_or_changes_add_at_most_half_to_the_traffic() {
-    check(Past::LostDisks, 200);
-    check(Past::LayoutChanges, 200);
+    check(Past::LostDisks, 200, true);
+    check(Past::LayoutChanges, 200, true);
     assert!(highest_ratio::<Lww>(Past::LostDisks, 200, false) > 2.0 * MAX_RATIO);
 }

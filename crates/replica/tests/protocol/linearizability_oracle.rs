@@ -8,6 +8,8 @@ use stateright::semantics::register::{Register, RegisterOp, RegisterRet};
 use stateright::semantics::{ConsistencyTester as _, LinearizabilityTester};
 use std::collections::BTreeMap;
 
+use crate::{is_full, sample};
+
 /// Histories compared.
 const HISTORIES: u64 = 6_000;
 
@@ -107,7 +109,7 @@ fn history(seed: u64) -> Both {
 fn our_search_and_that_of_stateright_agree() {
     let mut linearizable = 0;
     let mut others = 0;
-    for seed in 0..HISTORIES {
+    for seed in 0..sample(HISTORIES / 10, HISTORIES) {
         let both = history(seed);
         let ours = linearizability::check(&both.ours);
         let oracle = both.oracle.is_consistent();
@@ -123,9 +125,11 @@ fn our_search_and_that_of_stateright_agree() {
             others += 1;
         }
     }
-    let enough = HISTORIES / 5;
-    assert!(
-        linearizable > enough && others > enough,
-        "{linearizable} linearizable and {others} others"
-    );
+    if is_full() {
+        let enough = HISTORIES / 5;
+        assert!(
+            linearizable > enough && others > enough,
+            "{linearizable} linearizable and {others} others"
+        );
+    }
 }

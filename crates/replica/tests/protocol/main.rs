@@ -13,3 +13,13 @@ mod requests;
 mod schedules;
 mod subscriptions;
 mod support;
+
+/// Whether `FULL_TESTS` is set, as in the long checks. Only their volume reaches every rare case.
+fn is_full() -> bool {
+    std::env::var_os("FULL_TESTS").is_some()
+}
+
+/// Returns `full` in the long checks, and otherwise `usual`.
+fn sample<T>(usual: T, full: T) -> T {
+    if is_full() { full } else { usual }
+}

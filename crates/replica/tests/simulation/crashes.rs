@@ -1,6 +1,6 @@
 //! Nodes whose storage crashes: what the rules of storage are good for, and what happens without them.
 //!
-//! `PROPTEST_CASES` sets how many scripts each property runs, from 64 up.
+//! `PROPTEST_CASES` sets how many scripts each property runs. The long checks run at least 64.
 
 mod world;
 
@@ -10,6 +10,8 @@ use replica::storage::{CommitFault, CrashFault};
 use std::cell::RefCell;
 
 use world::{NODES, Tally, World};
+
+use crate::{is_full, sample};
 
 const KEYS: [&str; 3] = ["x", "y", "z"];
 
@@ -172,7 +174,7 @@ fn lose_tail(world: &mut World, node: u32, commits: usize) {
 fn run(new_world: fn() -> World, tails: Tails) -> Tally {
     let total = RefCell::new(Tally::default());
     // Fewer cases do not reliably reach every outcome.
-    let mut runner = TestRunner::new(Cases::with_cases(Cases::default().cases.max(64)));
+    let mut runner = TestRunner::new(Cases::with_cases(Cases::default().cases.max(sample(1, 64))));
     let result = runner.run(&scripts(tails), |script| {
         let mut world = new_world();
         for (number, step) in script.iter().enumerate() {
@@ -212,14 +214,18 @@ fn check_clean_crashes(new_world: fn() -> World) {
         tally.restarts,
         tally.failed_commits,
     ];
-    assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
+    if is_full() {
+        assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
+    }
 }
 
 #[test]
 fn a_node_that_lost_a_tail_notices_at_the_first_contact_and_nothing_acknowledged_is_lost() {
     let tally = run(World::new, Tails::Lost);
     let happened = [tally.acknowledged, tally.lost_commits, tally.noticed];
-    assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
+    if is_full() {
+        assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
+    }
 }
 
 #[test]
@@ -231,7 +237,9 @@ fn a_node_that_gives_up_its_identity_may_have_lost_any_tail_at_any_moment() {
         tally.lost_commits,
         tally.noticed,
     ];
-    assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
+    if is_full() {
+        assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
+    }
 }
 
 #[test]

@@ -13,6 +13,8 @@ use replica::{Config, NodeId};
 
 use server::{Cluster, MAX_BYTES, NAME, Server};
 
+use crate::{is_full, sample};
+
 /// Anti-entropy is so rare that it repairs nothing before a test waits for it.
 const SYNC_INTERVAL_MS: u64 = 60_000;
 
@@ -322,9 +324,12 @@ fn random_runs_store_edits_through_fail_overs_and_compactions() {
     let mut shipped = Shipped::new(Campaign::default());
     let mut probes = Probes::default();
     shipped.feature = Some(Feature::Documents);
-    for (report, _) in (5..9).map(|seed| shipped.record_seed(seed)) {
+    for (report, _) in sample(5..6, 5..9).map(|seed| shipped.record_seed(seed)) {
         assert!(report.violations.is_empty(), "{report}");
         probes.note(&report);
+    }
+    if !is_full() {
+        return;
     }
     let counts = std::collections::BTreeMap::from_iter(probes.all());
     for (path, least) in [

@@ -3,6 +3,8 @@
 use replica::sim::{Campaign, Feature, Probes, Report, Shipped, Step};
 use std::ops::Range;
 
+use crate::sample;
+
 fn run(feature: Feature, seed: u64) -> Report {
     let (report, _) = feature.record_seed(seed, &Campaign::default());
     assert!(report.violations.is_empty(), "{report}");
@@ -24,7 +26,9 @@ fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
         failed += report.refused;
         unjudged += report.unjudged;
     }
-    assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");
+    if seeds.end - seeds.start > 1 {
+        assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");
+    }
     assert!(50 * unjudged <= seeds.count(), "{unjudged} keys undecided");
     probes
 }
@@ -32,7 +36,7 @@ fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
 #[test]
 fn first_seeds_of_every_feature_pass() {
     for feature in Feature::ALL {
-        run_seeds(*feature, super::sample(1..3, 1..5));
+        run_seeds(*feature, sample(1..2, 1..5));
     }
 }
 
@@ -58,7 +62,7 @@ fn seeds_of_every_feature_pass_during_a_rolling_upgrade() {
 #[test]
 fn schedule_of_a_feature_replays_and_names_the_feature() {
     let campaign = Campaign {
-        actions: 40,
+        actions: sample(10, 40),
         ..Campaign::default()
     };
     for feature in Feature::ALL {

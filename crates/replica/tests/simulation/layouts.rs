@@ -6,6 +6,8 @@ use replica::sim::{
 };
 use replica::{Command, Config, NodeId};
 
+use crate::{is_full, sample};
+
 /// The clients of a store, or those of a feature.
 type Workload = (System, Option<Feature>);
 
@@ -43,13 +45,18 @@ fn run_shipped((system, feature): Workload, seed: u64, actions: usize) -> Report
     report
 }
 
+/// The sample has every third workload.
 #[test]
 fn one_seed_of_every_workload_passes_and_partitions_switch_under_requests() {
     let reports = workloads()
         .zip(1..)
-        .map(|(w, seed)| run_shipped(w, seed, super::sample(30, 80)));
+        .step_by(sample(3, 1))
+        .map(|(w, seed)| run_shipped(w, seed, sample(30, 80)));
     let switches = reports.map(|report| report.course.layouts.switches_with_requests);
-    assert!(switches.sum::<u64>() > 0);
+    let switches: u64 = switches.sum();
+    if is_full() {
+        assert!(switches > 0);
+    }
 }
 
 #[test]

@@ -30,9 +30,14 @@ fn say(what: &str) {
     writeln!(out, "{what}").expect("standard error takes a line");
 }
 
-/// Returns `full` under `tests/full`, and otherwise `usual`.
+/// Whether `FULL_TESTS` is set, as in the long checks. Only their volume reaches every rare case.
+fn is_full() -> bool {
+    std::env::var_os("FULL_TESTS").is_some()
+}
+
+/// Returns `full` in the long checks, and otherwise `usual`.
 fn sample<T>(usual: T, full: T) -> T {
-    std::env::var_os("FULL_TESTS").map_or(usual, |_| full)
+    if is_full() { full } else { usual }
 }
 
 /// Returns the default campaign of a store. Outside `tests/full`, fewer nodes gossip.
@@ -239,7 +244,7 @@ fn large_clusters_of_the_causal_and_the_gossip_store_pass() {
 
 #[test]
 fn after_accepted_loss_the_nodes_agree_and_go_on() {
-    for seed in 0..20 {
+    for seed in 0..sample(3, 20) {
         let node = Config::new(NodeId(1), 3);
         let mut simulation = Simulation::shipped(SimConfig::new(node, seed));
         let put = |value: &'static str| Command::put("k".into(), value.into());
@@ -281,18 +286,17 @@ fn a_short_random_batch_of_every_system_passes() {
     };
     say(&format!("every system, seeds from REPLICA_SEED={first}"));
     for system in System::ALL {
-        let campaign = Campaign {
-            system,
-            ..Campaign::default()
-        };
+        let campaign = sampled_campaign(system);
         for seed in first..first + sample(1, 2) {
             let report = record_shipped(seed, &campaign).0;
             assert!(
                 report.violations.is_empty(),
                 "REPLICA_SEED={first}: {report}"
             );
-            let again = record_shipped(seed, &campaign).0.trace_hash;
-            assert_eq!(report.trace_hash, again, "two runs differ: {report}");
+            if is_full() {
+                let again = record_shipped(seed, &campaign).0.trace_hash;
+                assert_eq!(report.trace_hash, again, "two runs differ: {report}");
+            }
         }
     }
 }
@@ -300,7 +304,10 @@ fn a_short_random_batch_of_every_system_passes() {
 #[test]
 fn a_seed_and_its_schedule_are_the_same_run() {
     for system in System::ALL {
-        let campaign = sampled_campaign(system);
+        let campaign = Campaign {
+            actions: sample(40, Campaign::default().actions),
+            ..sampled_campaign(system)
+        };
         for seed in sample(1..2, 0..2) {
             let (report, schedule) = record_shipped(seed, &campaign);
             let schedule = schedule.expect("a run of single steps");
@@ -374,7 +381,7 @@ fn a_seed_that_fails_is_reduced_to_a_few_steps_that_still_fail() {
     let campaign = of_old(System::Majority);
     let mut reduced = 0;
     for seed in 0..60 {
-        if reduced == 2 {
+        if reduced == sample(1, 2) {
             return;
         }
         let (report, schedule) = record_seed(seed, &campaign);

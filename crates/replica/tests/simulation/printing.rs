@@ -97,6 +97,12 @@ fn printed_schedule_compiles_as_a_test_and_equals_its_original() {
     schedule.steps = (0..).map(|i| i * 1_000).zip(steps).collect();
     assert_eq!(schedule.to_string(), include_str!("printed.rs"));
     assert_eq!(schedule, printed::schedule());
+}
+
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn schedule_with_many_kinds_of_steps_shrinks_to_its_rollback() {
+    let schedule = printed::schedule();
     let small = shrink(&schedule, 2_000, |report| report.disk_faults.rollbacks > 0);
     let small = small.expect("a disk is rolled back");
     assert!(small.steps.len() <= 2, "{small}");
@@ -180,7 +186,7 @@ fn a_printed_schedule_says_all_that_its_seed_has_drawn() {
             ..super::sampled_campaign(system)
         };
         let seeds = if system == System::Gossip { 4 } else { 25 };
-        for seed in 1_000..1_000 + super::sample(3, seeds) {
+        for seed in 1_000..1_000 + super::sample(1, seeds) {
             let (report, schedule) = record_seed(seed, &campaign);
             let schedule = schedule.expect("a run of single steps");
             let printed = schedule.to_string();

@@ -8,6 +8,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::samples::is_full;
+
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const FORMATS: [Format; 2] = [Format::Compatible, Format::Compact];
@@ -300,7 +302,7 @@ fn use_deepest_json(step: &str) -> Outcome {
     a.change(|json| json.set(leaf, &json!(2)))?;
     b.try_change(|json| json.set_text(leaf, "deep"))?;
     // A merge takes time cubic in the depth of a difference: seconds for these arrays.
-    if step == "/k" || std::env::var_os("FULL_TESTS").is_some() {
+    if step == "/k" || is_full() {
         a.merge(&b.save()?)?;
     }
     sync(&mut a, &mut b)?;

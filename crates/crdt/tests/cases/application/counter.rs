@@ -6,6 +6,8 @@ use crdt::laws::{Choice, Event, Generated, History, Script, Subject, check_scrip
 use crdt::{Causal, CausalReplica, Counter, ObjectId, OrMap, ReplicaId};
 use proptest::prelude::*;
 
+use crate::samples::sample;
+
 type Votes = OrMap<u8, Counter>;
 
 fn replicas<S: DotStore>() -> [CausalReplica<S>; 2] {
@@ -89,7 +91,9 @@ proptest! {
 #[test]
 fn removable_counters_obey_the_laws_under_quickcheck() {
     let holds: fn(Script) -> bool = |script| check_script::<Generated<Votes>>(&script).is_ok();
-    quickcheck::QuickCheck::new().tests(16).quickcheck(holds);
+    quickcheck::QuickCheck::new()
+        .tests(sample(4, 16))
+        .quickcheck(holds);
 }
 
 #[test]

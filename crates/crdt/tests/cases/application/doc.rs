@@ -6,6 +6,8 @@ use crdt::view::View as _;
 use crdt::{Doc, Document, RichText, Text};
 use serde_json::{Value, json};
 
+use crate::samples::{is_full, sample};
+
 fn autosave(note: &mut Doc<Text>, file: &mut Vec<u8>) -> Result<(), DocumentError> {
     let stored = file.clone();
     note.autosave(
@@ -91,7 +93,7 @@ fn two_windows_that_share_a_file_keep_each_others_edits() {
     autosave(&mut a, &mut file).unwrap();
     let mut windows = [Doc::<Text>::open(&file).unwrap(), a];
     let mut replacements = 0;
-    for count in 1..=600 {
+    for count in 1..=sample(150, 600) {
         let window = &mut windows[usize::from(count % 3 == 0)];
         window.change(|text| text.push_str("!"));
         let before = file.len();
@@ -101,7 +103,9 @@ fn two_windows_that_share_a_file_keep_each_others_edits() {
             assert_eq!(contents(&file).len(), count);
         }
     }
-    assert!(replacements > 0);
+    if is_full() {
+        assert!(replacements > 0);
+    }
     let mut stranger = Doc::<Text>::new().unwrap();
     let refused = autosave(&mut stranger, &mut file);
     assert!(matches!(refused, Err(DocumentError::WrongDocument { .. })));

@@ -9,6 +9,8 @@ use crdt::{Causal, CausalReplica, Crdt, Edit, Json, ObjectId, ReplicaId};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
+use crate::samples::sample;
+
 type Replica = CausalReplica<Json>;
 type Change<'a> = &'a dyn Fn(&mut Edit<'_, Json>) -> Result<(), JsonError>;
 
@@ -116,7 +118,9 @@ proptest! {
 #[test]
 fn json_obeys_the_laws_under_quickcheck() {
     let holds: fn(Script) -> bool = |script| check_script::<Generated<Json>>(&script).is_ok();
-    quickcheck::QuickCheck::new().tests(12).quickcheck(holds);
+    quickcheck::QuickCheck::new()
+        .tests(sample(2, 12))
+        .quickcheck(holds);
 }
 
 #[test]

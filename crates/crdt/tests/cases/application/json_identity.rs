@@ -6,6 +6,8 @@ use crdt::laws::Choices;
 use crdt::{Causal, CausalReplica, Edit, Json, ObjectId, ReplicaId};
 use serde_json::{Value, json};
 
+use crate::samples::sample;
+
 type Replica = CausalReplica<Json>;
 type Change<'a> = &'a dyn Fn(&mut Edit<'_, Json>) -> Result<(), JsonError>;
 
@@ -195,7 +197,7 @@ fn replace_makes_new_items_even_if_they_are_equal() {
 
 #[test]
 fn writes_after_stale_reads_converge_and_set_then_gives_the_value() {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(50, |_| 3000) {
+    for seed in 0..sample(10, 3000) {
         let mut choices = Choices::new(seed);
         let mut pair = [1, 2].map(replica);
         let mut reads = pair.each_ref().map(Replica::read_context);
@@ -276,7 +278,7 @@ fn run_model(seed: u64, len: usize) {
 
 #[test]
 fn edits_reach_their_own_record_or_none_in_random_arrays() {
-    let cases = std::env::var_os("FULL_TESTS").map_or(200, |_| 10_000);
+    let cases = sample(200, 10_000);
     (0..cases).for_each(|seed| run_model(seed, 1 + seed as usize % 9));
 }
 

@@ -21,6 +21,8 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::collections::{HashMap, HashSet};
 
+use crate::samples::sample;
+
 /// A two-phase set without `Clone`, `Ord` or `Hash`.
 #[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
 struct Guests {
@@ -122,18 +124,19 @@ fn concurrent_edits_both_apply_and_are_reported_as_a_path_and_a_patch() {
 fn file_does_not_grow_with_the_edits_of_one_writer_or_of_two_that_take_turns() {
     let mut writers: [Document<Merged<GCounter>>; 2] = copies();
     let mut sizes = Vec::new();
-    for edit in 0..20_000 {
+    let turns: u16 = sample(500, 10_000);
+    for edit in 0..2 * turns {
         let [writer, other] = &mut writers;
         let count = writer.change(|it| it.update_as(|count, actor| count.increment(actor, 1)));
         let _delta = count.unwrap().unwrap();
-        if edit >= 10_000 {
+        if edit >= turns {
             let file = writer.save().unwrap();
             other.merge(&file).unwrap();
             sizes.push(file.len());
             writers.reverse();
         }
     }
-    assert_eq!(writers[0].value(), 20_000);
+    assert_eq!(writers[0].value(), sample(1_000, 20_000));
     assert_eq!(
         writers[0].iter().count(),
         2,
@@ -141,11 +144,8 @@ fn file_does_not_grow_with_the_edits_of_one_writer_or_of_two_that_take_turns() {
     );
     // Only the numbers get longer.
     assert!(sizes[0] < 150, "{}", sizes[0]);
-    assert!(
-        sizes[9_999] <= sizes[1] + 16,
-        "{:?}",
-        [sizes[1], sizes[9_999]]
-    );
+    let last = sizes[usize::from(turns) - 1];
+    assert!(last <= sizes[1] + 16, "{:?}", [sizes[1], last]);
 }
 
 #[test]

@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ops::Range;
 
+use crate::samples::is_full;
+
 /// A run of this many histories must contain every [situation](situations::ALL).
 const LONG_RUN: u64 = 2_000;
 
@@ -36,7 +38,7 @@ fn seeds() -> Range<u64> {
             let (start, end) = range.split_once("..").expect("MODEL_SEEDS is START..END");
             start.parse().unwrap()..end.parse().unwrap()
         }
-        Err(_) if env::var_os("FULL_TESTS").is_some() => 0..LONG_RUN,
+        Err(_) if is_full() => 0..LONG_RUN,
         Err(_) => DEFAULT_SEEDS,
     }
 }

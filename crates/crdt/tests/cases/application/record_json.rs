@@ -9,7 +9,7 @@ use crdt::view::View as _;
 use crdt::{Doc, Document, Edit, Json, ObjectId, RecordJson};
 use serde_json::{Value, json};
 
-use crate::samples::check_scripts;
+use crate::samples::{check_scripts, sample};
 
 type Change = fn(&mut Edit<'_, RecordJson>) -> Result<(), JsonError>;
 
@@ -51,7 +51,7 @@ fn assert_merges(start: &Value, first: Change, second: Change, expected: &Value)
 
 #[test]
 fn type_obeys_the_laws_of_documents() {
-    check_scripts([8, 256], check_document_script::<RecordJson>);
+    check_scripts([2, 256], check_document_script::<RecordJson>);
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn copies_of_a_json_document_keep_its_texts_and_merge_without_duplicates() {
 }
 
 #[test]
-fn ten_thousand_replacements_leave_the_document_as_small() {
+fn many_replacements_leave_the_document_as_small() {
     let mut doc = copy(1, &json!({}));
     let mut size_after = |count: u32| {
         for number in 0..count {
@@ -325,7 +325,7 @@ fn ten_thousand_replacements_leave_the_document_as_small() {
         doc.save().unwrap().len()
     };
     let early = size_after(10);
-    assert!(size_after(10_000) < early + 32);
+    assert!(size_after(sample(1_000, 10_000)) < early + 32);
 }
 
 /// A template's ID depends on these bytes too.

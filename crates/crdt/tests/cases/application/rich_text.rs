@@ -74,7 +74,3 @@ fn formats(text: &RichText) -> usize {
     let is_format = |it: &&Value| it[1]["style"]["key"] != "";
     all.as_array().unwrap().iter().filter(is_format).count()
 }
-
-fn cases(usual: u64, full: u64) -> u64 {
-    std::env::var_os("FULL_TESTS").map_or(usual, |_| full)
-}

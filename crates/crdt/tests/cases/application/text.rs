@@ -10,7 +10,7 @@ use crdt::laws::{check_script, check_small_scope};
 use crdt::sequence::{Bias, PositionError, Unit};
 use crdt::{Causal, CausalReplica, Edit, ObjectId, OrMap, ReplicaId, Text};
 
-use crate::samples::check_values;
+use crate::samples::{check_values, sample};
 
 pub(crate) fn replica<S: DotStore>(id: u64) -> CausalReplica<S> {
     CausalReplica::new(ObjectId(1), ReplicaId(id))
@@ -30,10 +30,10 @@ pub(crate) fn exchange<S: DotStore>(a: &mut CausalReplica<S>, b: &mut CausalRepl
 /// Checks the laws with proptest, with quickcheck and exhaustively in a small scope.
 pub(crate) fn check_laws<T: Generate>() {
     let laws = |script| Ok(check_script::<Generated<T>>(&script)?);
-    check_values([32, 32], &Script::strategy(0..20), &laws);
+    check_values([6, 32], &Script::strategy(0..20), &laws);
     let laws: fn(Script) -> bool = |script| check_script::<Generated<T>>(&script).is_ok();
     let quickcheck = quickcheck::QuickCheck::new().rng(quickcheck::Gen::new(20));
-    quickcheck.tests(32).quickcheck(laws);
+    quickcheck.tests(sample(6, 32)).quickcheck(laws);
     let scope = SmallScope::of([(0, 1), (3, 7)]).with(2, 2);
     assert!(check_small_scope::<Generated<T>>(&scope).unwrap() > 20);
 }

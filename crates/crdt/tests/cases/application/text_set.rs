@@ -5,6 +5,8 @@ use crdt::laws::{Choices, Generate};
 use crdt::sequence::{Bias, PositionError, Unit};
 use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
 
+use crate::samples::sample;
+
 fn replica(id: u64, text: &str) -> CausalReplica<Text> {
     let mut replica = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(id));
     let _ = replica.change(|edit| edit.push_str(text));
@@ -37,7 +39,7 @@ fn distance(old: &str, new: &str) -> usize {
 
 #[test]
 fn set_gives_the_text_and_is_minimal_up_to_256_edits() {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(300, |_| 10_000) {
+    for seed in 0..sample(300, 10_000) {
         let mut choices = Choices::new(seed);
         let [old, new] = [(); 2].map(|()| {
             let len = choices.pick(if seed % 20 == 0 { 900 } else { 20 });

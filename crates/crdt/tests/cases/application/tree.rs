@@ -16,10 +16,6 @@ type Names = Tree<Text>;
 type Doc = Document<Names>;
 type Change = fn(&mut Edit<'_, Names>);
 
-fn cases(quick: u64, full: u64) -> u64 {
-    std::env::var_os("FULL_TESTS").map_or(quick, |_| full)
-}
-
 fn replica(id: u64) -> CausalReplica<Names> {
     CausalReplica::new(ObjectId(1), ReplicaId(id))
 }

@@ -9,6 +9,8 @@ use crdt::{Document, Edit, Json, ObjectId, OrMap, ReplicaId};
 use serde_json::json;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::samples::sample;
+
 fn empty() -> Document<Json> {
     Document::<Json>::new_with_random(ObjectId(1), 7).with_format(Format::Compact)
 }
@@ -19,7 +21,7 @@ fn sets(format: Format) -> Document<OrMap<u8, DotSet>> {
 
 #[test]
 fn readers_that_start_at_any_change_miss_nothing() {
-    for start in 0..30 {
+    for start in (0..30).step_by(sample(5, 1)) {
         let mut late = empty();
         let mut logged = empty();
         let _observer = Observer::new(&logged, Unit::Char);

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 use super::{Book, BookEdit as _, CardEdit as _, Node, Status, book, embed_objects};
+use crate::samples::sample;
 
 const COUNT: u32 = 1_000;
 
@@ -216,13 +217,14 @@ fn crafted_documents_take_at_most_four_times_their_estimate() {
 
 #[test]
 fn opening_holds_at_most_four_times_any_limit_in_both_formats() {
+    let growth: usize = sample(8, 2);
     for (name, fill) in ORDINARY.iter().chain(CRAFTED) {
         let mut document = book(fill);
         for format in [Format::Compact, Format::Compatible] {
             document = document.with_format(format);
             let file = document.save().unwrap();
             let mut result = Ok(());
-            for limit in std::iter::successors(Some(4 << 10), |limit| Some(2 * limit)) {
+            for limit in std::iter::successors(Some(4_usize << 10), |limit| Some(growth * limit)) {
                 let open = || Document::<Book>::open_with_memory_limit(&file, limit).map(drop);
                 let peak = measure(|| result = open()).bytes_max as usize;
                 assert!(

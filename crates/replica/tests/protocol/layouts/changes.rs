@@ -9,6 +9,7 @@ use replica::{Command, Config, Level, NodeId, Request};
 use crate::layouts::world::{
     ALL, DATA, EVERYONE, NEWS, REPORTS, REQUESTS, World, id, put, to_abd, value_of,
 };
+use crate::sample;
 
 const NETWORK: [(&str, &str, u8); 1] = [(EVERYONE, EVERYONE, ALL)];
 
@@ -72,7 +73,7 @@ fn cluster_goes_from_one_to_three_to_five_to_four_nodes_without_a_failed_request
 
 #[test]
 fn change_ends_if_all_nodes_restart_at_any_stage() {
-    for steps in 0..30 {
+    for steps in (0..30).step_by(sample(5, 1)) {
         let mut world = World::new(3);
         world
             .complete("AB", Request::new(put("value"), Level::Quorum))

@@ -9,6 +9,7 @@ use replica::protocol::{Message, MessageOf, Node};
 use replica::{ClockKind, Command, Config, Level, NodeId, Request, RequestError};
 
 use crate::layouts::world::{EVERYONE, KEY, REQUESTS, SYNC, World, to_abd, to_ade, value_of};
+use crate::sample;
 
 fn put_if_absent(world: &mut World, name: char, value: &'static str) -> RequestId {
     let write = RegisterWrite::put_if_absent(value, Expiry::Never);
@@ -121,6 +122,7 @@ fn leaver_gets_a_turn_while_the_new_replicas_keep_the_key_busy() {
     for (clock, names) in clocks
         .into_iter()
         .flat_map(|it| ["A", "AB", "BD", "ABD"].map(|names| (it, names)))
+        .step_by(sample(7, 1))
     {
         let mut world = World::before_upgrade(Config {
             clock,

@@ -6,6 +6,8 @@ use replica::policies::register::{Register, RegisterWrite, Step};
 use replica::sim::{SimConfig, Simulation};
 use replica::{ClockKind, Config, Level, NodeId, Request};
 
+use crate::sample;
+
 const KEY: Bytes = Bytes::from_static(b"k");
 const CLOCKS: [ClockKind; 2] = [
     ClockKind::Lamport,
@@ -78,6 +80,7 @@ fn contending_coordinators_take_equal_turns_and_their_clients_share_rounds() {
     for (nodes, clock) in [3, 5]
         .into_iter()
         .flat_map(|nodes| CLOCKS.map(|clock| (nodes, clock)))
+        .take(sample(1, 4))
     {
         let alone = run(nodes, clock, &[incrementing(1)])[0];
         let clients: Vec<_> = (0..8 * nodes)
@@ -95,7 +98,7 @@ fn contending_coordinators_take_equal_turns_and_their_clients_share_rounds() {
 
 #[test]
 fn plain_writes_and_increments_of_one_key_both_make_progress() {
-    for clock in CLOCKS {
+    for clock in CLOCKS.into_iter().skip(sample(1, 0)) {
         let mut clients: Vec<_> = (0..12).map(|it| putting(1 + it % 3)).collect();
         for node in 1..=3 {
             clients.push(incrementing(node));

@@ -8,6 +8,7 @@ use replica::{Level, RequestError};
 
 use crate::schedules::{A, B, C, D, E};
 use crate::support::Bench;
+use crate::{is_full, sample};
 
 type Registers = Bench<Register>;
 
@@ -208,7 +209,7 @@ fn taken_in_a_race(seed: u64) -> Vec<Bytes> {
 
 #[test]
 fn racing_puts_all_succeed_and_each_is_taken_at_most_once() {
-    let seeds = 200;
+    let seeds = sample(30, 200);
     let mut count = 0;
     for seed in 0..seeds {
         let mut taken = taken_in_a_race(seed);
@@ -216,5 +217,7 @@ fn racing_puts_all_succeed_and_each_is_taken_at_most_once() {
         assert!(taken.is_sorted_by(|a, b| a < b), "seed {seed}: {taken:?}");
         count += taken.len() as u64;
     }
-    assert!(count > seeds, "only {count} values were taken");
+    if is_full() {
+        assert!(count > seeds, "only {count} values were taken");
+    }
 }

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Board, Tree, changed, implements};
+use crate::samples::check_seeded;
 
 /// Evaluates to whether the type has `Generate`, `Serialize`, `Deserialize` and `Enveloped`.
 macro_rules! optional_traits {
@@ -70,7 +71,10 @@ fn struct_that_contains_itself_through_a_list_is_lawful_and_can_be_saved() {
         text: MvCell<u8>,
         children: List<Outline>,
     }
-    assert_eq!(crdt::laws::check::<Outline>(), Ok(()));
+    check_seeded(
+        crdt::laws::check::<Outline>,
+        crdt::laws::check_script::<crdt::laws::Generated<Outline>>,
+    );
     let mut document = Document::<Outline>::new_with_random(ObjectId(1), 1);
     document.change(|root| root.children().push(|child| child.text().set(7)));
     let file = document.save().expect("the outline encodes");

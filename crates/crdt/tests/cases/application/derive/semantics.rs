@@ -10,11 +10,15 @@ use crdt::{AddWinsSet, Crdt, Edit, MvCell, RemoveWinsSet, ReplicaId, Timestamp};
 use proptest::prelude::*;
 
 use super::{Board, BoardEdit as _, Card, CardEdit as _, Tree, changed, replica};
+use crate::samples::{check_seeded, sample};
 
 #[test]
 fn flat_nested_and_recursive_structs_pass_the_one_line_check() {
     assert_eq!(laws::check::<Card>(), Ok(()));
-    assert_eq!(laws::check::<Tree<u8, u8>>(), Ok(()));
+    check_seeded(
+        laws::check::<Tree<u8, u8>>,
+        check_script::<Generated<Tree<u8, u8>>>,
+    );
 }
 
 proptest! {
@@ -29,7 +33,7 @@ proptest! {
 #[test]
 fn nested_struct_obeys_the_laws_under_quickcheck() {
     let is_lawful: fn(Script) -> bool = |script| check_script::<Generated<Board>>(&script).is_ok();
-    let mut quickcheck = quickcheck::QuickCheck::new().tests(16);
+    let mut quickcheck = quickcheck::QuickCheck::new().tests(sample(2, 16));
     quickcheck.quickcheck(is_lawful);
 }
 

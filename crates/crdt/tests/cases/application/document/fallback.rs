@@ -7,6 +7,7 @@ use serde_json::json;
 use super::protocol::is_compatible;
 use super::simulation::Random;
 use super::*;
+use crate::samples::sample;
 
 /// Asserts that the documents agree, and that both send their next change in a packet.
 fn assert_compact([a, b]: &mut [Doc; 2], seed: u64) {
@@ -34,7 +35,7 @@ fn upgraded_peer_whose_hello_is_lost_ends_the_fallback() {
 
 #[test]
 fn two_compact_handles_end_in_the_compact_protocol_after_any_history() {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(100, |_| 5_000) {
+    for seed in 0..sample(20, 5_000) {
         let mut docs = [empty(), empty()];
         let mut random = Random(seed);
         let mut sent = [Vec::new(), Vec::new()];

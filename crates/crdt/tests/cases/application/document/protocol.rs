@@ -4,6 +4,7 @@ use crdt::document::DocumentError;
 
 use super::simulation::Random;
 use super::*;
+use crate::samples::sample;
 
 fn compact() -> Doc {
     empty().with_format(Format::Compact)
@@ -232,7 +233,7 @@ fn stream_of_changes_is_sent_once_and_survives_reordering() {
 #[test]
 fn equal_copies_with_many_writers_reconnect_with_hashes() {
     let mut all = compact();
-    for _ in 0..std::env::var_os("FULL_TESTS").map_or(300, |_| 10_000) {
+    for _ in 0..sample(300, 10_000) {
         let mut writer = compact();
         add(&mut writer, "key", "x");
         remove(&mut writer, "key");

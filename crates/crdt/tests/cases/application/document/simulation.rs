@@ -4,6 +4,7 @@
 //! sender would have saved when it sent the message. That excludes every causal gap.
 
 use super::*;
+use crate::samples::{is_full, sample};
 
 const NAMES: [&str; 4] = ["0", "1", "2", "3"];
 
@@ -198,7 +199,7 @@ impl World {
 #[test]
 fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
     let mut effective_deliveries = 0;
-    let seeds = std::env::var_os("FULL_TESTS").map_or(18, |_| 1_000);
+    let seeds: u64 = sample(4, 1_000);
     for seed in 0..seeds {
         let mut world = World::new(seed);
         for _ in 0..2 {
@@ -207,17 +208,18 @@ fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
         }
         effective_deliveries += world.effective_deliveries;
     }
-    assert!(
-        effective_deliveries > 16 * seeds as usize,
-        "{effective_deliveries}"
-    );
+    if is_full() {
+        assert!(
+            effective_deliveries > 16 * seeds as usize,
+            "{effective_deliveries}"
+        );
+    }
 }
 
 #[test]
 fn devices_with_a_long_history_show_no_gap_and_agree_when_quiet() {
-    let quick = if IS_COMPACT { 3 } else { 1 };
     let full = if IS_COMPACT { 300 } else { 10 };
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(quick, |_| full) {
+    for seed in 0..sample(1, full) {
         let mut world = World::new(seed);
         world.age();
         (0..150).for_each(|_| world.step());

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::simulation::Random;
 use super::{ID, printed};
+use crate::samples::sample;
 
 #[derive(Crdt)]
 struct Card {
@@ -353,7 +354,7 @@ fn edit(doc: &mut Document<Board>, random: &mut Random) {
 
 #[test]
 fn boards_converge_through_lossy_sync_merges_and_old_files() -> Outcome {
-    for seed in 0..20 {
+    for seed in 0..sample(4, 20) {
         let mut random = Random(seed);
         let [mut a, mut b] =
             [(); 2].map(|()| Document::<Board>::new_with_random(ID, random.next()));

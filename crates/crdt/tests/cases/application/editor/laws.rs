@@ -6,24 +6,24 @@ use quickcheck::{Gen, QuickCheck};
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::samples::check_scripts;
+use crate::samples::{check_scripts, sample};
 
 #[test]
 fn all_field_types_obey_the_laws_under_proptest() {
-    check_scripts([6, 256], check_document_script::<Book>);
+    check_scripts([2, 256], check_document_script::<Book>);
 }
 
 #[test]
 fn json_obeys_the_laws_under_proptest() {
-    check_scripts([8, 256], check_document_script::<Json>);
+    check_scripts([2, 256], check_document_script::<Json>);
 }
 
 #[test]
 fn all_field_types_obey_the_laws_under_quickcheck() {
     let property: fn(Script) -> _ = |script| check_document_script::<Book>(&script);
     QuickCheck::new()
-        .rng(Gen::new(60))
-        .tests(std::env::var_os("FULL_TESTS").map_or(2, |_| 64))
+        .rng(Gen::new(sample(20, 60)))
+        .tests(sample(2, 64))
         .quickcheck(property);
 }
 

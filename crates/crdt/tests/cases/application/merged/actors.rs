@@ -5,6 +5,7 @@ use crdt::undo::History;
 use crdt::{CausalReplica, ReplicaId};
 
 use super::*;
+use crate::samples::sample;
 
 fn add(document: &mut Doc, amount: u64) {
     let increment = |count: &mut GCounter, actor| count.increment(actor, amount).map(drop);
@@ -56,7 +57,7 @@ fn increment_of_a_value_that_lacks_the_writers_last_edit_counts() {
 /// Each increment is its own bit, so a count that is used twice drops a bit or adds a wrong one.
 #[test]
 fn merge_of_all_values_of_a_random_history_counts_each_increment_once() {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(30, |_| 3_000) {
+    for seed in 0..sample(6, 3_000) {
         let mut choices = Choices::new(seed);
         let mut documents: [Doc; 3] = copies();
         let mut histories = documents.each_ref().map(|it| History::new(it).unwrap());
@@ -85,7 +86,7 @@ fn merge_of_all_values_of_a_random_history_counts_each_increment_once() {
 /// Bare deltas arrive in any order, so a removal can miss a marker.
 #[test]
 fn reordered_deltas_count_each_increment_once() {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(150, |_| 20_000) {
+    for seed in 0..sample(150, 20_000) {
         let mut choices = Choices::new(seed);
         let replica = |id| CausalReplica::<Merged<GCounter>>::new(ObjectId(1), ReplicaId(id));
         let mut replicas = [1, 2, 3].map(replica);

@@ -7,21 +7,15 @@ use crdt::map::LwwMap;
 use crdt::register::LwwRegister;
 use crdt::set::{LwwSet, TwoPhaseSet};
 use crdt::{GSet, Lattice, PnCounter, ReplicaId};
-use proptest::test_runner::{Config, TestRunner};
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::samples::{check_seeded, check_values};
 
 #[test]
 fn fields_in_every_container_obey_the_laws_of_documents() {
-    let cases = std::env::var_os("FULL_TESTS").map_or(Config::default().cases / 4, |_| 2_000);
-    let config = Config {
-        failure_persistence: None,
-        ..Config::with_cases(cases)
-    };
     let check = |script| Ok(check_document_script::<Party>(&script)?);
-    let result = TestRunner::new(config).run(&Script::strategy(0..=30), check);
-    result.unwrap_or_else(|error| panic!("{error}"));
+    check_values([1, 2_000], &Script::strategy(0..=30), &check);
 }
 
 #[test]
@@ -115,5 +109,6 @@ fn type_with_unique_tags_is_tested_through_its_operations() {
                 .push(choices.pick(256) as u8);
         }
     }
-    check_document::<OrMap<u8, Merged<Logs>>>().unwrap();
+    type ByKey = OrMap<u8, Merged<Logs>>;
+    check_seeded(check_document::<ByKey>, check_document_script::<ByKey>);
 }

@@ -13,6 +13,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::samples::sample;
+
 type Board = Tree<RecordJson>;
 
 /// The users who have removed each card.
@@ -158,7 +160,7 @@ fn play(seed: u64, bug: Bug) -> Result<(), &'static str> {
 
 #[test]
 fn card_is_whole_or_gone_and_in_one_place() {
-    let seeds = std::env::var_os("MODEL_SEEDS").unwrap_or_else(|| "0..25".into());
+    let seeds = std::env::var_os("MODEL_SEEDS").unwrap_or_else(|| sample("0..5", "0..25").into());
     let seeds = seeds.to_string_lossy();
     let (first, end) = seeds.split_once("..").expect("a range");
     for seed in first.parse().unwrap()..end.parse().unwrap() {

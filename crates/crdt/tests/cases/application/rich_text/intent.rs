@@ -5,6 +5,7 @@ use crdt::laws::Choices;
 use serde_json::Map;
 
 use super::*;
+use crate::samples::sample;
 
 /// Returns two copies in each order of their replica IDs.
 fn orders(content: &str) -> [[Doc; 2]; 2] {
@@ -135,7 +136,7 @@ fn lines_that_are_added_after_a_concurrently_bolded_line_are_plain() {
 /// Users type `r` in red and `p` without formats, in notes that they also move and remove.
 #[test]
 fn notes_in_a_tree_have_only_the_formats_that_their_writers_gave() {
-    for seed in 0..cases(40, 10_000) {
+    for seed in 0..sample(8, 10_000) {
         let has_undo = seed % 2 == 1;
         let has_deletions = seed % 4 > 0;
         // An undo or a deletion takes a format from the text that is typed into it concurrently. If

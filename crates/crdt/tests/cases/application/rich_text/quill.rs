@@ -3,6 +3,7 @@
 use crdt::laws::Choices;
 
 use super::*;
+use crate::samples::sample;
 
 pub(super) fn article() -> Value {
     json!([
@@ -150,7 +151,7 @@ pub(super) fn random_delta(mut old: &[Value], choices: &mut Choices) -> (Value, 
 
 #[test]
 fn random_change_deltas_apply_exactly_and_a_plain_buffer_follows_the_patches() {
-    for seed in 0..cases(15, 2000) {
+    for seed in 0..sample(15, 2000) {
         let mut docs = copies(article());
         let choices = &mut Choices::new(seed);
         for _ in 0..12 {

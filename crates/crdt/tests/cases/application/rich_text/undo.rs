@@ -5,6 +5,7 @@ use crdt::undo::History;
 
 use super::quill::{article, cells, random_delta};
 use super::*;
+use crate::samples::sample;
 
 type Change = fn(&mut crdt::Edit<'_, RichText>);
 
@@ -127,7 +128,7 @@ fn two_users_who_delete_and_undo_restore_formats_and_embeds_once() {
 
 #[test]
 fn undo_and_redo_retrace_random_change_deltas() {
-    for seed in 0..cases(15, 2000) {
+    for seed in 0..sample(15, 2000) {
         let [mut a, _] = copies(article());
         let choices = &mut Choices::new(seed);
         let mut history = History::new(&a).unwrap();

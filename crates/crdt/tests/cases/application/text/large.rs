@@ -19,12 +19,7 @@ use super::bytes::{forged, mutations};
 use super::{read, rebuilt, replica, splice};
 
 fn cases(quick: u64) -> u64 {
-    quick
-        * if std::env::var_os("FULL_TESTS").is_some() {
-            50
-        } else {
-            1
-        }
+    crate::samples::sample(quick, 50 * quick)
 }
 
 fn checksum(bytes: &[u8]) -> [u8; 4] {

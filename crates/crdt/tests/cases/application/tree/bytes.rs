@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::model::checked_edit;
 use super::*;
+use crate::samples::sample;
 
 const PLACEMENTS: &str = "/store/0/1";
 
@@ -34,7 +35,7 @@ fn saved_tree_keeps_its_bytes() {
 
 #[test]
 fn forged_parents_slots_and_times_give_a_tree_that_can_be_edited() {
-    for seed in 0..cases(30, 10_000) {
+    for seed in 0..sample(30, 10_000) {
         println!("seed {seed}");
         let mut choices = Choices::new(seed);
         let (mut state, mut ids) = six_nodes();

@@ -6,11 +6,12 @@ use crdt::undo::History;
 use crdt::view::Observer;
 
 use super::*;
+use crate::samples::sample;
 
 /// A recursion would need more than the 64 bytes of stack that each node gets.
 #[test]
 fn deep_chain_needs_no_deep_stack() {
-    let depth = cases(2_500, 100_000) as usize;
+    let depth: usize = sample(2_500, 100_000);
     let run = move || {
         let [mut doc, mut copy] = copies("");
         let mut observer = Observer::new(&doc, Unit::Char);

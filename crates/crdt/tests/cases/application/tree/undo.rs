@@ -6,6 +6,7 @@ use crdt::undo::{History, Undo};
 use crdt::view::View;
 
 use super::*;
+use crate::samples::sample;
 
 /// A makes `step`, and B makes `other`. Returns the outline after A's undo, and checks its redo.
 fn undone(start: &str, step: Change, other: Change, is_concurrent: bool) -> String {
@@ -164,12 +165,12 @@ where
 
 #[test]
 fn undo_and_redo_retrace_the_views_after_conflicts() {
-    (0..cases(3, 1_000)).for_each(retrace::<Names>);
+    (0..sample(3, 1_000)).for_each(retrace::<Names>);
 }
 
 #[test]
 fn undo_and_redo_retrace_the_views_of_trees_in_removable_entries() {
-    (0..cases(3, 1_000)).for_each(retrace::<OrMap<bool, Names>>);
+    (0..sample(3, 1_000)).for_each(retrace::<OrMap<bool, Names>>);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crdt::view::{Action, Observer, Patch};
 use serde_json::json;
 
 use super::*;
-use crate::samples::check_scripts;
+use crate::samples::{check_scripts, sample};
 
 /// Returns the patch that a remote change gives, after checking the paths that `merge` reports.
 fn patch_of(start: &str, change: Change) -> Patch {
@@ -23,7 +23,7 @@ fn patch_of(start: &str, change: Change) -> Patch {
 
 #[test]
 fn tree_obeys_the_laws_alone_and_in_a_removable_entry() {
-    check_scripts([4, 1_000], |script| {
+    check_scripts([1, 1_000], |script| {
         check_document_script::<Names>(script)?;
         check_document_script::<OrMap<bool, Names>>(script)
     });
@@ -64,7 +64,7 @@ fn patch_for_another_view_is_refused_and_changes_nothing() {
 
 #[test]
 fn patches_of_conflicting_edits_keep_the_view_a_tree_and_never_replace_it() {
-    for seed in 0..cases(8, 5_000) {
+    for seed in 0..sample(8, 5_000) {
         let mut choices = Choices::new(seed);
         let [mut a, mut b] = copies("A(B C) D(E) F");
         let mut observer = Observer::new(&a, Unit::Char);

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::*;
+use crate::samples::{is_full, sample};
 
 struct Shared(Rc<RefCell<Synced<dyn Syncable>>>);
 
@@ -131,7 +132,7 @@ fn node_merges_the_fragments_of_alternating_keystrokes() -> TestResult {
     let mut node = Node::new::<Board<Card>>();
     let new = node.connect(board());
     let old = node.connect::<Board<Card1>>(blank());
-    for count in 1..=std::env::var_os("FULL_TESTS").map_or(500, |_| 10_000) {
+    for count in 1..=sample(100, 10_000) {
         edit(&mut new.borrow_mut().document, |card| {
             if count % 2 == 0 {
                 card.title()
@@ -151,7 +152,9 @@ fn node_merges_the_fragments_of_alternating_keystrokes() -> TestResult {
     assert_eq!(upgraded.save()?, new.borrow().document.save()?);
     assert_eq!(upgraded.summary().unwrap().context().range_count(), 1);
     let channels = node.devices[1].1;
-    assert!((2..40).contains(&channels), "{channels}");
+    if is_full() {
+        assert!((2..40).contains(&channels), "{channels}");
+    }
     Ok(())
 }
 

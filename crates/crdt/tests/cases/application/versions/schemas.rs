@@ -4,18 +4,21 @@ use arbitrary::{Arbitrary as _, Unstructured};
 use crdt::encoding::{Cbor, decode, encode};
 use crdt::laws::{Script, check_upgrade, check_upgrade_script};
 use crdt::{Causal, CausalReplica, Edit, ObjectId, ReplicaId};
-use quickcheck::QuickCheck;
+use quickcheck::{Gen, QuickCheck};
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::samples::check_scripts;
+use crate::samples::{check_scripts, sample};
 
 #[test]
 fn added_fields_obey_the_laws_under_each_framework() {
     let check: fn(&Script) -> _ = check_upgrade_script::<Board<Card1>, Board<Card>>;
-    check_scripts([8, 2_000], check);
+    check_scripts([1, 2_000], check);
     let property: fn(Script) -> _ = |it| check_upgrade_script::<Board<Card2>, Board<Card>>(&it);
-    QuickCheck::new().tests(2).quickcheck(property);
+    QuickCheck::new()
+        .rng(Gen::new(sample(10, 100)))
+        .tests(2)
+        .quickcheck(property);
     let bytes = Vec::from_iter(0..=255);
     check(&Script::arbitrary(&mut Unstructured::new(&bytes)).unwrap()).unwrap();
 }

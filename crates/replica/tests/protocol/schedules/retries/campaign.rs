@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::{Counters, K, add, count, counters};
 use crate::support::Bench;
+use crate::{is_full, sample};
 
 /// Each operation adds a power of this, so that the count says how often each has happened.
 const BASE: i64 = 10;
@@ -180,7 +181,7 @@ fn run(script: &[Step]) -> Result<Tally, TestCaseError> {
 fn no_operation_happens_twice_and_none_that_was_acknowledged_is_missing() {
     let total = RefCell::new(Tally::default());
     // Fewer cases do not reliably reach every outcome.
-    let cases = Cases::default().cases.max(256);
+    let cases = Cases::default().cases.max(sample(1, 256));
     let mut runner = TestRunner::new(Cases::with_cases(cases));
     let result = runner.run(&scripts(), |script| {
         let tally = run(&script)?;
@@ -201,5 +202,7 @@ fn no_operation_happens_twice_and_none_that_was_acknowledged_is_missing() {
         total.unknown,
         total.losses,
     ];
-    assert!(happened.iter().all(|count| *count > 0), "{total:?}");
+    if is_full() {
+        assert!(happened.iter().all(|count| *count > 0), "{total:?}");
+    }
 }

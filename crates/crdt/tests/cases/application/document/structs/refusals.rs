@@ -4,6 +4,7 @@
 
 use super::older::BoardEdit as _;
 use super::*;
+use crate::samples::sample;
 
 /// A program that has a large label, and one that refuses labels.
 struct Pair {
@@ -158,7 +159,7 @@ fn late_refusal_of_a_closed_handle_does_not_stop_sync_with_its_upgraded_successo
 
 #[test]
 fn refusal_settles_after_loss_duplication_and_reordering() -> Outcome {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(30, |_| 2_000) {
+    for seed in 0..sample(30, 2_000) {
         let mut pair = Pair::new(false);
         let mut random = Random(seed);
         let Pair { new, old, .. } = &mut pair;
