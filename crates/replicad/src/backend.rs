@@ -31,7 +31,7 @@ use replica_runtime::disk::SnapshotReport;
 
 pub use crate::model::BoxFuture;
 pub use impairment::Impairment;
-pub(crate) use membership::{Membership, partitions_without_quorum};
+pub(crate) use membership::{Membership, partitions_by_node, partitions_without_quorum};
 
 /// The operations that the Redis front end needs from one node.
 ///

@@ -9,7 +9,7 @@ use redis_protocol::{resp2, resp3};
 use replica::api::RequestId;
 use replica::policies::register::Register;
 use replica::protocol::{Node, Now};
-use replica::{Config, Level, MultiValue, NodeId, Policy};
+use replica::{Config, Level, MultiValue, NodeId};
 use replica_runtime::host::wire;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -20,7 +20,7 @@ use crate::limits::Limits;
 use crate::model::password::Queue;
 use crate::model::policies::{Records, StorePolicy, StringPolicy};
 use crate::model::store::{ConflictPolicy, Operation, StoreRequest};
-use crate::node::stepped::Stepped;
+use crate::node::stepped::{Stepped, check_invariants};
 use crate::node::wire::{KeyspaceMessage, PeerMessage};
 use crate::resp::admit::{Admitted, Admitter, ProtocolError};
 use crate::resp::reply::Protocol;
@@ -254,12 +254,6 @@ fn told<P: StorePolicy>(message: &replica::protocol::MessageOf<P>, write: &Opera
         node.handle_message(NodeId(2), message.clone(), now(2));
         node.handle_timeout(now(10_000));
         let _ready = node.take_ready();
-        check(&node);
-    }
-}
-
-fn check<P: Policy>(node: &Node<P>) {
-    for (_, partition) in node.partitions() {
-        assert_eq!(partition.replica().check_invariants(), Ok(()));
+        check_invariants(&node);
     }
 }

@@ -32,8 +32,6 @@ mod verifying;
 mod view;
 pub mod wire;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use data_dir::DataDirError;
 pub use local::{LocalCluster, StartError};
 pub use options::{NetworkOptions, SpaceConfigs};
@@ -43,8 +41,3 @@ pub use replica_runtime::cluster::{ClusterStanding, Offer};
 pub use replica_runtime::disk::StoreSettings;
 pub use replica_runtime::host::{BeginError, InboxLimits};
 pub use status::StatusMessage;
-
-/// Locks a map that stays consistent even if a thread has panicked while holding the lock.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

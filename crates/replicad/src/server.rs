@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -19,6 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::backend::Backend;
 use crate::commands::Shared;
 use crate::config::ClientOptions;
+use crate::model::lock;
 use crate::model::password::{Password, Queue};
 use crate::resp::reply::{Protocol, Reply};
 use replica_runtime::net::listen;
@@ -204,12 +205,6 @@ impl Server {
             ended = connection::run(reader, writer, shared, auth_queue, shutdown) => ended,
         }
     }
-
-    fn addresses(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Address>> {
-        self.addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 fn accept(
@@ -280,7 +275,7 @@ impl Slot {
         let in_all = server.shared.connections.fetch_add(1, Ordering::Relaxed);
         server.shared.metrics.connections.inc();
         let (of_the_address, auth_queue) = {
-            let mut addresses = server.addresses();
+            let mut addresses = lock(&server.addresses);
             let held = addresses.entry(address).or_insert_with(|| Address {
                 connections: 0,
                 auth_queue: Queue::new(limits.max_guesses_per_address),
@@ -309,7 +304,7 @@ impl Drop for Slot {
         let shared = &self.server.shared;
         shared.connections.fetch_sub(1, Ordering::Relaxed);
         shared.metrics.connections.dec();
-        let mut addresses = self.server.addresses();
+        let mut addresses = lock(&self.server.addresses);
         if let Some(held) = addresses.get_mut(&self.address) {
             held.connections -= 1;
             if held.connections == 0 {

@@ -2,6 +2,7 @@
 
 use replica::NodeId;
 use replica::layout::Layout;
+use std::collections::BTreeMap;
 
 use super::NodeStatus;
 
@@ -58,6 +59,15 @@ pub(crate) fn partitions_without_quorum(layout: &Layout, serving: &[NodeId]) -> 
         quorums.is_some_and(|it| up < it.write.max(it.read) as usize)
     };
     layout.partitions().filter(lacks_quorum).count()
+}
+
+/// Counts the partitions in whose quorums each node counts.
+pub(crate) fn partitions_by_node(layout: &Layout) -> BTreeMap<NodeId, usize> {
+    let mut held = BTreeMap::new();
+    for node in layout.partitions().flat_map(|it| layout.owners(it)) {
+        *held.entry(node).or_default() += 1;
+    }
+    held
 }
 
 impl NodeStatus {

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -19,6 +19,7 @@ use super::{CliError, Target, cannot, info, limit, say, styled};
 use crate::backpressure::share::{Bound, Share};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
+use crate::model::unix_time;
 use crate::telemetry::logs::shown;
 use shaping::{HeldDeadlines, pieces};
 
@@ -330,8 +331,7 @@ impl Loading {
 
     /// Counts a command whose deadline has passed, and reports the first one.
     fn note_deadline(&mut self, line: u64, words: &Words) {
-        let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        if deadline(words).is_some_and(|deadline| deadline <= now()) {
+        if deadline(words).is_some_and(|deadline| deadline <= unix_time()) {
             self.summary.expired += 1;
             if self.summary.expired == 1 {
                 let note = "note: the deadline has passed, so the row deletes its key; `pxat`, \

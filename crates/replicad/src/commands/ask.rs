@@ -11,11 +11,11 @@ use replica::Level;
 use replica::api::{Floor, TokenTooLarge};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use super::Shared;
-use super::errors;
+use super::{Shared, errors};
 use crate::backpressure::share::{Allowance, WeakShare};
+use crate::model::lock;
 use crate::model::store::{
     Effect, Operation, PendingAnswer, Record, RecordProbe, Space, StoreAnswer, StoreRequest,
     StoreSession,
@@ -40,11 +40,6 @@ impl Seen {
             full: None,
         }))
     }
-}
-
-/// Locks a session. Each change leaves it consistent, so poisoning is harmless.
-pub(super) fn lock(guarantees: &Guarantees) -> MutexGuard<'_, Seen> {
-    guarantees.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The context with which one command submits its requests.
@@ -103,7 +98,8 @@ impl Asker {
 
     /// Creates a probe for the record of `key` that honours the connection's session.
     pub(super) fn probe(&self, key: &[u8]) -> RecordProbe {
-        let floor = |guarantees| lock(guarantees).session.floor(Space::Types, key, false);
+        let floor =
+            |guarantees: &Guarantees| lock(guarantees).session.floor(Space::Types, key, false);
         RecordProbe::after(self.guarantees.as_ref().map(floor).unwrap_or_default())
     }
 
@@ -138,8 +134,10 @@ impl Asker {
         let request = seen.session.follow(request);
         let answer = self.shared.backend.read_here(&request)?;
         self.note_read_here(&request);
-        let kind = kind(&request.operation);
-        seen.full = seen.session.note(&request.key, &kind, &answer).err();
+        seen.full = seen
+            .session
+            .note(&request.key, &request.operation, &answer)
+            .err();
         Some(answer)
     }
 
@@ -176,7 +174,8 @@ impl Asker {
             note = Some(Box::new(Note {
                 guarantees: Arc::clone(guarantees),
                 key: Bytes::copy_from_slice(&request.key),
-                kind: kind(&request.operation),
+                space: request.operation.space(),
+                is_write: request.operation.is_write(),
             }));
         }
         let is_read = !request.operation.is_write();
@@ -209,21 +208,12 @@ fn session_full(error: &TokenTooLarge) -> Reply {
     ))
 }
 
-/// Returns an operation without data that a session treats like `operation`.
-fn kind(operation: &Operation) -> Operation {
-    match (operation.space(), operation.is_write()) {
-        (Space::Strings, false) => Operation::Get,
-        (Space::Strings, true) => Operation::delete(),
-        (Space::Types, false) => Operation::Look,
-        (Space::Types, true) => Operation::Drop,
-    }
-}
-
 /// The request that a session records when the answer arrives.
 struct Note {
     guarantees: Guarantees,
     key: Bytes,
-    kind: Operation,
+    space: Space,
+    is_write: bool,
 }
 
 /// The parameters for repeating a read whose answer exceeded the reply budget.
@@ -291,7 +281,16 @@ impl Asked {
         }
         if let Some(note) = request.note {
             let mut seen = lock(&note.guarantees);
-            seen.full = seen.session.note(&note.key, &note.kind, &answer).err();
+            seen.full = seen
+                .session
+                .note_seen(
+                    note.space,
+                    &note.key,
+                    note.is_write,
+                    answer.seen(),
+                    answer.stable(),
+                )
+                .err();
         }
         Ok(answer)
     }

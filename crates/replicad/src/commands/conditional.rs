@@ -7,7 +7,7 @@ use replica::policies::register::{Condition, Expiry, Step};
 use super::expiry::Unit;
 use super::plan::{Op, Outcome, Plan};
 use super::strings::stored;
-use super::table::{Keys, Removal, Spec, Values, WRITE, planned};
+use super::table::{Removal, Spec, Values, WRITE, planned};
 use super::{is, quoted, refused, syntax_error, wrong_arity};
 use crate::resp::reply::Reply;
 
@@ -16,7 +16,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "SETEX key seconds value",
         4,
         WRITE,
-        Keys::ONE,
         "string",
         "Writes a value that expires after a number of seconds.",
         |_, arguments| set_expiring(arguments, Unit::Seconds, "setex"),
@@ -26,7 +25,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "PSETEX key milliseconds value",
         4,
         WRITE,
-        Keys::ONE,
         "string",
         "Writes a value that expires after a number of milliseconds.",
         |_, arguments| set_expiring(arguments, Unit::Milliseconds, "psetex"),
@@ -36,7 +34,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "SETNX key value",
         3,
         WRITE,
-        Keys::ONE,
         "string",
         "Writes a value if the key does not exist, as a compare-and-set.",
         |_, arguments| {
@@ -49,7 +46,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "GETSET key value",
         3,
         WRITE,
-        Keys::ONE,
         "string",
         "Writes a value and returns the previous one, as a compare-and-set.",
         |_, arguments| {
@@ -62,7 +58,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "GETEX key [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|PERSIST]",
         -2,
         WRITE,
-        Keys::ONE,
         "string",
         "Returns a value, and changes its deadline.",
         |_, arguments| getex(arguments),
@@ -72,7 +67,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "GETDEL key",
         2,
         WRITE,
-        Keys::ONE,
         "string",
         "Deletes a value and returns it, as a compare-and-set.",
         |_, arguments| Ok(get_then(&arguments[0], Step::delete_if(Condition::Present))),
@@ -82,7 +76,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "DELEX key [IFEQ value|IFNE value]",
         -2,
         WRITE,
-        Keys::ONE,
         "string",
         "Deletes a key if its value meets a condition, as a compare-and-set.",
         |_, arguments| delex(arguments),

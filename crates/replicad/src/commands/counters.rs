@@ -7,7 +7,7 @@ use bytes::Bytes;
 use replica::policies::register::Step;
 
 use super::plan::{Op, Plan};
-use super::table::{Keys, Spec, WRITE, planned};
+use super::table::{Spec, WRITE, planned};
 use super::types::DataType;
 use super::{errors, integer};
 use crate::model::store::Space;
@@ -26,7 +26,6 @@ static COMMANDS: &[Spec] = &[
         "INCR key",
         2,
         WRITE,
-        Keys::ONE,
         "string",
         "Increments a counter or an integer string by one and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], 1)),
@@ -36,7 +35,6 @@ static COMMANDS: &[Spec] = &[
         "DECR key",
         2,
         WRITE,
-        Keys::ONE,
         "string",
         "Decrements a counter or an integer string by one and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], -1)),
@@ -46,7 +44,6 @@ static COMMANDS: &[Spec] = &[
         "INCRBY key increment",
         3,
         WRITE,
-        Keys::ONE,
         "string",
         "Increments a counter or an integer string by an integer and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], integer(&arguments[1])?)),
@@ -56,7 +53,6 @@ static COMMANDS: &[Spec] = &[
         "DECRBY key decrement",
         3,
         WRITE,
-        Keys::ONE,
         "string",
         "Decrements a counter or an integer string by an integer and returns the new value.",
         |_, arguments| Ok(plan(&arguments[0], negated(&arguments[1])?)),

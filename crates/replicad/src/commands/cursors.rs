@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+
+use crate::model::lock;
 
 /// The most bytes that all positions take. A position can be a member as large as a value.
 const MAX_BYTES: usize = 256 << 20;
@@ -48,7 +50,7 @@ impl Cursors {
 
     /// Remembers a position reached from the cursor `previous` and returns its number, never 0.
     pub(super) fn insert(&self, after: &Bytes, previous: u64) -> u64 {
-        let mut table = self.lock();
+        let mut table = lock(&self.table);
         table.bytes += after.len();
         while (table.positions.len() >= self.capacity || table.bytes > MAX_BYTES)
             && let Some((_, oldest)) = table.positions.pop_first()
@@ -66,7 +68,7 @@ impl Cursors {
     /// The key behind which the scan goes on; `None` if the cursor is not known. Forgets the position
     /// before it.
     pub(super) fn resume(&self, cursor: u64) -> Option<Bytes> {
-        let mut table = self.lock();
+        let mut table = lock(&self.table);
         let position = table.positions.get(&cursor)?;
         let after = position.after.clone();
         let previous = position.previous;
@@ -74,12 +76,6 @@ impl Cursors {
             table.bytes -= removed.after.len();
         }
         Some(after)
-    }
-
-    /// The table is whole after every statement that changes it, so a panic elsewhere does not spoil
-    /// it.
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

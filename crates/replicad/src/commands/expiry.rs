@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use replica::policies::register::{DeadlineCondition, Expiry, Step};
-use std::time::SystemTime;
 
 use super::plan::{Op, Outcome, Plan};
-use super::table::{Keys, READ, Removal, Spec, WRITE, planned};
+use super::table::{READ, Removal, Spec, WRITE, planned};
 use super::{integer, is, quoted};
+use crate::model::now_ms;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -14,7 +14,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "EXPIRE key seconds [NX|XX|GT|LT]",
         -3,
         WRITE,
-        Keys::ONE,
         "generic",
         "Makes a key expire after a number of seconds.",
         |_, arguments| expire(arguments, Unit::Seconds, "expire"),
@@ -24,7 +23,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "PEXPIRE key milliseconds [NX|XX|GT|LT]",
         -3,
         WRITE,
-        Keys::ONE,
         "generic",
         "Makes a key expire after a number of milliseconds.",
         |_, arguments| expire(arguments, Unit::Milliseconds, "pexpire"),
@@ -34,7 +32,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "EXPIREAT key unix-seconds [NX|XX|GT|LT]",
         -3,
         WRITE,
-        Keys::ONE,
         "generic",
         "Makes a key expire at a Unix time in seconds.",
         |_, arguments| expire(arguments, Unit::UnixSeconds, "expireat"),
@@ -44,7 +41,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "PEXPIREAT key unix-milliseconds [NX|XX|GT|LT]",
         -3,
         WRITE,
-        Keys::ONE,
         "generic",
         "Makes a key expire at a Unix time in milliseconds.",
         |_, arguments| expire(arguments, Unit::UnixMilliseconds, "pexpireat"),
@@ -54,7 +50,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "PERSIST key",
         2,
         WRITE,
-        Keys::ONE,
         "generic",
         "Removes the deadline of a key.",
         |_, arguments| Ok(change(&arguments[0], Step::persist())),
@@ -64,7 +59,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "TTL key",
         2,
         READ,
-        Keys::ONE,
         "generic",
         "Returns the seconds until a key expires.",
         |_, arguments| Ok(report(&arguments[0], Unit::Seconds)),
@@ -73,7 +67,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "PTTL key",
         2,
         READ,
-        Keys::ONE,
         "generic",
         "Returns the milliseconds until a key expires.",
         |_, arguments| Ok(report(&arguments[0], Unit::Milliseconds)),
@@ -82,7 +75,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "EXPIRETIME key",
         2,
         READ,
-        Keys::ONE,
         "generic",
         "Returns the deadline of a key as a Unix time in seconds.",
         |_, arguments| Ok(report(&arguments[0], Unit::UnixSeconds)),
@@ -91,7 +83,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "PEXPIRETIME key",
         2,
         READ,
-        Keys::ONE,
         "generic",
         "Returns the deadline of a key as a Unix time in milliseconds.",
         |_, arguments| Ok(report(&arguments[0], Unit::UnixMilliseconds)),
@@ -152,12 +143,6 @@ impl Unit {
     const fn is_relative(self) -> bool {
         matches!(self, Self::Seconds | Self::Milliseconds)
     }
-}
-
-/// Returns this node's clock in milliseconds since the Unix epoch.
-pub(super) fn now_ms() -> u64 {
-    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn invalid_time(command: &str) -> Reply {

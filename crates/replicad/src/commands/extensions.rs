@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use std::sync::Arc;
 
-use super::ask::{Asked, Seen, lock};
+use super::ask::{Asked, Seen};
 use super::errors::{mismatch, request_error};
 use super::options::{self, Kind, Options};
 use super::strings::{self, Put, stored};
 use super::table::{Keys, READ, READ_MUCH, Removal, Spec, TALK, Values, WRITE, command};
 use super::{Session, Started, is, quoted, wrong_arity};
 use crate::model::levels::level_name;
+use crate::model::lock;
 use crate::model::store::{
     ConflictPolicy, Operation, Space, StoreAnswer, StoreRequest, StoreSession,
 };

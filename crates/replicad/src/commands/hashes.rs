@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::plan::{Op, Plan};
 use super::strings::{all_stored, stored};
-use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
+use super::table::{READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
 use super::types::DataType;
 use super::{integer, scans, wrong_arity};
 use crate::model::policies::RecordStep;
@@ -24,17 +24,15 @@ static COMMANDS: &[Spec] = &[
         "HSET key field value [field value ...]",
         -4,
         WRITE,
-        Keys::ONE,
         "hash",
         "Writes fields of a hash and returns how many were new.",
-        |_, arguments| Ok(Plan::collection(&arguments[0], set(arguments, "hset")?)),
+        |_, arguments| on_key(arguments, set(arguments, "hset")?),
     )
     .with_values(Values::Rest),
     planned(
         "HMSET key field value [field value ...]",
         -4,
         WRITE,
-        Keys::ONE,
         "hash",
         "Writes fields of a hash.",
         |_, arguments| {
@@ -47,7 +45,6 @@ static COMMANDS: &[Spec] = &[
         "HSETNX key field value",
         4,
         WRITE,
-        Keys::ONE,
         "hash",
         "Writes a field that does not exist. Concurrent calls on different nodes may all succeed.",
         |_, arguments| {
@@ -61,7 +58,6 @@ static COMMANDS: &[Spec] = &[
         "HGET key field",
         3,
         READ,
-        Keys::ONE,
         "hash",
         "Returns the value of a field.",
         |_, arguments| {
@@ -75,7 +71,6 @@ static COMMANDS: &[Spec] = &[
         "HMGET key field [field ...]",
         -3,
         READ,
-        Keys::ONE,
         "hash",
         "Returns the values of several fields.",
         |_, arguments| on_key(arguments, RecordStep::HashGet(all_stored(&arguments[1..]))),
@@ -84,7 +79,6 @@ static COMMANDS: &[Spec] = &[
         "HGETALL key",
         2,
         READ_MUCH,
-        Keys::ONE,
         "hash",
         "Returns all fields and values of a hash, sorted bytewise by field.",
         |_, arguments| Ok(entries(&arguments[0])),
@@ -93,7 +87,6 @@ static COMMANDS: &[Spec] = &[
         "HDEL key field [field ...]",
         -3,
         WRITE,
-        Keys::ONE,
         "hash",
         "Removes fields from a hash and returns how many existed.",
         |_, arguments| {
@@ -108,7 +101,6 @@ static COMMANDS: &[Spec] = &[
         "HEXISTS key field",
         3,
         READ,
-        Keys::ONE,
         "hash",
         "Returns 1 if the field exists, otherwise 0.",
         |_, arguments| on_key(arguments, RecordStep::HashExists(stored(&arguments[1]))),
@@ -117,7 +109,6 @@ static COMMANDS: &[Spec] = &[
         "HINCRBY key field increment",
         4,
         WRITE,
-        Keys::ONE,
         "hash",
         "Increments the integer in a field and returns the new value.",
         |_, arguments| {
@@ -131,7 +122,6 @@ static COMMANDS: &[Spec] = &[
         "HKEYS key",
         2,
         READ_MUCH,
-        Keys::ONE,
         "hash",
         "Returns the fields of a hash, sorted bytewise.",
         |_, arguments| on_key(arguments, RecordStep::HashFields),
@@ -140,7 +130,6 @@ static COMMANDS: &[Spec] = &[
         "HVALS key",
         2,
         READ_MUCH,
-        Keys::ONE,
         "hash",
         "Returns the values of a hash, in the order of their fields.",
         |_, arguments| on_key(arguments, RecordStep::HashValues),
@@ -149,7 +138,6 @@ static COMMANDS: &[Spec] = &[
         "HLEN key",
         2,
         READ,
-        Keys::ONE,
         "hash",
         "Returns the number of fields in a hash.",
         |_, arguments| on_key(arguments, RecordStep::HashLen),
@@ -158,7 +146,6 @@ static COMMANDS: &[Spec] = &[
         "HSCAN key cursor [MATCH pattern] [COUNT n] [NOVALUES]",
         -3,
         READ_MUCH,
-        Keys::ONE,
         "hash",
         "Iterates over the fields and values of a hash, in field order.",
         scans::hscan,

@@ -67,7 +67,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         "TYPE key",
         2,
         READ,
-        Keys::ONE,
         "generic",
         "Returns the type of a key: string, set, hash or none. A counter is a string, as in Redis.",
         |_, arguments| Ok(type_plan(&arguments[0])),
@@ -100,16 +99,12 @@ impl KeyRead {
     }
 
     /// Prepares the read for a deletion, which on a replica needs only its causal context.
-    fn for_deletion(self, asker: &Asker) -> Self {
+    fn for_deletion(mut self, asker: &Asker) -> Self {
         if asker.shared.backend.owns(&self.key) {
-            Self {
-                key: self.key,
-                strings: self.strings.without_repeat(),
-                record: self.record.without_repeat(),
-            }
-        } else {
-            self
+            self.strings = self.strings.without_repeat();
+            self.record = self.record.without_repeat();
         }
+        self
     }
 
     pub(super) async fn found(mut self, asker: &Asker) -> Result<Found, Reply> {

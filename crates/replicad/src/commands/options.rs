@@ -57,8 +57,8 @@ impl Options {
             return Err(syntax(lone, kinds));
         }
         for [name, value] in pairs {
-            let mut known = kinds.iter().filter(|kind| is(name, kind.name()));
-            match known.next().ok_or_else(|| syntax(name, kinds))? {
+            let kind = kinds.iter().find(|kind| is(name, kind.name()));
+            match kind.ok_or_else(|| syntax(name, kinds))? {
                 Kind::Timestamp => options.timestamp = Some(timestamp(value)?),
                 Kind::Context => options.context = Some(context(key, value)?),
                 Kind::Level => options.level = Some(level(value)?),

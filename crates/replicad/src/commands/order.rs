@@ -29,7 +29,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use hashbrown::hash_map::EntryRef;
 use smallvec::{SmallVec, smallvec};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use super::plan::detached;
@@ -38,6 +38,7 @@ use super::types::{DataType, TYPE_COUNT};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
 use crate::backpressure::share::Share;
+use crate::model::lock;
 use crate::model::store::Space;
 use crate::resp::reply::Reply;
 pub(crate) use queue::WriteGuard;
@@ -166,7 +167,7 @@ impl Touched {
 
 impl UnderWay {
     fn begin(self: &Arc<Self>, kind: Kind, keys: KeyList) -> Entry {
-        let mut held = self.keys();
+        let mut held = lock(&self.keys);
         for key in &keys {
             held.entry(key.clone()).or_default().count(kind, |n| n + 1);
         }
@@ -237,11 +238,11 @@ impl UnderWay {
     }
 
     fn is_idle(&self) -> bool {
-        self.keys().is_empty()
+        lock(&self.keys).is_empty()
     }
 
     fn touches(&self, keys: &[Bytes]) -> bool {
-        let held = self.keys();
+        let held = lock(&self.keys);
         keys.iter().any(|key| held.contains_key(key))
     }
 
@@ -252,9 +253,9 @@ impl UnderWay {
 
     /// Whether a command of a kind has to wait before it touches these keys.
     fn holds_up(&self, kind: Kind, keys: &[Bytes]) -> bool {
-        let held = self.keys();
-        let touched = keys.iter().filter_map(|key| held.get(key));
-        !held.is_empty() && touched.into_iter().any(|touched| kind.waits_for(*touched))
+        let held = lock(&self.keys);
+        let mut touched = keys.iter().filter_map(|key| held.get(key));
+        !held.is_empty() && touched.any(|touched| kind.waits_for(*touched))
     }
 
     async fn until(&self, holds: impl Fn(&Self) -> bool) {
@@ -265,11 +266,6 @@ impl UnderWay {
             }
             freed.await;
         }
-    }
-
-    /// Locks the keys. Each change leaves them consistent, so poisoning is harmless.
-    fn keys(&self) -> MutexGuard<'_, HashMap<Bytes, Touched>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -306,7 +302,7 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let mut held = self.under_way.keys();
+        let mut held = lock(&self.under_way.keys);
         for key in &self.keys {
             if let EntryRef::Occupied(mut touched) = held.entry_ref(key) {
                 touched.get_mut().count(self.kind, |n| n - 1);

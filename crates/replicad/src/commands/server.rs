@@ -1,14 +1,14 @@
 //! The node as a server: INFO, COMMAND, CONFIG, TIME.
 
 use bytes::Bytes;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
-use std::time::SystemTime;
 
 use super::table::{self, ADMIN, Keys, READ, READ_MUCH, Spec, command};
 use super::{Session, Started, glob, is, order, quoted, syntax, unknown_subcommand, wrong_arity};
 use crate::backend::{Impairment, NodeState};
 use crate::backpressure::memory;
+use crate::model::unix_time;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -54,95 +54,91 @@ pub(super) static COMMANDS: &[Spec] = &[
 /// send, such as `HELLO` and `CLIENT SETINFO`.
 const REDIS_VERSION: &str = "7.2.0";
 
-/// A section of INFO: its title and its fields.
-type Section = (&'static str, Vec<(&'static str, String)>);
-
 fn info(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let all = arguments.is_empty()
-        || ["all", "default", "everything"]
-            .iter()
-            .any(|word| arguments.iter().any(|argument| is(argument, word)));
+    let is_named = |name: &str| arguments.iter().any(|argument| is(argument, name));
+    let all =
+        arguments.is_empty() || is_named("all") || is_named("default") || is_named("everything");
     let mut text = String::new();
-    for (title, fields) in sections(session) {
-        if all || arguments.iter().any(|argument| is(argument, title)) {
+    sections(session, |title, fields| {
+        if all || is_named(title) {
             let gap = if text.is_empty() { "" } else { "\r\n" };
             let _ = write!(text, "{gap}# {title}\r\n");
             for (name, value) in fields {
                 let _ = write!(text, "{name}:{value}\r\n");
             }
         }
-    }
+    });
     Reply::text(text).into()
 }
 
+/// Calls `section` with the title and the fields of each section of INFO.
 #[rustfmt::skip]
-fn sections(session: &Session) -> Vec<Section> {
-    let info = session.backend().info();
-    let limits = session.backend().limits();
-    let impairments = session.backend().impairments();
+fn sections(session: &Session, mut section: impl FnMut(&str, &[(&str, &dyn Display)])) {
+    let backend = session.backend();
+    let info = backend.info();
+    let limits = backend.limits();
+    let impairments = backend.impairments();
     let connections = session.shared.connections.load(Ordering::Relaxed);
     let used_memory = memory::resident_bytes();
     let max_memory = session.shared.options.max_memory_bytes;
     let metrics = &session.shared.metrics;
     let is_loading = matches!(info.state, NodeState::Recovering | NodeState::Waiting);
-    let expires = session.backend().expiring_count();
-    let cluster = session.backend().cluster().map(|id| id.to_string());
-    let layout_version = session.backend().layout().map_or(0, |layout| layout.version());
-    vec![
-        ("Server", vec![
-            ("redis_version", REDIS_VERSION.into()),
-            ("redis_mode", "standalone".into()),
-            ("replicad_version", env!("CARGO_PKG_VERSION").into()),
-            ("arch_bits", usize::BITS.to_string()),
-            ("process_id", std::process::id().to_string()),
-            ("tcp_port", info.port.to_string()),
-            ("uptime_in_seconds", info.uptime.as_secs().to_string()),
-        ]),
-        ("Clients", vec![
-            ("connected_clients", connections.to_string()),
-            ("maxclients", limits.max_connections.to_string()),
-            ("blocked_clients", "0".into()),
-        ]),
-        ("Memory", vec![
-            ("used_memory", used_memory.to_string()),
-            ("used_memory_rss", used_memory.to_string()),
-            ("maxmemory", max_memory.to_string()),
-            ("maxmemory_policy", "noeviction".into()),
-        ]),
-        ("Persistence", vec![
-            ("loading", u8::from(is_loading).to_string()),
-            ("rdb_bgsave_in_progress", "0".into()),
-            ("aof_rewrite_in_progress", "0".into()),
-        ]),
-        ("Stats", vec![
-            ("total_connections_received", metrics.accepted.get().to_string()),
-            ("total_commands_processed", metrics.completed.get().to_string()),
-            ("total_net_input_bytes", metrics.bytes_received.get().to_string()),
-            ("total_net_output_bytes", metrics.bytes_sent.get().to_string()),
-            ("rejected_connections", metrics.refused.get().to_string()),
-        ]),
-        ("Replication", vec![
-            ("role", "master".into()),
-            ("connected_slaves", "0".into()),
-        ]),
-        ("Cluster", vec![("cluster_enabled", "0".into())]),
-        ("Node", vec![
-            ("node", info.node.0.to_string()),
-            ("state", info.state.as_str().into()),
-            ("rejects_writes", Impairment::list(&impairments)),
-            ("cluster_upgraded", u8::from(session.backend().is_upgraded()).to_string()),
-            ("cluster_id", cluster.unwrap_or_default()),
-            ("layout_version", layout_version.to_string()),
-            ("nodes", info.nodes.to_string()),
-            ("write_quorum", info.write_quorum.to_string()),
-            ("read_quorum", info.read_quorum.to_string()),
-            ("conflict", session.backend().conflict().as_str().into()),
-            ("max_key_bytes", limits.max_key_bytes.to_string()),
-            ("max_value_bytes", limits.max_value_bytes.to_string()),
-            ("max_collection_bytes", session.backend().max_collection_bytes().to_string()),
-        ]),
-        ("Keyspace", vec![("db0", format!("keys={},expires={expires},avg_ttl=0", info.keys))]),
-    ]
+    let expires = backend.expiring_count();
+    let cluster = backend.cluster().map(|id| id.to_string());
+    let layout_version = backend.layout().map_or(0, |layout| layout.version());
+    section("Server", &[
+        ("redis_version", &REDIS_VERSION),
+        ("redis_mode", &"standalone"),
+        ("replicad_version", &env!("CARGO_PKG_VERSION")),
+        ("arch_bits", &usize::BITS),
+        ("process_id", &std::process::id()),
+        ("tcp_port", &info.port),
+        ("uptime_in_seconds", &info.uptime.as_secs()),
+    ]);
+    section("Clients", &[
+        ("connected_clients", &connections),
+        ("maxclients", &limits.max_connections),
+        ("blocked_clients", &"0"),
+    ]);
+    section("Memory", &[
+        ("used_memory", &used_memory),
+        ("used_memory_rss", &used_memory),
+        ("maxmemory", &max_memory),
+        ("maxmemory_policy", &"noeviction"),
+    ]);
+    section("Persistence", &[
+        ("loading", &u8::from(is_loading)),
+        ("rdb_bgsave_in_progress", &"0"),
+        ("aof_rewrite_in_progress", &"0"),
+    ]);
+    section("Stats", &[
+        ("total_connections_received", &metrics.accepted.get()),
+        ("total_commands_processed", &metrics.completed.get()),
+        ("total_net_input_bytes", &metrics.bytes_received.get()),
+        ("total_net_output_bytes", &metrics.bytes_sent.get()),
+        ("rejected_connections", &metrics.refused.get()),
+    ]);
+    section("Replication", &[
+        ("role", &"master"),
+        ("connected_slaves", &"0"),
+    ]);
+    section("Cluster", &[("cluster_enabled", &"0")]);
+    section("Node", &[
+        ("node", &info.node.0),
+        ("state", &info.state.as_str()),
+        ("rejects_writes", &Impairment::list(&impairments)),
+        ("cluster_upgraded", &u8::from(backend.is_upgraded())),
+        ("cluster_id", &cluster.unwrap_or_default()),
+        ("layout_version", &layout_version),
+        ("nodes", &info.nodes),
+        ("write_quorum", &info.write_quorum),
+        ("read_quorum", &info.read_quorum),
+        ("conflict", &backend.conflict().as_str()),
+        ("max_key_bytes", &limits.max_key_bytes),
+        ("max_value_bytes", &limits.max_value_bytes),
+        ("max_collection_bytes", &backend.max_collection_bytes()),
+    ]);
+    section("Keyspace", &[("db0", &format!("keys={},expires={expires},avg_ttl=0", info.keys))]);
 }
 
 fn commands(_: &mut Session, arguments: &[Bytes]) -> Started {
@@ -213,7 +209,7 @@ fn documentation(spec: &Spec) -> (Reply, Reply) {
 }
 
 fn time(_: &mut Session, _: &[Bytes]) -> Started {
-    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let since = unix_time();
     let parts = [since.as_secs(), since.subsec_micros().into()];
     Reply::Array(parts.map(|part| Reply::text(part.to_string())).into()).into()
 }
@@ -239,8 +235,8 @@ fn config(session: &mut Session, arguments: &[Bytes]) -> Started {
     let matching = settings(session)
         .into_iter()
         .filter(|(name, _)| patterns.iter().any(|p| glob::matches(p, name.as_bytes())))
-        .map(|(name, value)| (Reply::text(name), Reply::text(value)));
-    Reply::Map(matching.collect()).into()
+        .map(|(name, value)| (name, Reply::text(value)));
+    Reply::fields(matching).into()
 }
 
 fn settings(session: &Session) -> Vec<(&'static str, String)> {

@@ -91,7 +91,7 @@ pub(crate) struct Session {
     /// The name that the client gave itself.
     pub(super) name: Bytes,
     /// The protocol version of the following replies.
-    pub(super) protocol: Protocol,
+    pub(crate) protocol: Protocol,
     /// Whether the client has yet to authenticate.
     pub(super) is_stranger: bool,
     /// The transaction that the client has started with MULTI and has not ended.
@@ -108,12 +108,13 @@ pub(crate) struct Session {
     pub(super) level: Level,
     /// What the connection has seen, if it asked for session guarantees.
     pub(super) guarantees: Option<Guarantees>,
-    /// Whether a command before the next one has not been answered by the node yet.
-    pub(super) is_behind: bool,
+    /// Whether a command before the next one has not been answered by the node yet. A local read
+    /// must not overtake that command.
+    pub(crate) is_behind: bool,
     /// The memory permit that the next command holds until its requests complete.
-    pub(super) share: Share,
+    pub(crate) share: Share,
     /// The memory budget for read replies that wait to be sent.
-    allowance: Allowance,
+    pub(crate) allowance: Allowance,
     /// Commands that must not be overtaken.
     pub(super) under_way: Arc<UnderWay>,
 }
@@ -176,27 +177,6 @@ impl Session {
     /// Returns whether the client has yet to authenticate.
     pub(crate) fn is_stranger(&self) -> bool {
         self.is_stranger
-    }
-
-    /// Records whether an earlier command is in flight. A local read must not overtake that
-    /// command.
-    pub(crate) const fn set_behind(&mut self, is_behind: bool) {
-        self.is_behind = is_behind;
-    }
-
-    /// Sets the memory permit of the next command.
-    pub(crate) fn set_share(&mut self, share: Share) {
-        self.share = share;
-    }
-
-    /// Sets the memory budget for read replies that wait to be sent.
-    pub(crate) fn set_allowance(&mut self, allowance: Allowance) {
-        self.allowance = allowance;
-    }
-
-    /// Returns the protocol version for the reply to the latest command.
-    pub(crate) fn protocol(&self) -> Protocol {
-        self.protocol
     }
 
     /// Makes the transaction fail that a rejected command belongs to, or would have guarded.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::plan::{Op, Plan};
 use super::scans;
 use super::strings::all_stored;
-use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
+use super::table::{READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
 use super::types::DataType;
 use crate::model::policies::RecordStep;
 use crate::model::store::Space;
@@ -24,7 +24,6 @@ static COMMANDS: &[Spec] = &[
         "SADD key member [member ...]",
         -3,
         WRITE,
-        Keys::ONE,
         "set",
         "Adds members to a set and returns how many were new.",
         |_, arguments| Ok(with_members(arguments, RecordStep::SetAdd)),
@@ -35,7 +34,6 @@ static COMMANDS: &[Spec] = &[
         "SREM key member [member ...]",
         -3,
         WRITE,
-        Keys::ONE,
         "set",
         "Removes members from a set and returns how many were present.",
         |_, arguments| Ok(with_members(arguments, RecordStep::SetRemove)),
@@ -47,7 +45,6 @@ static COMMANDS: &[Spec] = &[
         "SMEMBERS key",
         2,
         READ_MUCH,
-        Keys::ONE,
         "set",
         "Returns the members of a set, sorted bytewise.",
         |_, arguments| Ok(members(&arguments[0])),
@@ -57,7 +54,6 @@ static COMMANDS: &[Spec] = &[
         "SISMEMBER key member",
         3,
         READ,
-        Keys::ONE,
         "set",
         "Returns 1 if the member is in the set, otherwise 0.",
         |_, arguments| Ok(contains(arguments)),
@@ -67,7 +63,6 @@ static COMMANDS: &[Spec] = &[
         "SMISMEMBER key member [member ...]",
         -3,
         READ,
-        Keys::ONE,
         "set",
         "Returns 1 or 0 for each given member, depending on whether it is in the set.",
         |_, arguments| Ok(with_members(arguments, RecordStep::SetContains)),
@@ -77,7 +72,6 @@ static COMMANDS: &[Spec] = &[
         "SCARD key",
         2,
         READ,
-        Keys::ONE,
         "set",
         "Returns the number of members in a set.",
         |_, arguments| Ok(Plan::collection(&arguments[0], RecordStep::SetLen)),
@@ -87,7 +81,6 @@ static COMMANDS: &[Spec] = &[
         "SSCAN key cursor [MATCH pattern] [COUNT n]",
         -3,
         READ_MUCH,
-        Keys::ONE,
         "set",
         "Iterates over the members of a set, in bytewise order.",
         scans::sscan,

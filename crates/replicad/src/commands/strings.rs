@@ -78,7 +78,6 @@ static COMMANDS: &[Spec] = &[
         "STRLEN key",
         2,
         READ,
-        Keys::ONE,
         "string",
         "Returns the length of a value in bytes.",
         |_, arguments| Ok(Plan::new(&arguments[0], [GET], length)),
@@ -285,10 +284,9 @@ fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
 }
 
 fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let (pairs, rest) = arguments.as_chunks::<2>();
-    if !rest.is_empty() {
+    let (pairs, []) = arguments.as_chunks::<2>() else {
         return wrong_arity("mset").into();
-    }
+    };
     if let Err(refusal) = check_put(session.backend().conflict()) {
         return refusal.into();
     }

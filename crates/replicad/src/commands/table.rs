@@ -135,30 +135,29 @@ pub(super) const fn command(
     start: Start,
 ) -> Spec {
     Spec {
+        keys,
         start: Some(start),
-        ..spec(syntax, arity, flags, keys, group, summary)
+        ..spec(syntax, arity, flags, group, summary)
     }
 }
 
-/// Declares a command that has only a plan. By default it runs as steps, and therefore needs an
-/// upgraded cluster.
+/// Declares a command on one key that has only a plan. By default it runs as steps, and therefore
+/// needs an upgraded cluster.
 pub(super) const fn planned(
     syntax: &'static str,
     arity: i64,
     flags: Flags,
-    keys: Keys,
     group: &'static str,
     summary: &'static str,
     plan: Parse,
 ) -> Spec {
-    spec(syntax, arity, flags, keys, group, summary).with_plan(Planning::Always, plan)
+    spec(syntax, arity, flags, group, summary).with_plan(Planning::Always, plan)
 }
 
 const fn spec(
     syntax: &'static str,
     arity: i64,
     flags: Flags,
-    keys: Keys,
     group: &'static str,
     summary: &'static str,
 ) -> Spec {
@@ -167,7 +166,7 @@ const fn spec(
         syntax,
         arity,
         flags,
-        keys,
+        keys: Keys::ONE,
         group,
         summary,
         start: None,

@@ -159,10 +159,7 @@ fn values_are_written_read_and_deleted() {
 #[test]
 fn answers_without_room_are_asked_for_again_at_their_turn_and_never_go_back_in_time() {
     let mut c = Connection::new();
-    c.session.set_allowance(Allowance::of(
-        2_000,
-        &Unread::new(usize::MAX).of_connection(),
-    ));
+    c.session.allowance = Allowance::of(2_000, &Unread::new(usize::MAX).of_connection());
     let old = "1".repeat(2_000);
     let new = "2".repeat(2_000);
     c.put("k", old.clone());
@@ -187,8 +184,7 @@ fn answers_without_room_are_asked_for_again_at_their_turn_and_never_go_back_in_t
 #[test]
 fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
     let mut c = Connection::new();
-    c.session
-        .set_allowance(Allowance::of(1, &Unread::new(usize::MAX).of_connection()));
+    c.session.allowance = Allowance::of(1, &Unread::new(usize::MAX).of_connection());
     let value = "v".repeat(2_000);
     c.put("k", value.clone());
     let seen = Floor {
@@ -596,7 +592,7 @@ fn unsupported_commands_are_refused_with_a_reason() {
         assert_eq!(c.error(line), expected, "{line}");
     }
     c.expect("PING", &Reply::Simple("PONG"));
-    assert_eq!(c.session.protocol(), Protocol::Resp2);
+    assert_eq!(c.session.protocol, Protocol::Resp2);
 }
 
 #[test]
@@ -674,7 +670,7 @@ fn the_connection_remembers_what_it_negotiated() {
         panic!("HELLO greets")
     };
     assert!(greeting.contains(&(Reply::text("proto"), Reply::Integer(3))));
-    assert_eq!(c.session.protocol(), Protocol::Resp3);
+    assert_eq!(c.session.protocol, Protocol::Resp3);
     c.expect("CLIENT GETNAME", &Reply::text("me"));
     let info = "id=1 name=me db=0 user=default resp=3\n";
     c.expect("CLIENT INFO", &Reply::text(info));
@@ -683,7 +679,7 @@ fn the_connection_remembers_what_it_negotiated() {
     let other = Session::new(Arc::clone(&c.session.shared), Queue::default());
     assert_eq!(other.id, 2);
     c.expect("RESET", &Reply::Simple("RESET"));
-    assert_eq!(c.session.protocol(), Protocol::Resp2);
+    assert_eq!(c.session.protocol, Protocol::Resp2);
     c.expect("CLIENT GETNAME", &Reply::Null);
     assert!(matches!(
         c.start("QUIT"),

@@ -274,12 +274,11 @@ fn plan_of(session: &mut Session, spec: &Spec, arguments: &[Bytes]) -> Result<Pl
     if session.has_failed_select {
         check_state(session, spec)?;
     }
-    match (spec.plan, spec.start) {
-        (Some(plan), _) => plan(&session.shared, arguments),
-        (None, Some(start)) => match start(session, arguments) {
-            Started::Ready(reply) => Ok(Plan::known(reply)),
-            _ => Err(mismatch()),
-        },
-        (None, None) => Err(mismatch()),
+    if spec.plan.is_some() {
+        return spec.parse(session, arguments);
+    }
+    match spec.start_plain(session, arguments) {
+        Started::Ready(reply) => Ok(Plan::known(reply)),
+        _ => Err(mismatch()),
     }
 }

@@ -4,12 +4,12 @@ use replica::MultiValue;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
 
 use super::address::{host, is_loopback, is_wildcard, port};
 use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, NodeEntry, Settings, SyncMode, find};
 use crate::model::policies::MAX_SET_BYTES;
+use crate::model::unix_time;
 use replica_runtime::net::tls::expiry;
 
 /// A certificate gets a warning when it expires within this many days.
@@ -29,19 +29,9 @@ impl Settings {
         let mut errors = Vec::new();
         self.check_nodes(&mut errors);
         self.check_quorums(&mut errors);
-        self.check_certificates(&mut errors);
-        self.check_ports(&mut errors);
-        self.check_sizes(&mut errors);
-        if errors.is_empty()
-            && let Err(error) = self.strings().validate()
-        {
-            errors.push(error.into());
-        }
-        if errors.is_empty() {
-            Ok(())
-        } else {
-            Err(SettingsErrors(errors))
-        }
+        self.check_local(errors)?;
+        self.strings().validate().map_err(SettingsError::Store)?;
+        Ok(())
     }
 
     /// Checks the settings of a node that learns the nodes and the quorums from a member.
@@ -51,6 +41,11 @@ impl Settings {
         let is_missing_list =
             |error: &_| matches!(error, SettingsError::Missing { key, .. } if *key != "node.id");
         errors.retain(|error| !is_missing_list(error));
+        self.check_local(errors)
+    }
+
+    /// Checks the certificates, ports and sizes, and reports their errors after `errors`.
+    fn check_local(&self, mut errors: Vec<SettingsError>) -> Result<(), SettingsErrors> {
         self.check_certificates(&mut errors);
         self.check_ports(&mut errors);
         self.check_sizes(&mut errors);
@@ -339,7 +334,7 @@ impl Settings {
                 ));
             }
         }
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let now = unix_time().as_secs();
         for (key, end) in self.certificate_expiries() {
             match end.checked_sub(now).map(|left| left / DAY_SECONDS) {
                 None => said.push(format!("{key}: the certificate has expired")),

@@ -149,7 +149,6 @@ impl Settings {
     /// Returns the configuration of the failure detector, or `None` if the detector is disabled.
     pub fn liveness(&self) -> Option<PhiConfig> {
         let times = &self.timeouts;
-        let defaults = PhiConfig::default();
         // An idle peer sends only heartbeats. After heavy traffic, that gap would look like a
         // failure.
         let acceptable_pause_ms = times.heartbeat_ms + times.suspect_pause_ms;
@@ -157,7 +156,7 @@ impl Settings {
             threshold: f64::from(times.suspect_level),
             acceptable_pause_ms,
             expected_interval_ms: times.heartbeat_ms,
-            ..defaults
+            ..PhiConfig::default()
         })
     }
 

@@ -35,11 +35,11 @@ fn render(setting: &Setting, name: &str, file: &mut String) {
     for line in setting.meaning {
         let _infallible = writeln!(file, "#{line}");
     }
-    let range = match setting.kind {
-        Kind::Boolean | Kind::Nodes | Kind::Path | Kind::Address => None,
-        _ => Some(setting.kind.allowed()),
-    };
-    if let Some(range) = range {
+    if !matches!(
+        setting.kind,
+        Kind::Boolean | Kind::Nodes | Kind::Path | Kind::Address
+    ) {
+        let range = setting.kind.allowed();
         let (first, rest) = range.split_at(1);
         let _infallible = writeln!(file, "# {}{rest}.", first.to_uppercase());
     }

@@ -16,6 +16,7 @@ const MAX_QUORUM: Kind = Integer(1, MAX_NODES, "nodes");
 const MIB: i64 = 1 << 20;
 const GIB: i64 = 1 << 30;
 const HOUR_MS: i64 = 3_600_000;
+const UP_TO_AN_HOUR: Kind = Integer(1, HOUR_MS, "milliseconds");
 
 const EXAMPLE_NODES: &str = r#"[
   { id = 1, address = "10.0.0.1:7101", client = "10.0.0.1:7001" },
@@ -129,7 +130,7 @@ pub enum LogLevel {
 
 settings! {
     /// The section `[node]`: the identity and resources of this node.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Node in "node" {
         /// ID of this node. Must match an entry of cluster.nodes, unless the node is started with --join. Required,
         /// unless the node is started with --ordinal.
@@ -146,7 +147,7 @@ settings! {
     }
 
     /// The section `[cluster]`: the name and the first nodes of the cluster.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Cluster in "cluster" {
         /// Name of the cluster. A node rejects peers that have a different cluster name. The name also appears in each node's
         /// certificate, as in node-1.NAME.replicad.
@@ -158,7 +159,7 @@ settings! {
     }
 
     /// The section `[store]`: replication and consistency. All nodes need the same values.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Store in "store" {
         /// How concurrent writes to a string key are resolved.
         ///   hybrid:   last writer wins, by hybrid logical clocks that follow physical time
@@ -187,7 +188,7 @@ settings! {
     }
 
     /// The section `[listen]`: the addresses that this node listens on.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Listen in "listen" {
         /// Address to listen on for clients.
         clients: String = Address, Preset("\"127.0.0.1:7001\"");
@@ -202,7 +203,7 @@ settings! {
     }
 
     /// The section `[tls.peers]`: the PEM files for TLS between nodes.
-    #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+    #[derive(Debug, Default)]
     pub struct PeerTlsFiles in "tls.peers" {
         /// Certificate of the cluster's private certificate authority (CA), used to verify peers. To enable TLS between nodes,
         /// set peers.ca, peers.cert and peers.key together.
@@ -216,7 +217,7 @@ settings! {
     }
 
     /// The section `[tls.clients]`: the PEM files for TLS with clients.
-    #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+    #[derive(Debug, Default)]
     pub struct ClientTlsFiles in "tls.clients" {
         /// If set, each client must present a certificate signed by this CA. Optional; requires clients.cert.
         ca: #[serde(default)] Option<PathBuf> = Path, Example("\"ca.pem\"");
@@ -230,7 +231,6 @@ settings! {
     }
 
     /// The section `[auth]`: client authentication.
-    #[derive(Clone, PartialEq, Eq, Deserialize)]
     pub struct Auth in "auth" {
         /// Hash of the password that clients must send with AUTH. Generate the hash with `replicad password`. If this
         /// setting and password_file are unset, clients need no password.
@@ -241,7 +241,7 @@ settings! {
     }
 
     /// The section `[storage]`: durability and disk usage.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Storage in "storage" {
         /// When writes are flushed to disk (fsync).
         ///   always:   before each write is acknowledged
@@ -253,7 +253,7 @@ settings! {
         /// replicas fail at once, acknowledged writes may be lost.
         sync: SyncMode = Choice(&["always", "interval", "none"]), Preset("\"always\"");
         /// Time between flushes to disk when storage.sync is "interval".
-        interval_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("100");
+        interval_ms: u64 = UP_TO_AN_HOUR, Preset("100");
         /// If set, `replicad snapshot` can create snapshots only inside this directory. If unset, a client can create a
         /// snapshot wherever the process has write access.
         snapshot_dir: #[serde(default)] Option<PathBuf> =
@@ -271,7 +271,7 @@ settings! {
     }
 
     /// The section `[limits]`: limits on sizes, queues and memory.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct SizeLimits in "limits" {
         /// Allow clients to delete all keys with FLUSHDB and FLUSHALL. Use the same value on all nodes.
         allow_flush = Boolean, Preset("true");
@@ -375,16 +375,16 @@ settings! {
     }
 
     /// The section `[timeouts]`: timeouts and intervals.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Timeouts in "timeouts" {
         /// Timeout for a client request, unless the request specifies a shorter one. Keep it below half of the clients' socket
         /// timeout (5 s in redis-py and go-redis): a client that times out resends the command, which may then run twice.
-        request_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("2000");
+        request_ms: u64 = UP_TO_AN_HOUR, Preset("2000");
         /// How long the node waits for a peer's reply before it retransmits a message. The wait doubles with each
         /// retransmission, and is longer while replies are slow.
-        resend_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("200");
+        resend_ms: u64 = UP_TO_AN_HOUR, Preset("200");
         /// Interval between anti-entropy rounds, in which the node checks whether a peer has writes that it lacks.
-        sync_interval_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("500");
+        sync_interval_ms: u64 = UP_TO_AN_HOUR, Preset("500");
         /// Interval between audits. In an audit, replicas that have seen the same writes compare checksums of their data to
         /// detect corruption. 0 disables audits.
         audit_interval_ms: u64 = Integer(0, 24 * HOUR_MS, "milliseconds"), Preset("600000");
@@ -393,7 +393,7 @@ settings! {
         restart_patience_ms: u64 = Integer(0, 24 * HOUR_MS, "milliseconds"), Preset("5000");
         /// Time allowed for a client to complete the TLS handshake. If a password is required, the client then has the same
         /// time again to authenticate.
-        client_handshake_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("10000");
+        client_handshake_ms: u64 = UP_TO_AN_HOUR, Preset("10000");
         /// The node disconnects a client that has stalled for this long in the middle of sending a command, or without reading
         /// its replies.
         client_stall_ms: u64 = Integer(1, 24 * HOUR_MS, "milliseconds"), Preset("60000");
@@ -402,11 +402,11 @@ settings! {
         client_idle_ms: u64 = Integer(0, 1000 * HOUR_MS, "milliseconds"), Preset("0");
         #[doc = " Timeout for opening a connection to a peer. Applies separately to each IP \
             address of the peer. The DNS lookup has its own timeout of 30 s."]
-        connect_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("2000");
+        connect_ms: u64 = UP_TO_AN_HOUR, Preset("2000");
         /// Timeout for the handshake on a new peer connection, including TLS.
-        handshake_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("3000");
+        handshake_ms: u64 = UP_TO_AN_HOUR, Preset("3000");
         /// Interval between heartbeats to each peer.
-        heartbeat_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("250");
+        heartbeat_ms: u64 = UP_TO_AN_HOUR, Preset("250");
         /// A peer that has been silent for this long is considered unreachable. Must be greater than heartbeat_ms.
         dead_ms: u64 = Integer(2, HOUR_MS, "milliseconds"), Preset("1500");
         /// Threshold of the phi accrual failure detector. The node routes requests around a connected peer that has been silent
@@ -416,10 +416,10 @@ settings! {
         /// Silence that the failure detector always tolerates, in addition to one heartbeat interval.
         suspect_pause_ms: u64 = Integer(0, HOUR_MS, "milliseconds"), Preset("250");
         /// Minimum delay before the node reconnects to a peer.
-        reconnect_min_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("50");
+        reconnect_min_ms: u64 = UP_TO_AN_HOUR, Preset("50");
         /// Maximum delay before the node reconnects to a peer. The delay doubles after each failed attempt, and half of it is
         /// random jitter.
-        reconnect_max_ms: u64 = Integer(1, HOUR_MS, "milliseconds"), Preset("2000");
+        reconnect_max_ms: u64 = UP_TO_AN_HOUR, Preset("2000");
         /// How long the node keeps serving after SIGTERM. /ready returns 503 during this time, so that a load balancer can take
         /// the node out of rotation.
         drain_ms: u64 = Integer(0, HOUR_MS, "milliseconds"), Preset("0");
@@ -429,7 +429,7 @@ settings! {
     }
 
     /// The section `[log]`: logging to standard error.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Log in "log" {
         /// Log format: human-readable text, or one JSON object per line.
         format: LogFormat = Choice(&["text", "json"]), Preset("\"text\"");
@@ -441,7 +441,7 @@ settings! {
     }
 
     /// The section `[metrics]`: the status page, Prometheus metrics and health checks.
-    #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+    #[derive(Debug)]
     pub struct Metrics in "metrics" {
         /// Address of the status page and of the HTTP endpoints /metrics, /health and /ready. They have no encryption and no
         /// authentication. If unset, they are disabled.

@@ -85,6 +85,7 @@ macro_rules! settings {
         $($doc:expr => $name:ident $(: $(#[$serde:meta])? $type:ty)?;)+
     ) => {
         $(#[$attribute])*
+        #[derive(Clone, PartialEq, Eq, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub struct $section {
             $($(#[doc = $doc] $(#[$serde])? pub $name: $type,)?)+

@@ -98,7 +98,7 @@ impl DataDir {
             path: path.to_owned(),
             cluster: ClusterId::random(),
         };
-        create_directory(path).map_err(|e| io_error(path, e))?;
+        create_directory(path).map_err(io_error(path))?;
         let manifest = dir.manifest();
         let text = match fs::read_to_string(&manifest) {
             Ok(text) => text,
@@ -106,7 +106,7 @@ impl DataDir {
                 dir.begin()?;
                 return Ok((dir, true));
             }
-            Err(e) => return Err(io_error(&manifest, e)),
+            Err(e) => return Err(io_error(&manifest)(e)),
         };
         let held: Manifest = serde_json::from_str(&text).map_err(|e| DataDirError::Manifest {
             path: manifest.clone(),
@@ -142,14 +142,14 @@ impl DataDir {
         if mark.exists() {
             return Ok(());
         }
-        let mut entries = fs::read_dir(&self.path).map_err(|e| io_error(&self.path, e))?;
+        let mut entries = fs::read_dir(&self.path).map_err(io_error(&self.path))?;
         if entries.next().is_some() {
             return Err(DataDirError::Foreign {
                 path: self.path.clone(),
             });
         }
         let write = || create_file(&mark)?.sync_all().and_then(|()| self.sync());
-        write().map_err(|e| io_error(&mark, e))
+        write().map_err(io_error(&mark))
     }
 
     /// Durably records that the directory holds a cluster.
@@ -170,7 +170,7 @@ impl DataDir {
             fs::rename(&mark, &manifest)?;
             self.sync()
         };
-        write().map_err(|e| io_error(&manifest, e))
+        write().map_err(io_error(&manifest))
     }
 
     /// Makes the names in the directory durable.
@@ -185,7 +185,7 @@ impl DataDir {
     /// Returns the path of a node's store, and creates its directory.
     pub(super) fn store(&self, node: NodeId) -> Result<PathBuf, DataDirError> {
         let dir = self.node(node);
-        create_directory(&dir).map_err(|e| io_error(&dir, e))?;
+        create_directory(&dir).map_err(io_error(&dir))?;
         Ok(dir.join("store"))
     }
 
@@ -193,7 +193,7 @@ impl DataDir {
     pub(super) fn settle(&self, node: NodeId) -> Result<(), DataDirError> {
         let dir = self.node(node);
         let synced = sync_directory(&dir).and_then(|()| self.sync());
-        synced.map_err(|e| io_error(&dir, e))
+        synced.map_err(io_error(&dir))
     }
 
     /// Whether a node has a store.
@@ -218,7 +218,7 @@ impl DataDir {
         if failed {
             create_directory(&dir)
                 .and_then(|()| create_file(&mark).map(drop))
-                .map_err(|e| io_error(&mark, e))
+                .map_err(io_error(&mark))
         } else {
             remove(&mark)
         }
@@ -240,13 +240,14 @@ impl DataDir {
 
 fn remove(path: &Path) -> Result<(), DataDirError> {
     match fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(io_error(path, e)),
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(io_error(path)(e)),
         _ => Ok(()),
     }
 }
 
-fn io_error(path: &Path, cause: io::Error) -> DataDirError {
-    DataDirError::Io {
+/// Returns a function that adds `path` to an I/O error.
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
+    move |cause| DataDirError::Io {
         path: path.to_owned(),
         cause,
     }

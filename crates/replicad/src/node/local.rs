@@ -19,12 +19,12 @@ use tokio::sync::Semaphore;
 use super::backend::NodeBackend;
 use super::data_dir::{DataDir, DataDirError};
 use super::layouts::Owned;
-use super::lock;
 use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
 use super::upgrade::Upgraded;
 use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
+use crate::model::lock;
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::metrics::RequestMetrics;
 use crate::telemetry::page::Page;
@@ -109,12 +109,14 @@ struct Shared {
 
 type Threads = BTreeMap<NodeId, JoinHandle<()>>;
 
+type NodeMailbox = Mailbox<Spaces<Register>>;
+
 /// A node whose initial state is durable, and whose thread has not started.
-type Prepared = (Actor<Spaces<Register>>, Mailbox<Spaces<Register>>);
+type Prepared = (Actor<Spaces<Register>>, NodeMailbox);
 
 /// The mailboxes of the running nodes.
 #[derive(Default)]
-struct Inboxes(RwLock<BTreeMap<NodeId, Arc<Mailbox<Spaces<Register>>>>>);
+struct Inboxes(RwLock<BTreeMap<NodeId, Arc<NodeMailbox>>>);
 
 impl LocalCluster {
     /// Opens the data directory and starts every node.
@@ -344,17 +346,13 @@ impl Shared {
 }
 
 impl Inboxes {
-    fn get(&self, node: NodeId) -> Option<Arc<Mailbox<Spaces<Register>>>> {
+    fn get(&self, node: NodeId) -> Option<Arc<NodeMailbox>> {
         let mailboxes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         mailboxes.get(&node).cloned()
     }
 
     /// Replaces a node's mailbox, and returns the previous one.
-    fn set(
-        &self,
-        node: NodeId,
-        mailbox: Option<Mailbox<Spaces<Register>>>,
-    ) -> Option<Arc<Mailbox<Spaces<Register>>>> {
+    fn set(&self, node: NodeId, mailbox: Option<NodeMailbox>) -> Option<Arc<NodeMailbox>> {
         let mut mailboxes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match mailbox {
             Some(mailbox) => mailboxes.insert(node, Arc::new(mailbox)),

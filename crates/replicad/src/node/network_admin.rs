@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time;
 
-use super::backend::{Admin, Cluster, PeerPage, refused};
+use super::backend::{Admin, Cluster, PeerPage, other, refused};
 use super::inbox::Inbox;
 use super::layouts::admin_error;
 use super::network::Network;
@@ -142,7 +142,7 @@ impl Cluster for Network {
                 let cluster = cluster.to_string();
                 return Err(AdminError::HasCluster { cluster });
             }
-            let busy = || AdminError::Other("the node is already starting; retry shortly".into());
+            let busy = || other("the node is already starting; retry shortly");
             match time::timeout(BOOTSTRAP_PATIENCE, self.host.bootstrap()).await {
                 Ok(Ok(cluster)) => {
                     // The other nodes start on their own, but the caller expects them to serve.
@@ -194,7 +194,7 @@ impl Cluster for Network {
     fn fail(self: Arc<Self>, _: NodeId) -> Admin<()> {
         let refusal = "each node of this cluster is a separate process; to take a node down, stop its \
              process";
-        refused(AdminError::Other(refusal.into()))
+        refused(other(refusal))
     }
 
     fn recover(self: Arc<Self>, node: NodeId, accept_loss: bool) -> Admin<()> {
@@ -203,11 +203,11 @@ impl Cluster for Network {
             let has_changed = self.host.layout().is_some_and(|it| it.version() > 0);
             let nodes = self.options.configs.strings.nodes as usize;
             match self.own_inbox().ok() {
-                _ if !is_known && has_changed => Err(AdminError::Other(format!(
+                _ if !is_known && has_changed => Err(other(format!(
                     "{node} is not a member of the cluster; `replicad status` lists the members"
                 ))),
                 _ if !is_known => Err(AdminError::UnknownNode { node, nodes }),
-                _ if node != self.host.node() => Err(AdminError::Other(format!(
+                _ if node != self.host.node() => Err(other(format!(
                     "{node} is a separate process: start that process; to accept data loss, send \
                      this command to that node instead of {}",
                     self.host.node()
@@ -220,10 +220,10 @@ impl Cluster for Network {
                 }
                 Some(inbox) if inbox.state() == NodeState::Recovering => Ok(()),
                 Some(inbox) if inbox.state() == NodeState::Up => Err(AdminError::NotFailed(node)),
-                Some(_) => Err(AdminError::Other(format!(
+                Some(_) => Err(other(format!(
                     "{node} has failed; check its log and restart its process"
                 ))),
-                None => Err(AdminError::Other(format!(
+                None => Err(other(format!(
                     "{node} has not started yet: it is still loading its store, or it has no \
                      store and has not heard from a node that has one"
                 ))),

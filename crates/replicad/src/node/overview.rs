@@ -16,7 +16,9 @@ use tokio::time;
 use super::inbox::Inbox;
 use super::network::Network;
 use super::summary::Summary;
-use crate::backend::{Backend, Membership, NodeState, partitions_without_quorum};
+use crate::backend::{
+    Backend, Membership, NodeState, partitions_by_node, partitions_without_quorum,
+};
 use crate::backpressure::memory::resident_bytes;
 use crate::telemetry::metrics::{DURATION_BOUNDS, RequestMetrics, Totals};
 
@@ -196,12 +198,10 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
     let status = status.ok().and_then(Result::ok);
     let serving = rows.iter().filter(|row| row.is_serving());
     let serving: Vec<NodeId> = serving.map(|row| row.node).collect();
-    let mut held = BTreeMap::<NodeId, usize>::new();
-    if let Some(layout) = &layout {
-        for node in layout.partitions().flat_map(|it| layout.owners(it)) {
-            *held.entry(node).or_default() += 1;
-        }
-    }
+    let held = layout
+        .as_deref()
+        .map(partitions_by_node)
+        .unwrap_or_default();
     let nodes = rows.into_iter().map(|row| {
         let node = row.node;
         let member = layout.as_ref().and_then(|layout| layout.member(node));

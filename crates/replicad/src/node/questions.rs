@@ -13,7 +13,6 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 
-use super::lock;
 use super::network::Network;
 use super::overview::Report;
 use super::status::{StatusMessage, status};
@@ -21,6 +20,7 @@ use super::verifying::{unsaid, verification};
 use super::wire::PeerMessage;
 use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{BoxFuture, NodeStatus};
+use crate::model::lock;
 use crate::model::store::NodePage;
 
 /// The most queries of this node that can be in flight.

@@ -3,22 +3,24 @@
 use bytes::Bytes;
 use replica::api::{PartitionId, Placement, RequestId};
 use replica::protocol::{Node, Now, Start};
-use replica::{Config, NodeId, RequestError};
+use replica::{ClockKind, Config, NodeId, Policy, RequestError};
 use replica_runtime::host::{Admission, Machine as _, Output};
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::backend::{Admin, other, refused};
 use super::requests::{Client, Job};
 use super::spaces::{Spaces, Traced};
 use super::upgrade::Upgraded;
 use super::view::{Clock, View};
 use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
-use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
+use crate::backend::{Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
 use crate::limits::Limits;
+use crate::model::lock;
 use crate::model::policies::StringPolicy;
 use crate::model::store::{
     ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
@@ -76,11 +78,11 @@ impl<S: StringPolicy> Stepped<S> {
                 ..Config::new(NodeId(id), NODES).with_owners(replication_factor)
             };
             strings.clock = match conflict {
-                ConflictPolicy::Caller => replica::ClockKind::Caller,
-                ConflictPolicy::Hybrid => replica::ClockKind::Hybrid {
+                ConflictPolicy::Caller => ClockKind::Caller,
+                ConflictPolicy::Hybrid => ClockKind::Hybrid {
                     drift_bound_ms: 60_000,
                 },
-                ConflictPolicy::Lamport | ConflictPolicy::Siblings => replica::ClockKind::Lamport,
+                ConflictPolicy::Lamport | ConflictPolicy::Siblings => ClockKind::Lamport,
             };
             open(strings, Start::Bootstrap, id.into(), START)
         });
@@ -111,7 +113,7 @@ impl<S: StringPolicy> Stepped<S> {
     }
 
     fn world(&self) -> MutexGuard<'_, World<S>> {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.world)
     }
 
     fn submit_with(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
@@ -128,12 +130,8 @@ impl<S: StringPolicy> Stepped<S> {
     /// If one is broken.
     pub(crate) fn check_invariants(&self) {
         for node in &self.world().nodes {
-            let strings = node.strings.partitions();
-            let checked = strings.map(|(_, partition)| partition.replica().check_invariants());
-            checked.for_each(|checked| assert_eq!(checked, Ok(())));
-            let types = node.types.partitions();
-            let checked = types.map(|(_, partition)| partition.replica().check_invariants());
-            checked.for_each(|checked| assert_eq!(checked, Ok(())));
+            check_invariants(&node.strings);
+            check_invariants(&node.types);
         }
     }
 }
@@ -171,13 +169,20 @@ impl<S: StringPolicy> Stepped<S> {
 /// Starts both keyspaces of a node without data. `strings` is the configuration of the first.
 fn open<S: StringPolicy>(strings: Config, start: Start, random: u64, now: Now) -> Spaces<S> {
     let types = Config {
-        clock: replica::ClockKind::Lamport,
+        clock: ClockKind::Lamport,
         ..strings.clone()
     };
     let valid = "a valid configuration";
     let strings = Node::open(strings, start, |_| None, random, now).expect(valid);
     let types = Node::open_following(&strings, types, start, |_| None, random, now);
     Spaces::new(strings, types.expect(valid), Upgraded::always())
+}
+
+/// Panics if the state of one of the node's partitions breaks an invariant.
+pub(crate) fn check_invariants<P: Policy>(node: &Node<P>) {
+    for (_, partition) in node.partitions() {
+        assert_eq!(partition.replica().check_invariants(), Ok(()));
+    }
 }
 
 impl<S: StringPolicy> World<S> {
@@ -271,9 +276,8 @@ impl<S: StringPolicy> World<S> {
 }
 
 /// The refusal of what needs processes, threads or disks.
-fn not_here<T: Send + 'static>() -> BoxFuture<Result<T, AdminError>> {
-    let refusal = "the nodes of this cluster are in memory alone";
-    Box::pin(ready(Err(AdminError::Other(refusal.into()))))
+fn not_here<T: Send + 'static>() -> Admin<T> {
+    refused(other("the nodes of this cluster are in memory alone"))
 }
 
 impl<S: StringPolicy> Backend for Stepped<S> {
@@ -303,12 +307,10 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         self.world().view().read_one(request)
     }
 
-    fn placement(&self, space: Space) -> Placement {
+    fn placement(&self, _: Space) -> Placement {
         let world = self.world();
-        match space {
-            Space::Strings => world.nodes[world.front].strings.placement(),
-            Space::Types => world.nodes[world.front].types.placement(),
-        }
+        // `open` gives both keyspaces the same placement.
+        world.nodes[world.front].strings.placement()
     }
 
     fn owns_everything(&self) -> bool {
@@ -382,24 +384,24 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         &self.limits
     }
 
-    fn status(&self) -> BoxFuture<Result<ClusterStatus, AdminError>> {
+    fn status(&self) -> Admin<ClusterStatus> {
         not_here()
     }
 
-    fn verify(&self, _: bool) -> BoxFuture<Result<ClusterVerification, AdminError>> {
+    fn verify(&self, _: bool) -> Admin<ClusterVerification> {
         let verification = ClusterVerification::compare(Vec::new(), []);
         Box::pin(ready(Ok(verification)))
     }
 
-    fn snapshot(&self, _: PathBuf) -> BoxFuture<Result<SnapshotReport, AdminError>> {
+    fn snapshot(&self, _: PathBuf) -> Admin<SnapshotReport> {
         not_here()
     }
 
-    fn fail(&self, _: NodeId) -> BoxFuture<Result<(), AdminError>> {
+    fn fail(&self, _: NodeId) -> Admin<()> {
         not_here()
     }
 
-    fn recover(&self, _: NodeId, _: bool) -> BoxFuture<Result<(), AdminError>> {
+    fn recover(&self, _: NodeId, _: bool) -> Admin<()> {
         not_here()
     }
 }

@@ -76,8 +76,7 @@ impl Trails {
         match part {
             Part::Question(what) => {
                 let name = self.name(node, space, requester()?)?;
-                let request = name.text();
-                tracing::debug!(%node, request, %to, what, "an owner is asked");
+                tracing::debug!(%node, request = name.text(), %to, what, "an owner is asked");
                 Some(name)
             }
             Part::Forward { key, .. } => {
@@ -89,8 +88,7 @@ impl Trails {
             }
             Part::ForwardAnswer { number, succeeded } => {
                 let name = self.forwarded.remove(&(to, space, number))?;
-                let request = name.text();
-                tracing::debug!(%node, request, %to, succeeded, "a forwarded request is answered");
+                tracing::debug!(%node, request = name.text(), %to, succeeded, "a forwarded request is answered");
                 Some(name)
             }
             Part::Answer(_) => None,
@@ -120,7 +118,10 @@ impl Trails {
             }
             Part::Forward { number, key } => {
                 if let Some(name) = name {
-                    self.keep((from, space, number), name);
+                    let asked = (from, space, number);
+                    if self.forwarded.len() < MAX_NAMES || self.forwarded.contains_key(&asked) {
+                        self.forwarded.insert(asked, name);
+                    }
                     let request = name.text();
                     let key = shown(key);
                     tracing::debug!(%node, request, %from, %key, "a forwarded request arrives");
@@ -128,14 +129,12 @@ impl Trails {
             }
             Part::Answer(what) => {
                 if let Some(name) = requester().and_then(|r| self.name(node, space, r)) {
-                    let request = name.text();
-                    tracing::debug!(%node, request, %from, what, "an owner has answered");
+                    tracing::debug!(%node, request = name.text(), %from, what, "an owner has answered");
                 }
             }
             Part::ForwardAnswer { succeeded, .. } => {
                 if let Some(name) = requester().and_then(|r| self.name(node, space, r)) {
-                    let request = name.text();
-                    tracing::debug!(%node, request, %from, succeeded, "the answer to a forwarded request arrives");
+                    tracing::debug!(%node, request = name.text(), %from, succeeded, "the answer to a forwarded request arrives");
                 }
             }
         }
@@ -145,12 +144,6 @@ impl Trails {
         match requester {
             Requester::Client(id) => Some(RequestName::new(node, id)),
             Requester::Peer { node, number } => self.forwarded.get(&(node, space, number)).copied(),
-        }
-    }
-
-    fn keep(&mut self, asked: (NodeId, Space, u64), name: RequestName) {
-        if self.forwarded.len() < MAX_NAMES || self.forwarded.contains_key(&asked) {
-            self.forwarded.insert(asked, name);
         }
     }
 }

@@ -8,10 +8,10 @@ use replica::{Level, RequestError};
 use replica_runtime::host::Keyspace;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::time::SystemTime;
 
 use super::summary::{SpaceSummary, Summary};
 use crate::backend::explanation::KeyExplanation;
+use crate::model::now_ms;
 use crate::model::policies::{StorePolicy, kinds_at};
 use crate::model::store::{
     KeyPage, Kinds, ListedPartition, NodePage, Space, StoreAnswer, StoreRequest,
@@ -43,10 +43,7 @@ impl Clock {
     fn unix_ms(self) -> u64 {
         match self {
             Self::At(unix_ms) => unix_ms,
-            Self::System => {
-                let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-                u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
-            }
+            Self::System => now_ms(),
         }
     }
 }
@@ -227,10 +224,10 @@ impl<P: StorePolicy> SpaceView for Node<P> {
         let cell = self
             .partition_for(key)
             .and_then(|partition| partition.replica().map().get(key));
-        match cell.map(|cell| (cell, P::deadline(cell))) {
+        match cell {
             None => Kinds::default(),
-            Some((cell, None)) => P::kinds(cell),
-            Some((cell, Some(_))) => kinds_at::<P>(cell, clock.unix_ms()),
+            Some(cell) if P::deadline(cell).is_none() => P::kinds(cell),
+            Some(cell) => kinds_at::<P>(cell, clock.unix_ms()),
         }
     }
 

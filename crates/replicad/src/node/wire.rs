@@ -191,12 +191,7 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
     fn weight(&self) -> usize {
         match self {
             Self::Space(message) | Self::Named(_, message) => message.weight(),
-            Self::Standing(_)
-            | Self::Status(_)
-            | Self::AskReport(_)
-            | Self::Report(..)
-            | Self::AskKeys(..)
-            | Self::Keys(..) => 0,
+            _ => 0,
         }
     }
 
@@ -221,12 +216,7 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
                 }
                 KeyspaceMessage::Records(message) => map_values::<Records>(message, map).is_ok(),
             },
-            Self::Standing(_)
-            | Self::Status(_)
-            | Self::AskReport(_)
-            | Self::Report(..)
-            | Self::AskKeys(..)
-            | Self::Keys(..) => true,
+            _ => true,
         }
     }
 }

@@ -3,10 +3,11 @@
 use replica_runtime::net::tls::{PeerTls, TlsError, Trust, Verifier};
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 use crate::config::{ConfigArgs, Settings};
+use crate::model::lock;
 use crate::node::AnyProcessNode;
 use crate::server::ClientTls;
 
@@ -89,7 +90,7 @@ impl Reloader {
         if (peers.is_some(), clients.is_some()) != (self.peers.is_some(), self.clients.is_some()) {
             return Err("turning TLS on or off needs a restart".into());
         }
-        let mut trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trusted = lock(&self.trusted);
         trusted.replace(Trusted::load(&settings)?)?;
         let verifier = trusted.clients.clone();
         if let (Some(old), Some(new)) = (&self.peers, peers) {

@@ -70,10 +70,7 @@ pub(crate) fn run_with_page(options: RunOptions, page: PageOptions) -> Result<()
         level: LogLevel::Warn,
         buffer_bytes: 1 << 20,
     })?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    run_to_the_end(runtime, serve_until_stopped(options, page))
+    run_to_the_end(Runtime::new()?, serve_until_stopped(options, page))
 }
 
 /// Runs `work` and shuts the runtime down. Snapshots and verifications that still run are

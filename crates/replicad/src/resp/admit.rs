@@ -94,6 +94,28 @@ struct Frame {
 }
 
 impl Frame {
+    /// Passes the bytes of the current bulk string and its line end, dropping them if the frame is
+    /// refused. False if they are incomplete.
+    fn bulk_body(&mut self, buffer: &mut BytesMut, length: usize) -> Result<bool, ProtocolError> {
+        let length = match self.refusal {
+            Some(_) => self.drop_arrived(buffer),
+            None => length,
+        };
+        let end = self.position + length;
+        let Some(line_end) = buffer.get(end..end + LINE_END) else {
+            return Ok(false);
+        };
+        if line_end != b"\r\n" {
+            return Err(ProtocolError::new(
+                "bulk string is longer than its declared length",
+            ));
+        }
+        self.position = end + LINE_END;
+        self.bulk = None;
+        self.index += 1;
+        Ok(true)
+    }
+
     /// Drops what has come of it, up to the line end of the current bulk string; returns how much of that string is to come.
     fn drop_arrived(&mut self, buffer: &mut BytesMut) -> usize {
         buffer.advance(std::mem::take(&mut self.position));
@@ -164,7 +186,7 @@ impl Admitter {
         buffer: &mut BytesMut,
     ) -> Result<Option<Admitted>, ProtocolError> {
         loop {
-            let Some(frame) = &self.frame else {
+            let Some(frame) = &mut self.frame else {
                 match buffer.first() {
                     None => return Ok(None),
                     Some(b'*') => {
@@ -184,11 +206,17 @@ impl Admitter {
                 continue;
             };
             if frame.index == frame.arguments {
-                return self.finish(buffer).map(Some);
+                let bytes = buffer.split_to(frame.position).freeze();
+                let admitted = match frame.refusal.take() {
+                    Some(refusal) => Admitted::Refused(refusal),
+                    None => Admitted::Command(arguments_of(&bytes, frame.arguments)),
+                };
+                self.frame = None;
+                return Ok(Some(admitted));
             }
             let advanced = match frame.bulk {
                 None => self.bulk_header(buffer)?,
-                Some(length) => self.bulk_body(buffer, length)?,
+                Some(length) => frame.bulk_body(buffer, length)?,
             };
             if !advanced {
                 return Ok(None);
@@ -270,43 +298,6 @@ impl Admitter {
             return Err(ProtocolError::new("command is too large to be discarded"));
         }
         Ok(true)
-    }
-
-    /// Passes the bytes of the current bulk string and its line end, dropping them if the frame is
-    /// refused. False if they are incomplete.
-    fn bulk_body(&mut self, buffer: &mut BytesMut, length: usize) -> Result<bool, ProtocolError> {
-        let Some(frame) = &mut self.frame else {
-            return Ok(false);
-        };
-        let length = match frame.refusal {
-            Some(_) => frame.drop_arrived(buffer),
-            None => length,
-        };
-        let end = frame.position + length;
-        let Some(line_end) = buffer.get(end..end + LINE_END) else {
-            return Ok(false);
-        };
-        if line_end != b"\r\n" {
-            return Err(ProtocolError::new(
-                "bulk string is longer than its declared length",
-            ));
-        }
-        frame.position = end + LINE_END;
-        frame.bulk = None;
-        frame.index += 1;
-        Ok(true)
-    }
-
-    /// Takes the complete frame off the buffer.
-    fn finish(&mut self, buffer: &mut BytesMut) -> Result<Admitted, ProtocolError> {
-        let Some(frame) = self.frame.take() else {
-            return Err(ProtocolError::new("no command"));
-        };
-        let bytes = buffer.split_to(frame.position).freeze();
-        Ok(match frame.refusal {
-            Some(refusal) => Admitted::Refused(refusal),
-            None => Admitted::Command(arguments_of(&bytes, frame.arguments)),
-        })
     }
 
     /// Takes a line of words off the buffer; `None` if the line is incomplete, no words if it is

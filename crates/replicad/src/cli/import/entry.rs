@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
 
 use super::server::{Server, ServerError};
 use crate::client::Value;
+use crate::model::now_ms;
 use crate::model::policies::MEMBER_BYTES;
 
 /// The most items of a collection that is read with one command, as part of a batch.
@@ -264,10 +264,7 @@ impl Reader {
         let (command, origin): (&[u8], _) = if self.has_deadlines {
             (b"PEXPIRETIME", 0)
         } else {
-            (
-                b"PTTL",
-                UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
-            )
+            (b"PTTL", now_ms())
         };
         self.step(
             keys,

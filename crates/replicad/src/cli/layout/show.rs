@@ -3,10 +3,10 @@
 use replica::NodeId;
 use replica::layout::{Layout, Member};
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::change::UNITS;
+use crate::backend::partitions_by_node;
 use crate::cli::table::columns;
 
 pub(super) fn text(layout: &Layout) -> String {
@@ -92,15 +92,6 @@ fn state(layout: &Layout, node: NodeId) -> &'static str {
         (false, true) => "leaving",
         (false, false) => "member",
     }
-}
-
-/// Counts the partitions in whose quorums each node counts.
-fn partitions_by_node(layout: &Layout) -> BTreeMap<NodeId, usize> {
-    let mut held = BTreeMap::new();
-    for node in layout.partitions().flat_map(|it| layout.owners(it)) {
-        *held.entry(node).or_default() += 1;
-    }
-    held
 }
 
 fn amount(bytes: u64) -> String {

@@ -7,7 +7,7 @@ use replica::policies::register::Step;
 use super::steps::{Executed, Pending};
 use super::{Asked, Asker};
 use crate::commands::errors::{self, although};
-use crate::commands::expiry::now_ms;
+use crate::model::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{
     Operation, RecordProbe, Space, StoreAnswer, StoreRequest, has_string_steps,

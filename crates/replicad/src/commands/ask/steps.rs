@@ -6,9 +6,10 @@ use replica::api::Floor;
 use replica::policies::register::{Step, StepResult};
 use std::future::ready;
 
-use super::{Asker, lock, session_full};
+use super::{Asker, session_full};
 use crate::backend::BoxFuture;
 use crate::commands::errors;
+use crate::model::lock;
 use crate::model::policies::{RecordResult, RecordStep};
 use crate::model::store::{RecordProbe, StepRequest, StepResults, Steps};
 use crate::resp::reply::Reply;

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use tokio::sync::Notify;
 
+use crate::model::lock;
 use crate::resp::reply::Reply;
 
 /// Lets writes reach the node in the order in which they joined.
@@ -63,7 +64,7 @@ impl WriteQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Writes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

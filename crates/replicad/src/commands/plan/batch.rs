@@ -65,7 +65,7 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
             _ => None,
         };
         let kind = path.map_or(Kind::EXCLUSIVE, |path| self.runs[0].kind(path));
-        let keys = self.runs.iter().map(|run| run.key().clone()).collect();
+        let keys = self.runs.iter().map(|run| run.key.clone()).collect();
         if let Some(turn) = order::turn(session, kind, keys) {
             // The earlier commands may change what the key holds, so the path is chosen again.
             return Started::resumed(async {
@@ -132,7 +132,7 @@ impl Window {
         {
             let path = self.path.unwrap_or_else(|| run.path());
             let kind = run.kind(path);
-            let key = run.key().clone();
+            let key = run.key.clone();
             let share = run.asker.share.upgrade();
             let weight = run.ops.iter().map(weight).sum::<usize>().max(1);
             self.weight += weight;

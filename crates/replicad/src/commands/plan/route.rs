@@ -10,7 +10,8 @@ use replica::{Level, RequestError};
 use super::{Op, OpResult, Outcome};
 use crate::commands::errors::{self, request_error, wrong_type};
 use crate::commands::types::DataType;
-use crate::commands::{counters, expiry, strings};
+use crate::commands::{counters, strings};
+use crate::model::now_ms;
 use crate::model::policies::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{ConflictPolicy, Kinds, has_string_steps, overwrites};
 use crate::resp::reply::Reply;
@@ -344,7 +345,8 @@ impl Round {
     /// Returns the result of each operation, given the results of the two lists of steps.
     pub(super) fn results(
         self,
-        (ops, rules): (&[Op], Rules),
+        ops: &[Op],
+        rules: Rules,
         mut strings: Vec<StepResult>,
         records: Vec<RecordResult>,
     ) -> Vec<OpResult> {
@@ -383,7 +385,7 @@ fn holds(condition: &Condition, value: &Bytes) -> bool {
 pub(in crate::commands) fn may_have_passed(expiry: Expiry) -> bool {
     match expiry {
         Expiry::After(ttl_ms) => ttl_ms == 0,
-        Expiry::At(deadline_ms) => deadline_ms.saturating_sub(CLOCK_MARGIN_MS) <= expiry::now_ms(),
+        Expiry::At(deadline_ms) => deadline_ms.saturating_sub(CLOCK_MARGIN_MS) <= now_ms(),
         _ => false,
     }
 }

@@ -14,11 +14,10 @@ use crate::commands::ask::notice::Notice;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::{Executed, Pending};
 use crate::commands::errors::{although, mismatch};
-use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
+use crate::model::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
-use crate::model::store::overwrites;
-use crate::model::store::{RecordProbe, Space};
+use crate::model::store::{RecordProbe, Space, overwrites};
 use crate::resp::reply::Reply;
 
 const HALF_DONE: &str = "the key's string or its counter, set or hash was changed, but not both";
@@ -39,7 +38,7 @@ pub(super) enum Path {
 /// The operations on one key, in their order.
 pub(super) struct KeyRun {
     pub(super) asker: Asker,
-    key: Bytes,
+    pub(super) key: Bytes,
     pub(super) ops: Vec<Op>,
     rules: Rules,
     /// What the earlier requests have observed in the keyspace of strings. Each request may go to
@@ -71,10 +70,6 @@ impl KeyRun {
             seen_records: Floor::default(),
             has_changed: false,
         }
-    }
-
-    pub(super) const fn key(&self) -> &Bytes {
-        &self.key
     }
 
     pub(super) fn is_write(&self) -> bool {
@@ -174,7 +169,7 @@ impl KeyRun {
         let asked = self.ask_records(std::mem::take(&mut round.records));
         Box::pin(async move {
             let records = asked.await?.results;
-            Ok(round.results((&self.ops, self.rules), Vec::new(), records))
+            Ok(round.results(&self.ops, self.rules, Vec::new(), records))
         })
     }
 
@@ -197,7 +192,7 @@ impl KeyRun {
                 record.remove(&self.asker, &self.key, age).await?;
                 self.settle_type_conflict().await;
             }
-            Ok(round.results((&self.ops, self.rules), strings, Vec::new()))
+            Ok(round.results(&self.ops, self.rules, strings, Vec::new()))
         })
     }
 
@@ -225,7 +220,7 @@ impl KeyRun {
         Box::pin(async move {
             let Executed { results, seen, .. } = strings.await?;
             if results.last().is_some_and(|exists| exists.applied) {
-                return Ok(as_string.results((&self.ops, self.rules), results, Vec::new()));
+                return Ok(as_string.results(&self.ops, self.rules, results, Vec::new()));
             }
             let records = early.unwrap_or_else(|| self.ask_records(steps));
             let records = records.await?.results;
@@ -239,7 +234,7 @@ impl KeyRun {
             {
                 return self.read(repeats).await;
             }
-            Ok(as_record.results((&self.ops, self.rules), Vec::new(), records))
+            Ok(as_record.results(&self.ops, self.rules, Vec::new(), records))
         })
     }
 
@@ -369,7 +364,7 @@ impl KeyRun {
             return Ok(Vec::new());
         }
         let ops = &self.ops[..round.op_count()];
-        let results = round.results((ops, self.rules), strings, records);
+        let results = round.results(ops, self.rules, strings, records);
         // The key may have moved to the other keyspace since the survey.
         if all_need_key && has_missed_key(ops, &results) && repeats.try_add() {
             return Ok(Vec::new());
@@ -418,7 +413,13 @@ impl KeyRun {
             return Ok((strings.results, vec![Ok(RecordReply::Flag(true))]));
         }
         let records = self.ask_records(round.records.clone()).await;
-        let records = records.map_err(|error| half_done(error, strings.took_effect))?;
+        let records = records.map_err(|error| {
+            if strings.took_effect {
+                although(error, HALF_DONE)
+            } else {
+                error
+            }
+        })?;
         self.seen_records.join(&records.seen);
         self.has_changed |= records.took_effect;
         Ok((strings.results, records.results))
@@ -449,13 +450,6 @@ fn has_missed_key(ops: &[Op], results: &[OpResult]) -> bool {
     };
     let is_miss = |result: &OpResult| matches!(result, Ok(it) if !it.applied && it.value.is_none());
     ops.iter().filter_map(Op::step).any(always_applies) && results.iter().all(is_miss)
-}
-
-fn half_done(error: Reply, has_written: bool) -> Reply {
-    if has_written {
-        return although(error, HALF_DONE);
-    }
-    error
 }
 
 /// Returns the earliest Unix time at which a step that starts now removes its string.

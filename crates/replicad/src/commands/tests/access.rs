@@ -54,7 +54,7 @@ fn nothing_is_done_for_a_client_without_the_password() {
         auth::required()
     );
     assert_eq!(c.request_count(), 0);
-    assert_eq!(c.session.protocol(), Protocol::Resp2);
+    assert_eq!(c.session.protocol, Protocol::Resp2);
 }
 
 #[test]
@@ -78,12 +78,12 @@ fn hello_names_the_password_or_changes_nothing() {
     let mut c = guarded();
     let refused = run(&mut c, "HELLO 3 AUTH default wrong SETNAME me");
     assert!(matches!(&refused, Reply::Error(text) if text.starts_with("WRONGPASS ")));
-    assert_eq!(c.session.protocol(), Protocol::Resp2);
+    assert_eq!(c.session.protocol, Protocol::Resp2);
     assert!(c.error("CLIENT GETNAME").starts_with("NOAUTH "));
     let Reply::Map(_) = run(&mut c, "HELLO 3 AUTH default secret SETNAME me") else {
         panic!("HELLO greets")
     };
-    assert_eq!(c.session.protocol(), Protocol::Resp3);
+    assert_eq!(c.session.protocol, Protocol::Resp3);
     c.expect("CLIENT GETNAME", &Reply::text("me"));
 }
 

@@ -99,7 +99,7 @@ fn a_reply_without_budget_is_read_again_at_its_turn() {
     let value = "v".repeat(2_000);
     c.script(&format!("HSET h f {value} => 1"));
     let unread = Unread::new(usize::MAX).of_connection();
-    c.session.set_allowance(Allowance::of(1, &unread));
+    c.session.allowance = Allowance::of(1, &unread);
     c.forget_requests();
     for started in [c.start("HGET h f"), c.start("HGET h f")] {
         let Started::Waiting(mut reply) = started else {

@@ -1,6 +1,5 @@
 //! The counter of a key: a [`crdt::RunningTotalCounter`] as a bare dot store, with a 64-bit value.
 
-use crdt::Edit;
 use crdt::causal::DotFun;
 
 pub use crdt::counter::Count;
@@ -15,17 +14,6 @@ pub(crate) fn value(counter: &Counter) -> Option<i64> {
     Count::total(counter).map(clamp)
 }
 
-/// Adds an amount. Adding zero does nothing. The result stays right if a deleted counter is
-/// forgotten concurrently.
-pub(crate) fn add(counter: &mut Edit<'_, Counter>, by: i64) {
-    Count::add_restarting(counter, by);
-}
-
-/// Removes the increments that the client has seen. Returns `false` if the counter has no value.
-pub(crate) fn remove(counter: &mut Edit<'_, Counter>) -> bool {
-    Count::reset(counter)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -35,7 +23,8 @@ mod tests {
     fn sum_beyond_64_bits_is_clamped() {
         for limit in [i64::MIN, i64::MAX] {
             let mut replica = CausalReplica::<Counter>::new(ObjectId(1), ReplicaId(1));
-            let _deltas = [limit; 2].map(|by| replica.change(|counter| add(counter, by)));
+            let _deltas =
+                [limit; 2].map(|by| replica.change(|counter| Count::add_restarting(counter, by)));
             assert_eq!(value(replica.state().store()), Some(limit));
         }
     }

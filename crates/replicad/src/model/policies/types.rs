@@ -11,9 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use super::StorePolicy;
-use super::counter::{self, Counter};
-use super::{MEMBER_BYTES, Members};
+use super::counter::{self, Count, Counter};
+use super::{MEMBER_BYTES, Members, StorePolicy};
 use crate::backpressure::Aside;
 use crate::backpressure::share::Share;
 use crate::model::store::{Contents, Effect, Operation, Record, Space, StoreAnswer};
@@ -141,9 +140,9 @@ impl TypedWrite {
                     return false;
                 }
                 if is_upgraded {
-                    counter::add(&mut counter, *by);
+                    Count::add_restarting(&mut counter, *by);
                 } else {
-                    counter::Count::add(&mut counter, *by);
+                    Count::add(&mut counter, *by);
                 }
                 true
             }
@@ -173,7 +172,7 @@ impl TypedWrite {
                 if held_members {
                     Members::clear_except(&mut set, &CausalContext::default());
                 }
-                counter::remove(&mut record.first()) | held_members
+                Count::reset(&mut record.first()) | held_members
             }
         }
     }

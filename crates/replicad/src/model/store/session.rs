@@ -116,10 +116,14 @@ impl StoreSession {
 
     /// Returns the writes that the session's next read or write of `key` must observe.
     pub fn floor(&self, space: Space, key: &[u8], is_write: bool) -> Floor {
+        let session = match space {
+            Space::Strings => &self.strings,
+            Space::Types => &self.types,
+        };
         if is_write {
-            self.of(space).floor_of_writes(key)
+            session.floor_of_writes(key)
         } else {
-            self.of(space).floor_of_reads(key)
+            session.floor_of_reads(key)
         }
     }
 
@@ -161,13 +165,6 @@ impl StoreSession {
         };
         session.note_seen(key, seen, stable, is_write)?;
         self.check_size()
-    }
-
-    const fn of(&self, space: Space) -> &Session {
-        match space {
-            Space::Strings => &self.strings,
-            Space::Types => &self.types,
-        }
     }
 }
 

@@ -9,11 +9,12 @@ use replica_runtime::disk::StoreReader;
 use replica_runtime::host::{Origin, Signal};
 use std::sync::Arc;
 
-use super::{Shared, lock};
+use super::Shared;
 use crate::backend::verification::NodeVerification;
 use crate::backend::{
     AdminError, BOOTSTRAPS_ITSELF, BoxFuture, HorizonReport, NodeState, NodeStatus,
 };
+use crate::model::lock;
 use crate::model::store::NotUpgraded;
 use crate::node::backend::{Admin, Cluster, PeerPage, other, refused};
 use crate::node::inbox::Inbox;

@@ -16,7 +16,7 @@ use crate::model::password::Queue;
 use crate::resp::admit::{Admitted, Admitter};
 use crate::resp::reply::Reply;
 use crate::server::stopped;
-use crate::telemetry::metrics::{RequestMetrics, Watch};
+use crate::telemetry::metrics::Watch;
 
 /// Bytes read at a time when nothing is known about what comes.
 const READ_BYTES: usize = 16 * 1024;
@@ -57,7 +57,6 @@ pub(super) struct Reading<R> {
     introduction: Option<Instant>,
     stall_timeout: Duration,
     idle_timeout: Option<Duration>,
-    metrics: Arc<RequestMetrics>,
     shared: Arc<Shared>,
 }
 
@@ -78,7 +77,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         let pipeline = Arc::new(Semaphore::new(pipeline_bytes as usize));
         let mut session = Session::new(Arc::clone(shared), auth_queue);
         // Not from those of the commands: a client that sends all of them before it reads would wait for itself.
-        session.set_allowance(Allowance::of(limits.max_pipeline_bytes, &unread));
+        session.allowance = Allowance::of(limits.max_pipeline_bytes, &unread);
         Self {
             reader,
             shutdown,
@@ -98,7 +97,6 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             key_bytes: (pipeline_bytes as usize).div_ceil(limits.max_pipeline.max(1)),
             stall_timeout: limits.stall_timeout,
             idle_timeout: limits.idle_timeout,
-            metrics: Arc::clone(&shared.metrics),
             shared: Arc::clone(shared),
         }
     }
@@ -134,7 +132,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 () = stopped(&mut self.shutdown) => return Ok(0),
                 read = self.reader.read_buf(buffer) => {
                     if let Ok(bytes) = &read {
-                        self.metrics.bytes_received.inc_by(*bytes as u64);
+                        self.shared.metrics.bytes_received.inc_by(*bytes as u64);
                     }
                     return read;
                 }
@@ -286,8 +284,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         if is_long && !(self.pass_throttle(size).await && self.hold_share(size).await) {
             return false;
         }
-        self.session
-            .set_behind(self.unanswered.load(Ordering::Relaxed) > 0);
+        self.session.is_behind = self.unanswered.load(Ordering::Relaxed) > 0;
         let mut started = started.unwrap_or_else(|| commands::start(&mut self.session, words));
         loop {
             match started {
@@ -308,7 +305,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                         return false;
                     }
                     // It may wait for replies that the client has to read first.
-                    self.session.set_share(Share::default());
+                    self.session.share = Share::default();
                     let resume = rest.await;
                     if is_long && !self.hold_share(size).await {
                         return false;
@@ -338,9 +335,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         if !self.hand_over().await {
             return false;
         }
-        let shared = Arc::clone(&self.shared);
-        let share = Share::take(size, &shared.long).await;
-        self.session.set_share(share);
+        self.session.share = Share::take(size, &self.shared.long).await;
         true
     }
 
@@ -368,19 +363,21 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         mut permit: Option<OwnedSemaphorePermit>,
     ) -> bool {
         // All that the command asks has been asked, and its client may be slow to read.
-        self.session.set_share(Share::default());
-        let protocol = self.session.protocol();
+        self.session.share = Share::default();
         let reply = match reply {
             // With others in the queue each counts as one, so that their number stays bounded.
             Replying::Ready(reply)
                 if reply.is_shorter_than(SHORT_BYTES)
                     && self.queue.capacity() == self.queue.max_capacity() =>
             {
-                self.metrics.answered(watch, &reply);
+                self.shared.metrics.answered(watch, &reply);
                 if self.is_short {
                     self.shared.throttle.note_short();
                 }
-                if reply.encode(protocol, &mut self.encoded).is_err() {
+                if reply
+                    .encode(self.session.protocol, &mut self.encoded)
+                    .is_err()
+                {
                     return false;
                 }
                 match (&mut self.encoded_permit, permit) {
@@ -435,12 +432,11 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         watch: Watch,
         permit: Option<OwnedSemaphorePermit>,
     ) -> bool {
-        let protocol = self.session.protocol();
         let is_short = self.is_short && !matches!(reply, Replying::Encoded(_));
         self.queue
             .send(Pending {
                 reply,
-                protocol,
+                protocol: self.session.protocol,
                 watch,
                 _permit: permit,
                 is_short,

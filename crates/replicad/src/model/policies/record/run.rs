@@ -6,9 +6,8 @@ use replica::policies::expiring::{Condition, Expiring};
 use replica::policies::register::{DeadlineCondition, Expiry};
 
 use super::cell::{State, Values, kinds};
-use super::hash;
-use super::{RecordError, RecordReply, RecordResult, RecordStep};
-use crate::model::policies::{Members, counter};
+use super::{RecordError, RecordReply, RecordResult, RecordStep, hash};
+use crate::model::policies::{Count, Members, counter};
 
 /// Executes a step that is not a read at the time `unix_ms`. Sets `changed` if the cell changes.
 pub(super) fn run(
@@ -101,7 +100,8 @@ fn change(
             let creates_zero = current.is_none() && *by == 0;
             let amounts = if creates_zero { [1, -1] } else { [*by, 0] };
             for amount in amounts {
-                counter::add(&mut values.first().first(), amount);
+                // The sum stays right if a deleted counter is forgotten concurrently.
+                Count::add_restarting(&mut values.first().first(), amount);
             }
             (RecordReply::Integer(sum), creates_zero || *by != 0)
         }
