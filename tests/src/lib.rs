@@ -41,6 +41,12 @@ pub struct MergeGuide;
 #[derive(Debug)]
 pub struct DocumentGuide;
 
+/// The example of the guide to building an editor.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/editor.md")]
+#[derive(Debug)]
+pub struct EditorGuide;
+
 /// The example of the guide to changing a schema.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library/schema.md")]
