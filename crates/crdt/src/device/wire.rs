@@ -75,7 +75,6 @@ pub struct Open {
 
 /// The description of a device's copy, from which a node finds the changes that the device lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "its message is boxed")]
 pub enum Summary {
     /// The device only uploads: it receives no changes, and sends whole saved documents instead of
     /// deltas.

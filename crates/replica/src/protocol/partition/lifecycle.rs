@@ -49,7 +49,6 @@ pub(super) struct Lifecycle {
 }
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a partition has one phase")]
 enum Phase {
     /// The node serves requests and counts in quorums.
     Ready,
