@@ -174,7 +174,10 @@ impl Edit<'_, ResettableCounter> {
     /// Resets the counter by cancelling the increments that this change has observed. Concurrent
     /// increments survive.
     pub fn reset(&mut self) {
-        crate::causal::remove_observed(self, &CausalContext::default());
+        let (counter, delta, events) = self.parts();
+        let seen = events.make_all_obsolete(&counter.live());
+        *counter = counter.unknown_to(&seen);
+        *delta = delta.unknown_to(&seen);
     }
 }
 

@@ -295,24 +295,21 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             self.state = all;
             return Ok(None);
         }
-        let is_mostly_new = all.is_mostly_new(self.state.context());
-        let news = if is_mostly_new {
-            all
-        } else {
-            all.difference(&self.state)
-        };
+        if all.is_mostly_new(self.state.context()) {
+            let bytes = match chunks {
+                [only] => only.slice(HEADER..),
+                _ => encode_delta(&all)?,
+            };
+            self.estimate = self.estimate.with_change(bytes.len(), budget.spent);
+            self.join(&all);
+            return Ok(Some(bytes));
+        }
+        let news = all.difference(&self.state);
         if news.context().is_empty() {
             return Ok(None);
         }
-        let bytes = match chunks {
-            [only] if is_mostly_new => only.slice(HEADER..),
-            _ => encode_delta(&news)?,
-        };
-        let memory = if is_mostly_new {
-            budget.spent
-        } else {
-            decoded_bytes::<T>(&bytes)
-        };
+        let bytes = encode_delta(&news)?;
+        let memory = decoded_bytes::<T>(&bytes);
         self.estimate = self.estimate.with_change(bytes.len(), memory);
         self.join(&news);
         Ok(Some(bytes))

@@ -73,7 +73,8 @@ pub(crate) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
     }
     let header = take_checked(&mut rest, HEADER)?;
     let word = |at: usize| u32::from_le_bytes(core::array::from_fn(|i| header[at + i]));
-    let payload = take_checked(&mut rest, word(6) as usize)?;
+    let length = word(6);
+    let payload = take_checked(&mut rest, length as usize)?;
     Ok(Frame {
         kind: header[5],
         shape: word(10),

@@ -176,11 +176,15 @@ pub(super) fn check_index<P>(
     if is_valid {
         return Ok(());
     }
-    Err(JsonError::OutOfRange {
+    Err(out_of_range(hops, index, len))
+}
+
+pub(super) fn out_of_range<P>(hops: &[Hop<P>], index: usize, len: usize) -> JsonError {
+    JsonError::OutOfRange {
         pointer: pointer_of(hops),
         index,
         len,
-    })
+    }
 }
 
 pub(super) fn pointer_of<P>(hops: &[Hop<P>]) -> String {

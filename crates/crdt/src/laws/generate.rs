@@ -86,6 +86,92 @@ pub(super) fn change<T: Generate>(edit: &mut Edit<'_, T>, choice: Choice) {
     (0..operations).for_each(|_| T::generate(edit, &mut choices));
 }
 
+impl Generate for DotSet {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(3) {
+            0 => edit.clear(),
+            _ => edit.replace(),
+        }
+    }
+}
+
+impl Generate for EnableWinsFlag {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(2) {
+            0 => edit.disable(),
+            _ => edit.enable(),
+        }
+    }
+}
+
+impl Generate for DisableWinsFlag {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(2) {
+            0 => edit.disable(),
+            _ => edit.enable(),
+        }
+    }
+}
+
+impl Generate for ResettableCounter {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.reset(),
+            _ => edit.add(i64::sample(choices)),
+        }
+    }
+}
+
+impl<V: Sample + Clone + Ord + Debug + Hash> Generate for DotFun<V> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.clear(),
+            1 => edit.add(V::sample(choices)),
+            _ => edit.replace(V::sample(choices)),
+        }
+    }
+}
+
+impl<V: Sample + Clone + Ord + Debug + Hash> Generate for MvCell<V> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.unset(),
+            _ => edit.set(V::sample(choices)),
+        }
+    }
+}
+
+impl<V: Sample + Clone + Ord + Debug + Hash> Generate for Siblings<V> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.remove(),
+            _ => {
+                let _ = edit.put(V::sample(choices), usize::MAX);
+            }
+        }
+    }
+}
+
+impl<E: Sample + Clone + Eq + Debug + Hash> Generate for AddWinsSet<E> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(8) {
+            0 => edit.clear(),
+            1..=3 => edit.remove(&E::sample(choices)),
+            _ => edit.add(E::sample(choices)),
+        }
+    }
+}
+
+impl<E: Sample + Clone + Ord + Debug + Hash> Generate for RemoveWinsSet<E> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(8) {
+            0 => edit.clear(),
+            1..=3 => edit.remove(E::sample(choices)),
+            _ => edit.add(E::sample(choices)),
+        }
+    }
+}
+
 impl<K, S> Generate for DotMap<K, S>
 where
     K: Sample + Clone + Ord + Debug + core::fmt::Display + Hash,
@@ -100,62 +186,11 @@ where
     }
 }
 
-/// Implements `Generate` for each type, with the given body.
-macro_rules! generators {
-    (|$edit:ident, $choices:ident| $([$($generics:tt)*] $type:ty => $body:expr;)*) => {
-        $(impl<$($generics)*> Generate for $type {
-            fn generate($edit: &mut Edit<'_, Self>, $choices: &mut Choices) {
-                $body;
-            }
-        })*
-    };
-}
-
-generators! {
-    |edit, choices|
-    [] DotSet => match choices.pick(3) {
-        0 => edit.clear(),
-        _ => edit.replace(),
-    };
-    [] EnableWinsFlag => match choices.pick(2) {
-        0 => edit.disable(),
-        _ => edit.enable(),
-    };
-    [] DisableWinsFlag => match choices.pick(2) {
-        0 => edit.disable(),
-        _ => edit.enable(),
-    };
-    [] ResettableCounter => match choices.pick(4) {
-        0 => edit.reset(),
-        _ => edit.add(i64::sample(choices)),
-    };
-    [V: Sample + Clone + Ord + Debug + Hash] DotFun<V> => match choices.pick(4) {
-        0 => edit.clear(),
-        1 => edit.add(V::sample(choices)),
-        _ => edit.replace(V::sample(choices)),
-    };
-    [V: Sample + Clone + Ord + Debug + Hash] MvCell<V> => match choices.pick(4) {
-        0 => edit.unset(),
-        _ => edit.set(V::sample(choices)),
-    };
-    [V: Sample + Clone + Ord + Debug + Hash] Siblings<V> => match choices.pick(4) {
-        0 => edit.remove(),
-        _ => {
-            let _ = edit.put(V::sample(choices), usize::MAX);
+impl<A: Generate, B: Generate> Generate for (A, B) {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(2) {
+            0 => A::generate(&mut edit.first(), choices),
+            _ => B::generate(&mut edit.second(), choices),
         }
-    };
-    [E: Sample + Clone + Eq + Debug + Hash] AddWinsSet<E> => match choices.pick(8) {
-        0 => edit.clear(),
-        1..=3 => edit.remove(&E::sample(choices)),
-        _ => edit.add(E::sample(choices)),
-    };
-    [E: Sample + Clone + Ord + Debug + Hash] RemoveWinsSet<E> => match choices.pick(8) {
-        0 => edit.clear(),
-        1..=3 => edit.remove(E::sample(choices)),
-        _ => edit.add(E::sample(choices)),
-    };
-    [A: Generate, B: Generate] (A, B) => match choices.pick(2) {
-        0 => A::generate(&mut edit.first(), choices),
-        _ => B::generate(&mut edit.second(), choices),
-    };
+    }
 }

@@ -14,33 +14,24 @@ use crate::map::{DotMap, Optional, RecordMap};
 use crate::traits::view::{Action, Patches, View, ViewError};
 use crate::traits::view::{each_entry, from_json, to_json, write};
 
-/// Defines the methods of [`View`] that are the same for all maps.
-macro_rules! object_methods {
-    () => {
-        fn to_json(&self) -> Result<Value, ViewError> {
-            self.iter()
-                .map(|(key, value)| Ok((name(key)?, value.to_json()?)))
-                .collect()
-        }
-
-        fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
-            each_entry(json, |name, json| {
-                edit.update(key(name)?, |it| write(it, json))
-            })
-        }
-
-        fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
-            self.iter()
-                .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
-        }
-    };
-}
-
 impl<K, T: View> View for DotMap<K, T>
 where
     K: Clone + Ord + Debug + Display + Hash + Serialize + DeserializeOwned,
 {
-    object_methods!();
+    fn to_json(&self) -> Result<Value, ViewError> {
+        object(self.iter())
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        each_entry(json, |name, json| {
+            edit.update(key(name)?, |it| write(it, json))
+        })
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        self.iter()
+            .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
+    }
 
     fn diff(
         &self,
@@ -56,7 +47,20 @@ impl<K, T: View> View for RecordMap<K, T>
 where
     K: Clone + Ord + Debug + Display + Hash + Serialize + DeserializeOwned,
 {
-    object_methods!();
+    fn to_json(&self) -> Result<Value, ViewError> {
+        object(self.iter())
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        each_entry(json, |name, json| {
+            edit.update(key(name)?, |it| write(it, json))
+        })
+    }
+
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        self.iter()
+            .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
+    }
 
     fn diff(
         &self,
@@ -152,6 +156,14 @@ impl<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View> DotMap<K, T> 
         }
         Ok(())
     }
+}
+
+fn object<'a, K: Serialize + 'a, T: View + 'a>(
+    entries: impl Iterator<Item = (&'a K, &'a T)>,
+) -> Result<Value, ViewError> {
+    entries
+        .map(|(key, value)| Ok((name(key)?, value.to_json()?)))
+        .collect()
 }
 
 /// Returns the name of `key` in a JSON object.

@@ -93,7 +93,7 @@ const BYTES_PER_PAUSE: usize = 256;
 pub(super) struct CompactLink {
     pub(super) remote: Remote,
     /// The context that the peer probably has.
-    their_context: Option<CausalContext>,
+    their_guessed_context: Option<CausalContext>,
     flight: Option<Flight>,
     /// The number of calls before the next payload.
     pause: usize,
@@ -268,7 +268,7 @@ impl CompactLink {
             flight.bytes = flight.bytes.max(bytes.len());
             if is_catch_up {
                 flight.context = state.context().clone();
-                self.their_context
+                self.their_guessed_context
                     .get_or_insert_with(|| state.context().clone());
                 self.remote.owed.digest = false;
             }
@@ -351,9 +351,9 @@ impl CompactLink {
         {
             // Deltas outdate the guess, and too low a guess resends values. An owed catch-up needs
             // it all the same, because the peer cannot join a bare digest.
-            self.their_context = None;
+            self.their_guessed_context = None;
         } else if is_equal {
-            self.their_context = Some(state.context().clone());
+            self.their_guessed_context = Some(state.context().clone());
         }
         if matches!(header.content, Content::CatchUp(_) | Content::Sketch(_))
             && Some(header.version) >= self.remote.their_included
@@ -400,7 +400,7 @@ impl CompactLink {
             None if after.is_some() => (Content::Pending, None),
             None => {
                 let guess = self
-                    .their_context
+                    .their_guessed_context
                     .as_ref()
                     .unwrap_or(state.context())
                     .clone();
@@ -452,7 +452,7 @@ impl CompactLink {
             return;
         };
         if self.remote.our_included >= Some(flight.sent) {
-            if let Some(guess) = &mut self.their_context {
+            if let Some(guess) = &mut self.their_guessed_context {
                 guess.join(&flight.context);
             }
             self.remote.our_chain = flight.chain.take();
@@ -476,7 +476,7 @@ impl CompactLink {
             self.sketch_level = u32::MAX;
         }
         if let Some(digest) = digest {
-            let guess = self.their_context.replace(digest.context().clone());
+            let guess = self.their_guessed_context.replace(digest.context().clone());
             is_in_vain |= guess.is_some_and(|guess| !digest.context().includes(&guess));
         }
         if is_in_vain {
@@ -520,7 +520,7 @@ impl Remote {
         let refused = self.our_refusal.as_ref().map(|refusal| refusal.version);
         match outcome {
             Outcome::Joined { before } if before == self.ours_from_them.end => {
-                self.ours_from_them.end = after
+                self.ours_from_them.end = after;
             }
             Outcome::Joined { before } => self.ours_from_them = before..after,
             Outcome::Refused(error) if Some(version) > refused => {

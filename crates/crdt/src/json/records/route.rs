@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::node::{Array, Held, Object};
 use crate::causal::path::escape;
 use crate::json::node::Head;
-use crate::json::pointer::{Token, check_index, mismatch, parse_index, pointer_of};
+use crate::json::pointer::{Token, mismatch, out_of_range, parse_index, pointer_of};
 use crate::json::{JsonError, Pointer, Step};
 
 /// The most steps from the root to a value. The state then fits into an envelope of each format,
@@ -105,7 +105,7 @@ impl<'a> Route<'a> {
 
     fn follow_index(&mut self, index: usize) -> Result<(), JsonError> {
         let Some(item) = self.array()?.and_then(|array| array.get(index)) else {
-            return check_index(&self.hops, false, index, self.array_len()?);
+            return Err(out_of_range(&self.hops, index, self.array_len()?));
         };
         self.hops.push(Hop::Index(index));
         self.held = Some(item.as_item());
