@@ -15,21 +15,34 @@ use crate::traits::undo::{Inverse, Undo, is_untouched};
 /// The last total of each writer.
 type Totals = BTreeMap<ReplicaId, (Dot, i128)>;
 
+/// The effect of a step on a counter.
+struct Step {
+    removed: Totals,
+    added: Totals,
+    was_empty: bool,
+    /// Whether a total has outlived the step, which is therefore no reset or removal.
+    has_kept: bool,
+    result: i128,
+}
+
 impl Undo for Counter {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         if is_untouched([old, self], dots) {
             return Inverse::default();
         }
-        let [mut removed, mut added] = [old, self].map(Self::by_writer);
-        let result = self.value();
-        let was_empty = old.is_bottom();
+        let mut step = Step {
+            removed: old.by_writer(),
+            added: self.by_writer(),
+            was_empty: old.is_bottom(),
+            has_kept: false,
+            result: self.value(),
+        };
         for (dot, _) in self.totals.iter().filter(|(dot, _)| old.is_live(*dot)) {
-            removed.remove(&dot.replica);
-            added.remove(&dot.replica);
+            step.removed.remove(&dot.replica);
+            step.added.remove(&dot.replica);
+            step.has_kept = true;
         }
-        Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            edit.revert(&removed, added, was_empty, result);
-        })
+        Inverse::new(move |edit: &mut Edit<'_, Self>| edit.revert(step))
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
@@ -54,13 +67,13 @@ impl Undo for Counter {
 }
 
 impl Edit<'_, Counter> {
-    fn revert(&mut self, removed: &Totals, mut added: Totals, was_empty: bool, result: i128) {
+    fn revert(&mut self, mut step: Step) {
         let local = self.parts().2.next_dot().replica;
         let now = self.by_writer();
-        let is_as_left = now.is_empty() || self.value() == result;
-        let own = added.remove(&local);
-        let is_restore = !added.is_empty();
-        for (dot, _) in added.into_values() {
+        let is_as_left = now.is_empty() || self.value() == step.result;
+        let own = step.added.remove(&local);
+        let is_restore = step.has_kept || !step.added.is_empty();
+        for (dot, _) in step.added.into_values() {
             self.remove_restored(dot);
         }
         if own.is_some() && !now.contains_key(&local) {
@@ -69,12 +82,12 @@ impl Edit<'_, Counter> {
         let mut sum = self.take_own_total();
         sum = sum.saturating_sub(own.map_or(0, |(_, total)| total));
         let mut has_total = false;
-        for (writer, &(dot, total)) in removed {
+        for (writer, &(dot, total)) in &step.removed {
             let is_restored = if *writer == local {
                 own.is_none() && self.claim(dot, None, is_as_left) == Some(false)
             } else {
                 // The new total of another writer includes its removed total, unless that writer has
-                // continued from a restored one.
+                // continued from a restored version.
                 (now.contains_key(writer) && !is_restore)
                     || self.claim(dot, Some(total), is_as_left).is_some()
             };
@@ -84,7 +97,7 @@ impl Edit<'_, Counter> {
             }
         }
         // A total of zero keeps the counter present in its map.
-        if sum != 0 || has_total || self.is_bottom() && !was_empty {
+        if sum != 0 || has_total || self.is_bottom() && !step.was_empty {
             self.totals().add(Total::new(sum));
         }
     }

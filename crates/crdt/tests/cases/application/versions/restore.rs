@@ -114,6 +114,22 @@ fn undo_of_a_restore_keeps_the_total_of_a_writer_who_has_continued() -> TestResu
 }
 
 #[test]
+fn undo_of_a_restore_keeps_the_total_of_a_writer_who_is_not_in_the_version() -> TestResult {
+    let mut a = board();
+    let version = a.save()?;
+    let mut b: New = copy(&a);
+    edit(&mut b, |card| card.votes().add(3));
+    sync(&mut a, &mut b);
+    a.restore_version(&version)?;
+    sync(&mut a, &mut b);
+    edit(&mut b, |card| card.votes().add(1));
+    sync(&mut a, &mut b);
+    assert!(a.undo());
+    assert_eq!(card(&a).1, 9);
+    Ok(())
+}
+
+#[test]
 fn restored_word_keeps_the_format_that_a_concurrent_edit_frees() -> TestResult {
     let mut a = Doc::<RichText>::new()?;
     a.change(|text| text.push_str("word."));
