@@ -549,9 +549,9 @@ fn every_flipped_bit_of_an_envelope_is_detected() {
             let error = (row.error)(&bytes);
             let is_after_version = bit / 8 > 4;
             if is_after_version {
-                assert_eq!(error, Some(EnvelopeError::Corrupt), "{}", row.name)
+                assert_eq!(error, Some(EnvelopeError::Corrupt), "{}", row.name);
             } else {
-                assert!(error.is_some(), "{}, bit {bit}", row.name)
+                assert!(error.is_some(), "{}, bit {bit}", row.name);
             }
         }
     }

@@ -34,9 +34,9 @@ fn run(seed: u64, one_by_one: bool) -> Simulation {
         let pause_ms = rng.random_range(0..60);
         let ticket = simulation.request(node, command);
         if one_by_one {
-            simulation.wait(ticket);
+            let _ = simulation.wait(ticket);
         } else {
-            simulation.run_for(pause_ms)
+            simulation.run_for(pause_ms);
         }
     }
     simulation.run_for(60_000);

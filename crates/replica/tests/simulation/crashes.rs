@@ -96,7 +96,7 @@ fn take(world: &mut World, number: usize, step: &Step) {
         Step::Lose(which) => world.lose(*which),
         Step::Pass { ms } => world.pass(*ms),
         Step::FailCommit { node, is_kept } => {
-            let fault = if is_kept {
+            let fault = if *is_kept {
                 CommitFault::Whole
             } else {
                 CommitFault::Gone

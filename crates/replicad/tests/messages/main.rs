@@ -251,9 +251,9 @@ proptest! {
         siblings in any::<bool>(),
     ) {
         if siblings {
-            lied_to::<MultiValue>(&frames::<MultiValue>(), &cases)
+            lied_to::<MultiValue>(&frames::<MultiValue>(), &cases);
         } else {
-            lied_to::<Lww>(&frames::<Lww>(), &cases)
+            lied_to::<Lww>(&frames::<Lww>(), &cases);
         }
     }
 

@@ -156,9 +156,9 @@ impl Clocked {
 pub(super) fn merge_leaves_clock_behind(is_faulty: bool) -> Harness<Clocked, Value> {
     Clocked::harness(move |ours, theirs| {
         if is_faulty {
-            ours.register.merge(&theirs.register)
+            ours.register.merge(&theirs.register);
         } else {
-            ours.merge(theirs)
+            ours.merge(theirs);
         }
     })
 }

@@ -206,7 +206,7 @@ pub(super) fn flag_has_no_dots(is_faulty: bool) -> Harness<OrSet<()>, bool> {
             if event.op {
                 _ = flag.add(event.dot, ());
             } else {
-                flag.live.clear()
+                flag.live.clear();
             }
             forget_dots(flag);
         },

@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "decoding 10 bytes took")]
-    fn what_an_announced_length_asks_for_is_found_out() {
+    fn allocation_beyond_the_bound_for_its_input_is_detected() {
         reserve(HEAP_ALWAYS + 10 * HEAP_PER_BYTE + 1);
     }
 }

@@ -176,9 +176,9 @@ impl<L: Witness> Subject for Watched<L> {
     fn apply(&mut self, &(adds, element): &SetOp) -> L {
         let change = self.object.change(|set| {
             if adds {
-                set.add(element)
+                set.add(element);
             } else {
-                set.remove(&element)
+                set.remove(&element);
             }
         });
         let said = L::said(&change.digest(), &mut self.object);

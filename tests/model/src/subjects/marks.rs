@@ -30,7 +30,7 @@ impl Edited for DotSet {
     }
 
     fn edit(edit: &mut Edit<'_, Self>, on: &Switch) {
-        if on { edit.replace() } else { edit.clear() }
+        if *on { edit.replace() } else { edit.clear() }
     }
 
     fn shown(&self) -> usize {
@@ -52,7 +52,7 @@ impl Edited for EnableWinsFlag {
     }
 
     fn edit(edit: &mut Edit<'_, Self>, on: &Switch) {
-        if on { edit.enable() } else { edit.disable() }
+        if *on { edit.enable() } else { edit.disable() }
     }
 
     fn shown(&self) -> bool {
@@ -73,7 +73,7 @@ impl Edited for DisableWinsFlag {
     }
 
     fn edit(edit: &mut Edit<'_, Self>, on: &Switch) {
-        if on { edit.enable() } else { edit.disable() }
+        if *on { edit.enable() } else { edit.disable() }
     }
 
     fn shown(&self) -> bool {
@@ -115,9 +115,9 @@ impl Edited for RemoveWinsSet<u8> {
     fn edit(edit: &mut Edit<'_, Self>, op: &Mark) {
         for element in (0..MANY).filter(|element| op.touches(*element)) {
             if op.adds {
-                edit.add(element)
+                edit.add(element);
             } else {
-                edit.remove(element)
+                edit.remove(element);
             }
         }
     }

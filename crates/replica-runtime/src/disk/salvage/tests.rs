@@ -240,9 +240,9 @@ impl Tally {
         for place in places() {
             let rows = found.remove(&place);
             if saved.contains(&place) {
-                assert!(rows.as_ref() == expected.get(&place), "{what}: {place:?}")
+                assert!(rows.as_ref() == expected.get(&place), "{what}: {place:?}");
             } else {
-                assert!(rows.is_none(), "{what}: a part of {place:?}")
+                assert!(rows.is_none(), "{what}: a part of {place:?}");
             }
         }
         match places().count() - saved.len() {

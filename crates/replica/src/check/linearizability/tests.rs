@@ -162,7 +162,7 @@ fn run_register(seed: u64, clients: u64, operations: u64) -> History {
         let given_up = rng.random_range(0..20) == 0;
         if given_up {
             names[at] = fresh;
-            fresh = fresh + 1;
+            fresh += 1;
         }
         let call = match call {
             Call::Write { value, version } => {

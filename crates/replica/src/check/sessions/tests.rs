@@ -482,8 +482,8 @@ fn run_store(seed: u64, bug: Bug) -> History {
         match step {
             0..3 => {
                 let replica = &mut replicas[here];
-                replica.clock = replica.clock + 1;
-                replica.counter = replica.counter + 1;
+                replica.clock += 1;
+                replica.counter += 1;
                 let value = (rng.random_range(0..4) > 0).then(|| Bytes::from(n.to_string()));
                 let dot = Dot::new(ReplicaId(here as u64 + 1), replica.counter);
                 let timestamp = Timestamp(replica.clock);

@@ -205,9 +205,9 @@ type Set = Probe<AddWinsSet<Item>>;
 
 fn change_set(set: &mut Edit<'_, Set>, n: u32, adds: bool) {
     if adds {
-        inner(set).add(Item(n))
+        inner(set).add(Item(n));
     } else {
-        inner(set).remove(&Item(n))
+        inner(set).remove(&Item(n));
     }
 }
 
@@ -230,9 +230,9 @@ fn change_of_a_map_does_not_depend_on_its_size() {
                 let dot = events.mint();
                 store.0 = DotSet::from_iter([dot]);
                 delta.0 = DotSet::from_iter([dot]);
-            })
+            });
         } else {
-            map.remove(&Item(n))
+            map.remove(&Item(n));
         }
     });
 }

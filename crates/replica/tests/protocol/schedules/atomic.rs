@@ -98,9 +98,9 @@ fn fence_outlives_a_restart_and_the_loss_of_a_disk() {
         // C must learn of the upgrade from its disk or from its peers.
         bench.mode = Mode::BeforeUpgrade;
         if loses_disk {
-            bench.lose_data(C)
+            bench.lose_data(C);
         } else {
-            bench.restart_with(C, bench.disk(C))
+            bench.restart_with(C, bench.disk(C));
         }
         for _ in 0..12 {
             bench.tick(C);
@@ -202,9 +202,9 @@ fn stalled_coordinator_is_preempted_only_after_its_reservation() {
         finish(&mut bench);
         assert_eq!(bench.result(second).applied, is_preempted);
         if is_preempted {
-            assert_eq!(bench.failure(first), &RequestError::Preempted)
+            assert_eq!(bench.failure(first), &RequestError::Preempted);
         } else {
-            assert!(bench.result(first).applied)
+            assert!(bench.result(first).applied);
         }
     }
 }

@@ -151,7 +151,7 @@ fn the_linearizable_level_needs_both_quorums_to_meet() {
         bench.run(|_| true);
         assert!(bench.is_written(quorum), "W = {w}, R = {r}");
         if is_offered {
-            assert!(bench.is_written(linearizable), "W = {w}, R = {r}")
+            assert!(bench.is_written(linearizable), "W = {w}, R = {r}");
         } else {
             let error = RequestError::LevelNotOffered { k, w, r };
             assert_eq!(bench.failure(linearizable), &error);

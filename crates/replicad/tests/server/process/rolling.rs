@@ -145,7 +145,7 @@ async fn grow_a_hash(shared: &Shared, mut anybody: Anybody) {
             return;
         }
         anybody.client = None;
-        anybody.at = anybody.at + 1;
+        anybody.at += 1;
         let commands = [
             words(&["HSET", "hash", &round.to_string(), "value"]),
             words(&["EXPIREAT", "hash", &(DEADLINE + round).to_string(), "NX"]),
@@ -183,7 +183,7 @@ async fn read_at_majority(shared: &Shared, mut anybody: Anybody) {
         }
         // Every read through another node.
         anybody.client = None;
-        anybody.at = anybody.at + 1;
+        anybody.at += 1;
         let key = round % KEYS;
         let Some(least) = shared.acknowledged(key) else {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -212,7 +212,7 @@ async fn read_in_a_session(shared: &Shared, mut anybody: Anybody) {
             return;
         }
         anybody.client = None;
-        anybody.at = anybody.at + 1;
+        anybody.at += 1;
         let key = round / 2 % KEYS;
         let own = format!("own{key}");
         let of_all = format!("k{key}");

@@ -36,7 +36,7 @@ fn lost_acknowledgement_is_repeated() {
     add(&mut a, "next", "x");
     deliver(&mut b, &message(&mut a));
     if IS_COMPACT {
-        (a, b) = (b, a)
+        (a, b) = (b, a);
     } else {
         deliver(&mut a, &message(&mut b));
     }

@@ -101,9 +101,9 @@ fn reordered_and_forged_deltas_give_the_defined_order_and_canonical_files() {
             let i = choices.pick(3);
             let delta = texts[i].change(|text| {
                 if seed % 4 == 3 && step == 100 {
-                    crdt::causal::remove_observed(text, &CausalContext::default())
+                    crdt::causal::remove_observed(text, &CausalContext::default());
                 } else {
-                    (0..=choices.pick(2)).for_each(|_| edit(text, &mut choices))
+                    (0..=choices.pick(2)).for_each(|_| edit(text, &mut choices));
                 }
             });
             plain[i].join(&delta);

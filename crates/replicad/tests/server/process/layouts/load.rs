@@ -289,7 +289,7 @@ impl Ledger {
     fn write(&mut self, item: &Item, value: &Option<String>, is_acknowledged: bool) {
         let expected = self.items.entry(item.clone()).or_default();
         if is_acknowledged {
-            expected.acknowledged.clone_from(value)
+            expected.acknowledged.clone_from(value);
         } else {
             expected.uncertain.insert(value.clone());
         }

@@ -132,9 +132,9 @@ fn either_end_gets_one_more_attempt_by_forgetting_the_link() {
             pair.assert_refused();
             assert_eq!(pair.refusals, attempts);
             if is_stateless {
-                pair.new.forget_peer("a")
+                pair.new.forget_peer("a");
             } else {
-                pair.old.forget_peer("b")
+                pair.old.forget_peer("b");
             }
         }
     }
