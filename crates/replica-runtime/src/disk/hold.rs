@@ -5,6 +5,7 @@
 //! unmodified.
 
 use redb::StorageBackend;
+use std::fmt;
 use std::io;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +31,6 @@ struct Steps {
 }
 
 /// The buffered operations, and whether buffering is on. A store and its backend share it.
-#[derive(Debug)]
 pub(super) struct Hold {
     is_holding: AtomicBool,
     /// The original length of the backend.
@@ -136,7 +136,15 @@ impl Hold {
 /// Intersects the `length` bytes at `offset` with `start..end`. The result is relative to `offset`.
 fn within(offset: u64, length: usize, start: u64, end: u64) -> std::ops::Range<usize> {
     let place = |at: u64| at.saturating_sub(offset).min(length as u64) as usize;
-    place(start)..place(end)
+    place(start)..place(end.max(start))
+}
+
+impl fmt::Debug for Hold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hold")
+            .field("is_holding", &self.is_holding)
+            .finish_non_exhaustive()
+    }
 }
 
 #[cfg(test)]

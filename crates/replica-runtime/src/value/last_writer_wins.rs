@@ -2,6 +2,7 @@
 
 mod atomic;
 
+use bytes::Bytes;
 use crdt::Timestamp;
 use replica::api::{Floor, LwwWrite};
 use replica::policies::expiring::Ttl;
@@ -9,12 +10,11 @@ use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::{Command, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::convert::identity;
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::{decode, encode_checked, ttl_ms};
-use crate::node::{Call, Node, Value, key as to_key};
+use crate::node::{Call, Context, Error, Node, Value, key as to_key};
 
 /// Stores one value of any serde type `T` under each key. The write with the highest timestamp wins.
 ///
@@ -51,7 +51,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
 
     /// Writes the value of a key, and removes its deadline.
     pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: &T) -> Call<'a, ()> {
-        write(self, key, Some(value), None, drop)
+        let key = to_key(key);
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
+        Call::new(&self.engine, true, |call| async {
+            write(call, key, Some(value?), None).await.map(drop)
+        })
     }
 
     /// Writes a value that expires after `ttl`.
@@ -102,44 +106,50 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
 
     /// Deletes a key.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
-        write(self, key, None, None, drop)
+        let key = to_key(key);
+        Call::new(&self.engine, true, |call| async {
+            write(call, key, None, None).await.map(drop)
+        })
     }
 
     /// Writes the value of a key with your own timestamp. Returns `false` if a newer write has won.
     pub fn put_at<'a>(&self, key: impl AsRef<[u8]>, value: &T, timestamp: u64) -> Call<'a, bool> {
-        write(self, key, Some(value), Some(timestamp), identity)
+        let key = to_key(key);
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
+        Call::new(&self.engine, true, move |call| async move {
+            write(call, key, Some(value?), Some(timestamp)).await
+        })
     }
 
     /// Deletes the value of a key if its timestamp is below `timestamp`. Returns `false` if a newer
     /// write has won.
     pub fn delete_at<'a>(&self, key: impl AsRef<[u8]>, timestamp: u64) -> Call<'a, bool> {
-        write(self, key, None, Some(timestamp), identity)
+        let key = to_key(key);
+        Call::new(&self.engine, true, move |call| {
+            write(call, key, None, Some(timestamp))
+        })
     }
 }
 
-/// Returns a call that writes or deletes a value. `convert` gets whether the write took effect.
-fn write<'a, T: Serialize + DeserializeOwned + 'static, R: 'a>(
-    node: &Node<LastWriterWins<T>>,
-    key: impl AsRef<[u8]>,
-    value: Option<&T>,
+/// Returns whether the write took effect.
+async fn write(
+    mut call: Context<'_, Register>,
+    key: Bytes,
+    value: Option<Bytes>,
     timestamp: Option<u64>,
-    convert: fn(bool) -> R,
-) -> Call<'a, R> {
-    let key = to_key(key);
-    let value = value.map(|it| encode_checked(it).map(|(bytes, _)| bytes));
-    Call::new(&node.engine, true, move |mut call| async move {
-        let write = LwwWrite {
-            value: value.transpose()?,
-            timestamp: timestamp.map(Timestamp),
-        };
-        let command = Command::write(key, write.into());
-        let outcome = call.execute(command, &Floor::default()).await?;
-        Ok(convert(matches!(
-            outcome,
-            Outcome::Written {
-                took_effect: true,
-                ..
-            }
-        )))
-    })
+) -> Result<bool, Error> {
+    let write = LwwWrite {
+        value,
+        timestamp: timestamp.map(Timestamp),
+    };
+    let outcome = call
+        .execute(Command::write(key, write.into()), &Floor::default())
+        .await?;
+    Ok(matches!(
+        outcome,
+        Outcome::Written {
+            took_effect: true,
+            ..
+        }
+    ))
 }

@@ -191,7 +191,12 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
     fn weight(&self) -> usize {
         match self {
             Self::Space(message) | Self::Named(_, message) => message.weight(),
-            _ => 0,
+            Self::Standing(_)
+            | Self::Status(_)
+            | Self::AskReport(_)
+            | Self::Report(..)
+            | Self::AskKeys(..)
+            | Self::Keys(..) => 0,
         }
     }
 
@@ -216,7 +221,12 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
                 }
                 KeyspaceMessage::Records(message) => map_values::<Records>(message, map).is_ok(),
             },
-            _ => true,
+            Self::Standing(_)
+            | Self::Status(_)
+            | Self::AskReport(_)
+            | Self::Report(..)
+            | Self::AskKeys(..)
+            | Self::Keys(..) => true,
         }
     }
 }

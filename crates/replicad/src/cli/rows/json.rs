@@ -122,10 +122,12 @@ impl<'a> Objects<'a> {
     }
 
     fn row(&mut self, line: u64, text: &[u8]) -> io::Result<()> {
-        let parsed = fields(text, self.max_row_bytes)
-            .and_then(|fields| Ok((self.commands(&fields)?, fields)));
-        let (commands, fields) = match parsed {
-            Ok(parsed) => parsed,
+        let fields = match fields(text, self.max_row_bytes) {
+            Ok(fields) => fields,
+            Err(reason) => return (self.sink)(line, Content::Bad(reason)),
+        };
+        let commands = match self.commands(&fields) {
+            Ok(commands) => commands,
             Err(reason) => return (self.sink)(line, Content::Bad(reason)),
         };
         let is_hash = self.hash_fields(&fields).is_some();
