@@ -20,10 +20,14 @@ fn is_full() -> bool {
 }
 
 /// Returns how many cases to run of a property that runs `full` cases when `PROPTEST_CASES` is 256.
-/// Outside `tests/full`, it runs a quarter of them.
+/// Outside the long checks, it runs a quarter of them.
 fn cases(full: u32) -> u32 {
     let of_256 = Config::default().cases;
-    let divisor = if is_full() { 256 } else { 4 * 256 };
+    let divisor = if is_full() || of_256 >= 256 {
+        256
+    } else {
+        4 * 256
+    };
     let cases = (u64::from(full) * u64::from(of_256)).div_ceil(divisor);
     u32::try_from(cases).unwrap_or(u32::MAX)
 }

@@ -184,7 +184,7 @@ fn server_that_opens_a_handle_per_request_syncs_any_difference() {
 
 #[test]
 fn note_after_many_sessions_has_a_bounded_number_of_marks_and_takes_an_offline_edit() {
-    let sessions = sample(10, 1_000);
+    let sessions = sample(20, 1_000);
     let choices = &mut Choices::new(1);
     let mut doc = empty::<RichText>();
     doc.fill_template(&format!("<{}>", "tea ".repeat(50)))

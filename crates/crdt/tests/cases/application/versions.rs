@@ -170,7 +170,7 @@ fn sync(a: &mut Doc<impl DocumentType>, b: &mut Doc<impl DocumentType>) {
 #[expect(clippy::disallowed_methods, reason = "the caller selects the seeds")]
 fn seeds() -> Range<u64> {
     let range = std::env::var("VERSION_SEEDS")
-        .unwrap_or_else(|_| crate::samples::sample("3..6", "0..32").into());
+        .unwrap_or_else(|_| crate::samples::sample("0..16", "0..32").into());
     let (start, end) = range.split_once("..").expect("VERSION_SEEDS is START..END");
     let seeds = start.parse().unwrap()..end.parse().unwrap();
     assert!(!Range::is_empty(&seeds), "VERSION_SEEDS selects no history");

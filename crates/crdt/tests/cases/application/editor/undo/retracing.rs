@@ -32,7 +32,7 @@ fn walk<T>(generate: fn(&mut Edit<'_, T>, &mut Choices, u64))
 where
     T: View + Undo + Shape + Serialize + DeserializeOwned,
 {
-    for seed in 0..sample(6, 3000) {
+    for seed in 0..sample(12, 3000) {
         let choices = &mut Choices::new(seed);
         let [mut doc, mut other] = [2, 1 + seed / 6 % 2 * 2]
             .map(|id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact));
