@@ -1,6 +1,6 @@
 //! A kanban board on two devices that sync over a lossy channel, save and reopen.
 //!
-//! Run with `cargo run -p crdt --example kanban`.
+//! Run with `cargo run -p kanban`.
 
 use crdt::{AddWinsSet, Counter, Crdt, Document, List, Register, Text};
 
@@ -43,7 +43,15 @@ fn sync(a: &mut Document<Board>, b: &mut Document<Board>) -> Result<Vec<String>>
     }
 }
 
-// The scenario.
+fn show(heading: &str, board: &Board) {
+    println!("{heading}:");
+    for card in board.cards.iter() {
+        let title = card.title.get().map_or("", String::as_str);
+        let votes = card.votes.value();
+        println!("  {title:<12} votes: {votes}  {}", card.description);
+    }
+}
+
 fn main() -> Result {
     let mut laptop = Document::<Board>::new()?;
     laptop.change(|board| board.title().set("Launch"));
@@ -75,7 +83,10 @@ fn main() -> Result {
             card.description().insert(5, " on Safari")
         })
     })??;
+    show("The laptop, offline", &laptop);
+    show("The phone, offline", &phone);
     sync(&mut laptop, &mut phone)?;
+    show("Both, after a sync that loses every third message", &phone);
     let card = phone.cards.get(0).ok_or("the board is empty")?;
     assert_eq!(card.title.get().map(String::as_str), Some("Fix login"));
     assert_eq!(card.description.to_string(), "Login: Fails on Safari");
