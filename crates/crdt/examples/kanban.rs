@@ -2,6 +2,8 @@
 //!
 //! Run with `cargo run -p kanban`.
 
+#![expect(clippy::disallowed_macros, reason = "an example prints its results")]
+
 use crdt::{AddWinsSet, Counter, Crdt, Document, List, Register, Text};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
