@@ -215,7 +215,7 @@ impl World {
             state.wrong = Some(Wrong::DeletedValueCameBack);
         }
         this.waits = false;
-        this.done = this.done + 1;
+        this.done += 1;
         state.deleted |= self.scenario.deletes_for_good && operation.call == Call::Delete;
         let noted = state.history.on_return(client, result).is_ok();
         assert!(noted, "client {client} was waiting");
