@@ -271,7 +271,7 @@ fn salvage_after_a_flipped_bit_keeps_or_loses_whole_partitions() {
 }
 
 #[test]
-fn of_a_store_without_one_of_its_pages_each_partition_is_as_it_was_or_lost() {
+fn store_without_one_of_its_pages_has_each_partition_as_it_was_or_lost() {
     let made = made(SyncPolicy::Always, true);
     let mut tally = Tally::default();
     for (n, page) in (0..made.bytes.len()).step_by(PAGE).enumerate() {
