@@ -66,6 +66,7 @@ use crate::causal::Crdt;
 pub use crate::causal::edit::project;
 pub use crate::document::one_of::{Enum, project_variant, select};
 use crate::lattice::Lattice;
+pub use impls::{impl_store, impl_view};
 
 /// The envelope kind of every derived struct.
 #[cfg(feature = "postcard")]

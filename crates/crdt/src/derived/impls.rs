@@ -17,7 +17,7 @@
 #[macro_export]
 macro_rules! __impl_store {
     (each $generics:tt $this:tt $(impl $Trait:path { $($items:tt)* })*) => {
-        $($crate::__impl_store!(one $generics $this $Trait { $($items)* });)*
+        $($crate::derived::impl_store!(one $generics $this $Trait { $($items)* });)*
     };
     (one [$($generics:tt)*] [$($this:tt)*] $Trait:path { $($items:tt)* }) => {
         #[automatically_derived]
@@ -28,7 +28,7 @@ macro_rules! __impl_store {
             use $crate::causal as __causal;
             use $crate::derived::store as __store;
 
-            $crate::__impl_store! {
+            $crate::derived::impl_store! {
                 each [$($generics)*] [$Self where $($bounds)*]
 
                 impl ::core::clone::Clone {
@@ -229,7 +229,7 @@ macro_rules! __impl_serde {
                 ),*];
             }
 
-            $crate::__impl_store! {
+            $crate::derived::impl_store! {
                 each [$($generics)*] [
                     $Self where $($bounds)*
                     $(for<'__a> $store: __wire::Serialize,)*
@@ -259,7 +259,7 @@ macro_rules! __impl_serde {
                 }
             }
 
-            $crate::__impl_store! {
+            $crate::derived::impl_store! {
                 each ['__de, $($generics)*] [
                     $Self where $($bounds)*
                     $(for<'__a> $store: $crate::causal::Crdt + $Deserialize,)*
@@ -370,7 +370,7 @@ macro_rules! __impl_view {
         const _: () = {
             use $crate::derived::view as __view;
 
-            $crate::__impl_store! {
+            $crate::derived::impl_store! {
                 each [$($generics)*] [
                     $Self where $($bounds)*
                     $(for<'__a> $store: $crate::view::View,)*
@@ -421,9 +421,9 @@ macro_rules! __impl_view {
                 $(for<'__a> $store: $crate::undo::Undo,)*
                 $(for<'__a> $key: ::core::marker::Send + ::core::marker::Sync,)*
             {
-                $crate::__impl_view!(fn inverse $($field => $Field,)*);
-                $crate::__impl_view!(fn inverse_of_creation $($field => $Field,)*);
-                $crate::__impl_view!(fn inverse_of_removal $($field => $Field,)*);
+                $crate::derived::impl_view!(fn inverse $($field => $Field,)*);
+                $crate::derived::impl_view!(fn inverse_of_creation $($field => $Field,)*);
+                $crate::derived::impl_view!(fn inverse_of_removal $($field => $Field,)*);
 
                 fn restore_into(&self, _edit: &mut $crate::causal::Edit<'_, Self>) {
                     $(<$Field as $crate::undo::Undo>::restore_into(
@@ -443,3 +443,5 @@ macro_rules! __impl_view {
 macro_rules! __impl_view {
     ($($ignored:tt)*) => {};
 }
+
+pub use {__impl_store as impl_store, __impl_view as impl_view};

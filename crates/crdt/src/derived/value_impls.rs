@@ -24,7 +24,7 @@ macro_rules! __impl_value {
             }
         }
 
-        $crate::__impl_store! {
+        $crate::derived::impl_store! {
             each [$($generics)*] [$($this)*]
 
             impl ::core::fmt::Debug {
