@@ -1,6 +1,7 @@
 //! The five JSON libraries behind one interface.
 //!
 //! Objects and arrays are mergeable containers in every library, and strings are plain values.
+//! automerge builds with `init_root_from_hydrate`.
 
 use automerge::transaction::Transactable;
 use automerge::{AutoCommit, AutoSerde, ReadDoc, hydrate};

@@ -1,4 +1,7 @@
 //! The last-writer-wins map beside those of garage, lattices and datacake.
+//!
+//! `join` clones each new key, whereas `join_owned` moves it, as lattices does. Only the time of
+//! `join_owned` includes freeing the second map's remaining keys. datacake stores no values.
 
 use crdt::Lattice;
 use garage_util::crdt::Crdt;

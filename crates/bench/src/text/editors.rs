@@ -1,4 +1,12 @@
 //! The five text libraries behind one interface.
+//!
+//! | Library | Applies deltas with | Saves with |
+//! |---|---|---|
+//! | `crdt` | `receive_all`, without replies | `save` |
+//! | diamond-types | `decode_and_add` for each, then one `merge` | `oplog.encode`, without LZ4 |
+//! | loro | `import_batch` | `export` of all updates |
+//! | yrs | `apply_update`, in one transaction | `encode_state_as_update_v2` |
+//! | automerge | `apply_changes_batch` | `save_nocompress` |
 
 use automerge::transaction::Transactable;
 use automerge::{ActorId, AutoCommit, Change, ObjId, ObjType, ReadDoc, TextEncoding};
