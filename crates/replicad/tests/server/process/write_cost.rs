@@ -1,5 +1,6 @@
 //! Measures what one `SADD` or `HSET` costs in a small and in a large collection. Needs Linux.
-//! Run this test alone, because it counts the work of all child processes.
+//! Run this test alone, because it counts the work of all child processes. The nodes restart before
+//! the writes and stop after them, so the figures include the checkpoint of those writes only.
 //!
 //! ```sh
 //! cargo build --release -p replicad

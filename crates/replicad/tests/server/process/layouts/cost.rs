@@ -1,5 +1,6 @@
 //! Measures the longest pause that a client sees during layout changes, and the data that moves.
-//! `docs/benchmarks.md` describes the method.
+//! A run lasts from `layout plan` until every node knows that the change is complete. The baseline
+//! starts three seconds later, and lasts as long. `docs/benchmarks.md` has the rest of the method.
 //!
 //! ```sh
 //! cargo build --release -p replicad
