@@ -5,18 +5,20 @@ mod lane;
 mod parts;
 mod presence;
 mod transport;
+mod watch;
 
 use replica_runtime::cluster::Invitation;
 use replica_runtime::net::Handler;
 use replica_runtime::{Builder, JoinError, Node, NodeId};
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zenoh::Session;
 use zenoh::query::{ConsolidationMode, QueryTarget};
 
 use keys::Keys;
 pub use transport::ZenohTransport;
+use watch::Watch;
 
 /// An error from setting up a cluster on zenoh.
 #[derive(Debug, thiserror::Error)]
@@ -38,10 +40,15 @@ pub enum Error {
 
 /// A handle for running the nodes of one named cluster over a zenoh network. Clusters with
 /// different names can share a zenoh session.
+///
+/// Create one `Network` for each session and name, and keep or clone it to restart or add nodes. A
+/// `Network` subscribes to the peers' liveliness once, on first use. In rare cases zenoh tells a new
+/// subscriber that a stopped peer is running, if the session already knew that peer.
 #[derive(Debug, Clone)]
 pub struct Network {
     session: Session,
     keys: Keys,
+    watch: Arc<Watch>,
 }
 
 impl Network {
@@ -51,7 +58,11 @@ impl Network {
     /// Fails if the name is invalid.
     pub fn new(session: Session, name: &str) -> Result<Self, Error> {
         let keys = Keys::new(name).ok_or_else(|| Error::Name(name.to_owned()))?;
-        Ok(Self { session, keys })
+        Ok(Self {
+            session,
+            keys,
+            watch: Arc::default(),
+        })
     }
 
     /// Returns a builder for the node `id` that uses this zenoh network as its transport. `peers`
@@ -65,6 +76,9 @@ impl Network {
 
     /// Starts the zenoh transport for the node with the ID `node`. A builder from [`Network::node`]
     /// calls this when it starts its node.
+    ///
+    /// `handler` hears of the known peers before this method returns. It must not use the network or
+    /// drop another of its transports during those calls.
     ///
     /// # Errors
     /// Fails if the session is closed, or the operating system cannot start a thread.
@@ -116,4 +130,8 @@ impl Network {
         }
         Ok(result?)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,20 +2,21 @@
 
 use replica_runtime::NodeId;
 use replica_runtime::net::{BoxFuture, Frame, Handler, Transport};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use zenoh::Wait as _;
 use zenoh::liveliness::LivelinessToken;
 use zenoh::pubsub::Subscriber;
 use zenoh::qos::{CongestionControl, Priority};
 use zenoh::query::{Query, Queryable};
-use zenoh::sample::{Sample, SampleKind};
+use zenoh::sample::Sample;
 
-use crate::Network;
 use crate::keys::{Keys, last_node, node_of_token};
 use crate::lane::{Lane, Outgoing};
 use crate::parts::Joiner;
 use crate::presence::Presence;
+use crate::watch::Listener;
+use crate::{Network, lock};
 
 /// The size from which a frame waits for a congested link. Such a frame travels in parts,
 /// and zenoh could drop one of them on every attempt over a slow link.
@@ -39,12 +40,16 @@ struct Running {
     small: Lane,
     large: Lane,
     /// Dropping the declarations withdraws them from the network.
-    _declarations: (LivelinessToken, [Subscriber<()>; 2], Queryable<()>),
+    _declarations: (LivelinessToken, Subscriber<()>, Listener, Queryable<()>),
 }
 
 impl ZenohTransport {
     pub(crate) fn start(
-        Network { session, keys }: &Network,
+        Network {
+            session,
+            keys,
+            watch,
+        }: &Network,
         node: NodeId,
         handler: Arc<dyn Handler>,
     ) -> zenoh::Result<Self> {
@@ -63,14 +68,13 @@ impl ZenohTransport {
             joiner,
             handler,
         );
-        let tokens = session.liveliness().declare_subscriber(keys.tokens());
-        let tokens = tokens.history(true).callback(on_token).wait()?;
+        let tokens = watch.listen(session, keys, Arc::new(on_token))?;
         // The token comes last, so that the route to this node exists when a peer starts to send.
         let token = session.liveliness().declare_token(own_token).wait()?;
         let running = Running {
             small: Lane::start(session.clone(), Priority::Data, CongestionControl::Drop)?,
             large: Lane::start(session.clone(), Priority::DataLow, CongestionControl::Block)?,
-            _declarations: (token, [frames, tokens], joins),
+            _declarations: (token, frames, tokens, joins),
         };
         Ok(Self {
             node,
@@ -153,31 +157,23 @@ fn on_token(
     presence: Arc<Mutex<Presence>>,
     joiner: Arc<Mutex<Joiner>>,
     handler: Arc<dyn Handler>,
-) -> impl Fn(Sample) {
-    move |sample| {
-        let token = sample.key_expr().as_str();
-        let is_live = sample.kind() == SampleKind::Put;
-        match node_of_token(token) {
-            Some(node) if node != own => {
-                // The lock keeps the reports about one node in order.
-                let mut presence = lock(&presence);
-                if presence.update(node, token, is_live) {
-                    if !is_live {
-                        lock(&joiner).forget(node);
-                    }
-                    handler.reachable(node, is_live);
+) -> impl Fn(&str, bool) {
+    move |token, is_live| match node_of_token(token) {
+        Some(node) if node != own => {
+            // The lock keeps the reports about one node in order.
+            let mut presence = lock(&presence);
+            if presence.update(node, token, is_live) {
+                if !is_live {
+                    lock(&joiner).forget(node);
                 }
+                handler.reachable(node, is_live);
             }
-            Some(node) if is_live && token != own_token => tracing::error!(
-                %node,
-                "another zenoh session has this node's ID; unless this node has just restarted, \
-                 stop one of the two"
-            ),
-            _ => {}
         }
+        Some(node) if is_live && token != own_token => tracing::error!(
+            %node,
+            "another zenoh session has this node's ID; unless this node has just restarted, \
+             stop one of the two"
+        ),
+        _ => {}
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,12 +3,12 @@
 use replica_runtime::crdt::SetUnion;
 use replica_runtime::net::{Handler, Transport as _};
 use replica_runtime::{Bytes, JoinError, LastWriterWins, Node, NodeId, testing};
-use replica_zenoh::{Error, Network};
+use replica_zenoh::{Error, Network, ZenohTransport};
 use std::io::{self, Read as _};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
-use zenoh::{Config, Session};
+use zenoh::{Config, Session, Wait as _};
 
 type Visitors = SetUnion<u32>;
 
@@ -201,5 +201,51 @@ async fn frame_of_16_mb_crosses_a_link_of_1_mb_per_second() -> io::Result<()> {
     sender.send(NodeId(2), frame.clone().into());
     until("the frame arrives", async || received.0.get().is_some()).await;
     assert!(received.0.get().is_some_and(|bytes| *bytes == frame));
+    Ok(())
+}
+
+/// Waits for zenoh's pending replays of known tokens, and holds up later ones until the result is
+/// dropped. zenoh has one thread for them. The session must know the token `marker`.
+fn pause_replays(session: &Session) -> zenoh::Result<mpsc::Receiver<()>> {
+    let (sender, pause) = mpsc::sync_channel(0);
+    let block = move |_| while sender.send(()).is_ok() {};
+    let marker = session.liveliness().declare_subscriber("marker");
+    let _marker = marker.history(true).callback(block).wait()?;
+    pause.recv_timeout(Duration::from_secs(120))?;
+    Ok(pause)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peer_that_stops_while_a_node_starts_is_unreachable_until_it_returns() -> zenoh::Result<()>
+{
+    let endpoint = free_endpoint();
+    let _router = open("router", &[&endpoint], &[]).await;
+    let session = open("client", &[], &[&endpoint]).await;
+    let here = Network::new(session.clone(), "test")?;
+    let there = client(&endpoint).await;
+    let start = |network: &Network, id| network.transport(NodeId(id), Arc::<FirstFrame>::default());
+    let has_peer = |node: &ZenohTransport| node.trouble(NodeId(3)).is_none();
+    // A session knows only the tokens that it subscribes to.
+    let _known = session.liveliness().declare_subscriber("marker").await?;
+    let _marker = session.liveliness().declare_token("marker").await?;
+    let first = start(&here, 1)?;
+    let peer = start(&there, 3)?;
+    until("the session knows the peer", async || has_peer(&first)).await;
+
+    // The withdrawal of the peer's token would overtake zenoh's replay to the second node.
+    let pause = pause_replays(&session)?;
+    let second = start(&here, 2)?;
+    peer.stop().await;
+    until("the peer is gone", async || !has_peer(&first)).await;
+    drop(pause);
+    drop(pause_replays(&session)?);
+    assert_eq!(second.trouble(NodeId(1)), None);
+    assert!(!has_peer(&second));
+
+    drop((first, here));
+    let peer = start(&there, 3)?;
+    until("the peer is back", async || has_peer(&second)).await;
+    peer.stop().await;
+    until("the peer is gone again", async || !has_peer(&second)).await;
     Ok(())
 }
