@@ -91,14 +91,20 @@ impl Network {
     /// # Errors
     /// Fails if the session is closed.
     pub async fn discover(&self) -> Result<BTreeSet<u32>, Error> {
-        let replies = self.session.liveliness().get(self.keys.tokens()).await?;
-        let mut nodes = BTreeSet::new();
-        while let Ok(reply) = replies.recv_async().await {
-            let token = reply.result().ok();
-            let node = token.and_then(|token| keys::node_of_token(token.key_expr().as_str()));
-            nodes.extend(node.map(|node| node.0));
+        self.watch.subscribe_once(&self.session, &self.keys)?;
+        // The session replies before `get` returns, so a bounded channel could block it for ever.
+        let (sender, mut replies) = tokio::sync::mpsc::unbounded_channel();
+        let enqueue = move |reply| drop(sender.send(reply));
+        let query = self.session.liveliness().get(self.keys.tokens());
+        query.callback(enqueue).await?;
+        let mut tokens = Vec::new();
+        while let Some(reply) = replies.recv().await {
+            tokens.extend(reply.result().map(|token| token.key_expr().to_string()));
         }
-        Ok(nodes)
+        // zenoh can end the query before it has delivered the tokens that the session knows.
+        tokens.extend(self.watch.live_tokens());
+        let nodes = tokens.iter().filter_map(|token| keys::node_of_token(token));
+        Ok(nodes.map(|node| node.0).collect())
     }
 
     /// Asks the running members of the cluster to invite the node `id`. A gossip cluster issues no

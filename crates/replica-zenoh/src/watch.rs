@@ -44,7 +44,11 @@ impl Watch {
         })
     }
 
-    fn subscribe_once(&self, session: &Session, keys: &Keys) -> zenoh::Result<()> {
+    pub(crate) fn live_tokens(&self) -> BTreeSet<String> {
+        lock(&self.tokens).live.clone()
+    }
+
+    pub(crate) fn subscribe_once(&self, session: &Session, keys: &Keys) -> zenoh::Result<()> {
         let mut subscriber = lock(&self.subscriber);
         if subscriber.is_none() {
             let tokens = Arc::clone(&self.tokens);

@@ -249,3 +249,32 @@ async fn peer_that_stops_while_a_node_starts_is_unreachable_until_it_returns() -
     until("the peer is gone again", async || !has_peer(&second)).await;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discover_finds_the_peers_that_a_running_node_knows() -> zenoh::Result<()> {
+    let endpoint = free_endpoint();
+    let _router = open("router", &[&endpoint], &[]).await;
+    let here = client(&endpoint).await;
+    let there = client(&endpoint).await;
+    let node = here.transport(NodeId(1), Arc::<FirstFrame>::default())?;
+    let _peer = there.transport(NodeId(2), Arc::<FirstFrame>::default())?;
+    until("node 2 runs", async || node.trouble(NodeId(2)).is_none()).await;
+    // zenoh loses a reply only if the querying thread is descheduled at the wrong moment.
+    for _ in 0..2000 {
+        assert_eq!(here.discover().await?, [1, 2].into());
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn discover_finds_more_nodes_than_a_zenoh_channel_holds() -> zenoh::Result<()> {
+    let session = open("router", &[&free_endpoint()], &[]).await;
+    let mut tokens = Vec::new();
+    for id in 1..=300 {
+        let token = format!("replica/test/node/{id}/session");
+        tokens.push(session.liveliness().declare_token(token).await?);
+    }
+    let found = Network::new(session, "test")?.discover().await?;
+    assert_eq!(found, (1..=300).collect());
+    Ok(())
+}
