@@ -236,11 +236,14 @@ async fn peer_that_stops_while_a_node_starts_is_unreachable_until_it_returns() -
     let pause = pause_replays(&session)?;
     let second = start(&here, 2)?;
     peer.stop().await;
-    until("the peer is gone", async || !has_peer(&first)).await;
+    for node in [&first, &second] {
+        until("the peer is gone", async || !has_peer(node)).await;
+    }
     drop(pause);
     drop(pause_replays(&session)?);
     assert_eq!(second.trouble(NodeId(1)), None);
     assert!(!has_peer(&second));
+    assert_eq!(here.discover().await?, [1, 2].into());
 
     drop((first, here));
     let peer = start(&there, 3)?;
