@@ -53,6 +53,10 @@ struct Options {
     /// upgraded, with batched writes and hedged reads.
     #[arg(long)]
     legacy: bool,
+    /// Limit the rates and queues of the links and nodes in every run. By default, one seed in four
+    /// of a store has such limits.
+    #[arg(long, conflicts_with = "legacy")]
+    limited: bool,
     /// The range of seeds to run, as FROM..TO. TO is excluded.
     #[arg(long, default_value = "0..100", value_parser = parse_range)]
     seeds: std::ops::Range<u64>,
@@ -186,6 +190,7 @@ fn record(seed: u64, campaign: &Campaign, options: &Options) -> (Report, Option<
         let mut shipped = Shipped::new(campaign);
         shipped.feature = feature;
         shipped.layouts = options.layouts;
+        shipped.limited = options.limited.then_some(true);
         return shipped.record_seed(seed);
     }
     let (report, schedule) = match feature {

@@ -1,7 +1,7 @@
 //! A deterministic simulator that runs a whole cluster in one thread, in virtual time, with random
 //! faults.
 //!
-//! One seed determines the entire run, including every message. The simulator checks three kinds of
+//! One seed determines the entire run, including every message. The simulator checks four kinds of
 //! properties:
 //!
 //! - **Invariants.** After each step, it checks the replica invariants at the node that took the
@@ -11,6 +11,8 @@
 //! - **Liveness.** After all faults have ended, every node must serve new requests at every
 //!   consistency level, and the replicas must converge within a time limit. Without this check, a
 //!   cluster that does nothing would pass.
+//! - **Cost.** In a run of a store with limited [`Capacity`], one node finally misses large writes
+//!   or loses its disk. It may be sent 1.5 times the data that it lacks, plus two chunks.
 //!
 //! To test your own document type on devices and a cluster, use `DocumentTest`, which needs the
 //! Cargo feature `documents`.
@@ -36,6 +38,7 @@
 #![doc(alias = "deterministic simulation")]
 
 mod campaign;
+mod capacity;
 #[cfg(feature = "documents")]
 mod document_test;
 mod feature;
@@ -57,6 +60,7 @@ mod system;
 mod workload;
 
 pub use campaign::{Campaign, record_seed, run_seed};
+pub use capacity::Capacity;
 #[cfg(feature = "documents")]
 pub use document_test::{DocumentFailure, DocumentTest};
 pub use feature::Feature;

@@ -48,6 +48,13 @@ pub struct Campaign {
     pub mishaps: Option<bool>,
 }
 
+impl Campaign {
+    /// Returns whether each run only measures how one write spreads.
+    pub(super) fn only_spreads(&self) -> bool {
+        self.system == System::Gossip && self.spread
+    }
+}
+
 impl Default for Campaign {
     fn default() -> Self {
         Self {
@@ -83,27 +90,22 @@ pub fn run_seed(seed: u64, campaign: &Campaign) -> Report {
 /// The schedule is `None` for a gossip run that only measures the spread of one write
 /// ([`Campaign::spread`]).
 pub fn record_seed(seed: u64, campaign: &Campaign) -> (Report, Option<Schedule>) {
-    record(seed, campaign, false)
-}
-
-/// Runs the clients of a store on a layout that does not change.
-pub(super) fn record(
-    seed: u64,
-    campaign: &Campaign,
-    is_shipped: bool,
-) -> (Report, Option<Schedule>) {
-    if campaign.system == System::Gossip && campaign.spread {
-        let mode = if is_shipped { "shipped, " } else { "" };
-        let nodes = campaign.nodes.unwrap_or(GOSSIPING);
-        let fanout = campaign.fanout;
-        let setting = format!("{mode}{nodes} nodes, fanout {fanout}, one write");
-        let run = || spread(seed, campaign, &setting, is_shipped);
-        return (Report::of_run(seed, campaign.system, &setting, run), None);
+    if campaign.only_spreads() {
+        return (run_spread(seed, campaign, false), None);
     }
-    let (mut schedule, faults) = draw(seed, campaign);
-    schedule.shipped = is_shipped;
+    let (schedule, faults) = draw(seed, campaign);
     let (report, schedule) = run_store(schedule, Steps::Random(faults, campaign.actions));
     (report, Some(schedule))
+}
+
+/// Runs a gossip store in which one write spreads. A panic is reported as a violation.
+pub(super) fn run_spread(seed: u64, campaign: &Campaign, is_shipped: bool) -> Report {
+    let mode = if is_shipped { "shipped, " } else { "" };
+    let nodes = campaign.nodes.unwrap_or(GOSSIPING);
+    let fanout = campaign.fanout;
+    let setting = format!("{mode}{nodes} nodes, fanout {fanout}, one write");
+    let run = || spread(seed, campaign, &setting, is_shipped);
+    Report::of_run(seed, campaign.system, &setting, run)
 }
 
 /// The default number of nodes of a gossip store.

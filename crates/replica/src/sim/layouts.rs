@@ -67,25 +67,24 @@ pub fn record_layout_seed(
     campaign: &Campaign,
     feature: Option<Feature>,
 ) -> (Report, Schedule) {
-    record(seed, campaign, feature, false)
+    let (schedule, faults) = draw_run(seed, campaign, feature);
+    run(schedule, Steps::Random(faults, campaign.actions))
 }
 
-#[inline]
-pub(super) fn record(
+/// Draws the cluster and the faults of a run whose layout changes.
+pub(super) fn draw_run(
     seed: u64,
     campaign: &Campaign,
     feature: Option<Feature>,
-    is_shipped: bool,
-) -> (Report, Schedule) {
+) -> (Schedule, Faults) {
     let drawn = match feature {
         Some(feature) => feature.draw(seed, campaign),
         None => draw(seed, campaign),
     };
-    let (mut schedule, faults) = with_layouts(drawn, campaign);
-    schedule.shipped = is_shipped;
+    let (schedule, faults) = with_layouts(drawn, campaign);
     let gossips = schedule.system == System::Gossip;
     assert!(!gossips, "a gossip store has no layout");
-    run(schedule, Steps::Random(faults, campaign.actions))
+    (schedule, faults)
 }
 
 /// Replaces the cluster that was drawn with layout 0 of a cluster that changes.

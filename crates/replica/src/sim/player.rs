@@ -1,5 +1,6 @@
 //! Plays the steps of a run, and judges it when they are done.
 
+mod catching_up;
 mod crashes;
 mod damages;
 mod layouts;
@@ -97,6 +98,7 @@ impl<P: Simulated> Player<P> {
             Simulation::create(config, schedule.layouts)
         };
         simulation.network = schedule.network.clone();
+        simulation.capacity = schedule.capacity;
         Self {
             simulation,
             workload,

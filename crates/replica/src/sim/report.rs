@@ -271,11 +271,12 @@ impl fmt::Display for Report {
         };
         let has = |option| self.setting.split(", ").any(|part| part == option);
         let layouts = if has("layouts") { " --layouts" } else { "" };
+        let limited = if has("limited") { " --limited" } else { "" };
         let mode = if has("shipped") { "" } else { "--legacy " };
         write!(
             f,
             "  replay with: cargo run --release -p replica --example simulate -- \
-             {mode}{workload}{layouts} --seeds {}..{} (--shrink prints it as a small test)",
+             {mode}{workload}{layouts}{limited} --seeds {}..{} (--shrink prints it as a small test)",
             self.seed,
             self.seed + 1
         )

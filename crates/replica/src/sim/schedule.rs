@@ -7,6 +7,7 @@ mod printing;
 
 pub use edit::Edit;
 
+use super::capacity::Capacity;
 use super::feature::Feature;
 use super::network::Network;
 use super::report::Report;
@@ -282,6 +283,8 @@ pub struct Schedule {
     pub node: Config,
     /// The network settings at the start of the run.
     pub network: Network,
+    /// The limits of the links and nodes. Unlike faults, they last until the end of the run.
+    pub capacity: Option<Capacity>,
     /// The time limit for the cluster to converge after all faults have ended, in virtual
     /// milliseconds.
     pub settle_ms: u64,
@@ -313,6 +316,7 @@ impl Schedule {
             seed,
             node,
             network: Network::default(),
+            capacity: None,
             settle_ms: 120_000,
             mixes: false,
             layouts: false,
@@ -344,6 +348,7 @@ impl Schedule {
     pub(super) fn is_free_of_faults(&self) -> bool {
         let mut steps = self.steps.iter().map(|(_, step)| step);
         self.network == Network::default()
+            && self.capacity.is_none()
             && steps.next() == Some(&Step::UpgradeAll)
             && steps.all(|step| match step {
                 Step::Plan { edits, .. } => edits.iter().all(|edit| edit.dead().is_none()),
@@ -359,8 +364,9 @@ impl Schedule {
         let config = &self.node;
         let network = &self.network;
         let feature = self.feature.map(|feature| format!("{feature}, "));
+        let limits = self.capacity.map(|limits| format!(", limited, {limits:?}"));
         format!(
-            "{}{}{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
+            "{}{}{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}{}",
             feature.unwrap_or_default(),
             if self.layouts { "layouts, " } else { "" },
             if self.shipped { "shipped, " } else { "" },
@@ -374,6 +380,7 @@ impl Schedule {
             network.duplication,
             network.max_latency_ms,
             network.straggler,
+            limits.unwrap_or_default(),
         )
     }
 }

@@ -6,6 +6,7 @@ use super::layouts;
 use super::report::Report;
 use super::run::{Steps, run};
 use super::schedule::Schedule;
+use super::swarm::{draw, draw_capacity};
 
 /// A series of random simulation runs whose nodes use the same protocol options as deployed nodes
 /// of `replica-runtime` and `replicad`. [`Simulation::shipped`](super::Simulation::shipped) lists
@@ -31,6 +32,9 @@ pub struct Shipped {
     pub feature: Option<Feature>,
     /// Whether operators change the layout, as in [`record_layout_seed`](super::record_layout_seed).
     pub layouts: bool,
+    /// Whether the links and nodes have a limited [`Capacity`](super::Capacity). If `None`, the
+    /// seed decides in a run of a store, and runs of features and layout changes have no limits.
+    pub limited: Option<bool>,
 }
 
 impl Shipped {
@@ -41,6 +45,7 @@ impl Shipped {
             campaign,
             feature: None,
             layouts: false,
+            limited: None,
         }
     }
 
@@ -52,15 +57,21 @@ impl Shipped {
     /// Panics if `layouts` is set for the gossip store, which has no layout.
     #[inline]
     pub fn record_seed(&self, seed: u64) -> (Report, Option<Schedule>) {
-        let (report, schedule) = match self.feature {
-            feature if self.layouts => layouts::record(seed, &self.campaign, feature, true),
-            Some(feature) => {
-                let (mut schedule, faults) = feature.draw(seed, &self.campaign);
-                schedule.shipped = true;
-                run(schedule, Steps::Random(faults, self.campaign.actions))
+        let campaign = &self.campaign;
+        let (mut schedule, faults) = match self.feature {
+            feature if self.layouts => layouts::draw_run(seed, campaign, feature),
+            Some(feature) => feature.draw(seed, campaign),
+            None if campaign.only_spreads() => {
+                return (campaign::run_spread(seed, campaign, true), None);
             }
-            None => return campaign::record(seed, &self.campaign, true),
+            None => draw(seed, campaign),
         };
+        schedule.shipped = true;
+        let is_of_store = self.feature.is_none() && !self.layouts;
+        if is_of_store || self.limited.is_some() {
+            draw_capacity(&mut schedule, self.limited);
+        }
+        let (report, schedule) = run(schedule, Steps::Random(faults, campaign.actions));
         (report, Some(schedule))
     }
 }

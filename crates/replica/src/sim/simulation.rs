@@ -5,6 +5,7 @@ mod checks;
 mod events;
 mod lags;
 mod layouts;
+mod limits;
 mod machine;
 mod requests;
 mod stalls;
@@ -20,6 +21,7 @@ use machine::SimNode;
 
 pub use lags::Lag;
 
+use super::capacity::{Capacity, Queues};
 use super::history::{History, Operation};
 use super::mints::Mints;
 use super::network::Network;
@@ -89,6 +91,9 @@ pub struct Simulation<P: Simulated = Lww> {
     config: SimConfig,
     /// The simulated network. You may change its settings at any time.
     pub network: Network,
+    /// The limits of the links and nodes, or `None` for no limits. You may change them at any time.
+    pub capacity: Option<Capacity>,
+    pub(super) queues: Queues,
     nodes: BTreeMap<NodeId, SimNode<P>>,
     /// The replicas of each partition, in the latest layout.
     pub(super) owners: BTreeMap<PartitionId, Vec<NodeId>>,
@@ -117,6 +122,8 @@ pub struct Simulation<P: Simulated = Lww> {
     trace: u128,
     messages: u64,
     bytes: u64,
+    /// The size of the messages with entries that limited links have accepted, by receiver.
+    entry_bytes: BTreeMap<NodeId, u64>,
     /// Counters of partitions that have been dropped.
     past: Vec<Counters>,
     /// Virtual milliseconds of the pauses that have ended.
@@ -136,6 +143,13 @@ pub(super) type Watched = (NodeId, Result<(), RequestError>);
 
 #[derive(Debug)]
 enum Queued<P: Simulated> {
+    /// A message has crossed a limited link, and joins the queue of its receiver.
+    Arrive {
+        from: NodeId,
+        to: NodeId,
+        message: Box<MessageOf<P>>,
+        bytes: u64,
+    },
     Deliver {
         from: NodeId,
         to: NodeId,
@@ -183,6 +197,8 @@ impl<P: Simulated> Simulation<P> {
             owners: owners.collect(),
             layouts: has_layouts.then(|| Layouts::new(&config.node)),
             network: Network::default(),
+            capacity: None,
+            queues: Queues::default(),
             nodes: BTreeMap::new(),
             queue: BinaryHeap::new(),
             queued: BTreeMap::new(),
@@ -205,6 +221,7 @@ impl<P: Simulated> Simulation<P> {
             trace: 0,
             messages: 0,
             bytes: 0,
+            entry_bytes: BTreeMap::new(),
             past: Vec::new(),
             paused_ms: 0,
             held: 0,
@@ -288,6 +305,11 @@ impl<P: Simulated> Simulation<P> {
     /// use.
     pub const fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the size of the messages with entries that limited links have accepted for `node`.
+    pub(super) fn entry_bytes_to(&self, node: NodeId) -> u64 {
+        self.entry_bytes.get(&node).copied().unwrap_or(0)
     }
 
     /// Returns the simulation's seeded random number generator.

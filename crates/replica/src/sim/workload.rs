@@ -85,6 +85,11 @@ impl Task {
         matches!(self.operation, Operation::Get)
     }
 
+    /// Returns whether the task puts a value whose size matters. No other write has that value.
+    fn is_large(&self) -> bool {
+        self.value().is_some_and(|value| value.len() >= 1 << 10)
+    }
+
     /// Returns the value of a put.
     fn value(&self) -> Option<Bytes> {
         match &self.operation {

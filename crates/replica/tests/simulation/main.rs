@@ -13,6 +13,7 @@ use std::io::Write as _;
 #[expect(dead_code, reason = "only the protocol tests use every mode")]
 #[path = "../common/bench.rs"]
 mod bench;
+mod capacity;
 mod crashes;
 mod documents;
 mod features;

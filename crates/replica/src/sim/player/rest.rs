@@ -23,6 +23,7 @@ impl<P: Simulated> Player<P> {
             return;
         }
         let network = std::mem::take(&mut self.simulation.network);
+        let capacity = self.simulation.capacity.take();
         let limit_ms = self.schedule.settle_ms;
         let faults = self.simulation.heal_disks();
         // Before it hears from its peers, the node would reuse its lost dots for a forwarded
@@ -35,13 +36,15 @@ impl<P: Simulated> Player<P> {
         };
         let is_safe = |player: &Self| is_quiet(player) && player.is_known_by_others(node);
         let mut may_go_on = self.run_until(limit_ms, is_quiet);
-        self.simulation.run_for(network.longest_ms());
+        let backlog_ms = self.simulation.queues.backlog_ms(self.simulation.now_ms());
+        self.simulation.run_for(backlog_ms + network.longest_ms());
         may_go_on &= self.run_until(limit_ms, is_safe);
         self.follow_layout();
         if may_go_on && (!self.schedule.manages_layout() || self.tolerates_loss(node)) {
             fault(self);
         }
         self.simulation.network = network;
+        self.simulation.capacity = capacity;
         for (other, fault) in faults.into_iter().filter(|(other, _)| *other != node) {
             self.fail_commit(other, fault);
         }

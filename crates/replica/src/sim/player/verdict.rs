@@ -129,6 +129,10 @@ impl<P: Simulated> Player<P> {
                     self.workload.failures()
                 });
             }
+            // Only the clients of the stores write plain values to a fixed layout.
+            if self.schedule.feature.is_none() && !self.schedule.layouts {
+                self.check_catching_up();
+            }
         } else {
             found.extend(self.not_converged());
         }

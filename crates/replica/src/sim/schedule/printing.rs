@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::{Schedule, Step};
 use crate::api::{ClockKind, Config, Gossip, NodeId};
+use crate::sim::capacity::Capacity;
 use crate::sim::network::Network;
 
 /// The configuration where it differs from the default, as statements: every field, as a seed may draw any.
@@ -88,6 +89,19 @@ fn option_lines(schedule: &Schedule) -> Vec<String> {
     if let Some(feature) = schedule.feature {
         let path = "replica::sim::Feature";
         lines.push(format!("schedule.feature = Some({path}::{feature:?});"));
+    }
+    if let Some(Capacity {
+        link_bytes_per_second,
+        node_bytes_per_second,
+        queue_bytes,
+    }) = schedule.capacity
+    {
+        lines.extend([
+            format!("let mut capacity = replica::sim::Capacity::new({link_bytes_per_second});"),
+            format!("capacity.node_bytes_per_second = {node_bytes_per_second};"),
+            format!("capacity.queue_bytes = {queue_bytes};"),
+            "schedule.capacity = Some(capacity);".into(),
+        ]);
     }
     lines.extend(schedule.layouts.then(|| "schedule.layouts = true;".into()));
     lines.extend(schedule.shipped.then(|| "schedule.shipped = true;".into()));

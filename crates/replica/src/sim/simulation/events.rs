@@ -26,6 +26,14 @@ impl<P: Simulated> Simulation<P> {
         self.queue.pop();
         self.now_ms = at_ms;
         match self.queued.remove(&id) {
+            Some(Queued::Arrive {
+                from,
+                to,
+                message,
+                bytes,
+            }) => {
+                self.queue_at_node(to, Queued::Deliver { from, to, message }, bytes);
+            }
             Some(Queued::Deliver { from, to, message }) => match self.held_inputs(to) {
                 Some(held) if held.len() < MAX_HELD => held.push(Held::Message { from, message }),
                 Some(_) => {}
@@ -105,7 +113,12 @@ impl<P: Simulated> Simulation<P> {
 
     fn post(&mut self, from: NodeId, to: NodeId, message: MessageOf<P>) {
         self.messages += 1;
-        self.bytes += self.note_trace(&(self.now_ms, from, to, &message));
+        let bytes = self.note_trace(&(self.now_ms, from, to, &message));
+        self.bytes += bytes;
+        if let Some(capacity) = self.capacity {
+            return self.queue_at_link(capacity, (from, to), message, bytes);
+        }
+
         let arrivals = self.network.arrivals(from, to, &mut self.rng);
         if arrivals.len() == 1 && self.join_batch((from, to), &message) {
             return;
@@ -117,7 +130,7 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    fn queue_at(&mut self, at_ms: u64, queued: Queued<P>) {
+    pub(super) fn queue_at(&mut self, at_ms: u64, queued: Queued<P>) {
         self.next_event += 1;
         self.queue.push(Reverse((at_ms, self.next_event)));
         self.queued.insert(self.next_event, queued);

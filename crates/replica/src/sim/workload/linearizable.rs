@@ -23,7 +23,7 @@ pub(in crate::sim) struct Linearizable {
 impl Workload<Lww> for Linearizable {
     fn start(&mut self, simulation: &mut Simulation, mut task: Task) {
         self.poll(simulation);
-        if task.value().is_some() && !matches!(task.kind, Kind::Named(_)) {
+        if task.value().is_some() && !task.is_large() && !matches!(task.kind, Kind::Named(_)) {
             self.written += 1;
             task.operation = Operation::Put(self.written.to_string().into());
         }

@@ -154,7 +154,9 @@ impl Workload<MultiValue> for Siblings {
                 level
             }
         };
-        if let Operation::Put(value) = &mut task.operation {
+        if !task.is_large()
+            && let Operation::Put(value) = &mut task.operation
+        {
             if self.mixes && !matches!(task.kind, Kind::Named(_)) {
                 self.written += 1;
                 *value = format!("d{}", self.written).into();
