@@ -4,6 +4,7 @@ mod batching;
 mod behind;
 mod copy_pace;
 mod failure;
+mod fetch_window;
 mod forwarding;
 mod history;
 mod layouts;
@@ -25,6 +26,7 @@ use crate::api::{
 use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
+use fetch_window::FetchWindow;
 use forwarding::Forwards;
 use history::Histories;
 pub use history::HistoryMessage;
@@ -73,6 +75,7 @@ pub struct Node<P: Policy = Lww> {
     serving: Serving<P>,
     stand_in: StandIn<P>,
     histories: Histories,
+    window: FetchWindow,
     /// The stand-in's messages to other nodes.
     hints: Vec<NodeOutput<P>>,
     /// The origin of each request that a local partition coordinates.
@@ -239,6 +242,7 @@ impl<P: Policy> Node<P> {
 
     fn take_full_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         outputs.append(&mut self.outputs);
+        self.admit_bulk_requests();
         self.take_replication(outputs);
         for to in self.forwards.take_farewells() {
             self.send(to, NodeMessage::Farewell);

@@ -11,13 +11,14 @@
 //! | [`LocalState`](local_state::LocalState) | the clock, and the map, which only it writes |
 //! | [`Membership`](membership::Membership) | the view of incarnations, and the peers' reports |
 //! | [`Fences`](fences::Fences) | the ballots of atomic operations that this replica has promised |
+//! | [`Fetcher`] | the requests for missing entries, and full state transfers |
 //! | [`Coordinator`] | requests in flight and idempotency keys |
-//! | [`AntiEntropy`] | periodic exchanges, full state transfers and audits |
+//! | [`AntiEntropy`] | periodic exchanges and audits |
 //! | [`Lifecycle`] | recovery, and whether the node serves |
 //! | [`TombstoneGc`] | the writers' low watermarks |
 //! | [`Switch`] | the messages that wait for a new epoch, and a leaver's handover |
 //!
-//! The first three are in the [`Context`], which the others borrow for each call. Those never
+//! The first four are in the [`Context`], which the others borrow for each call. Those never
 //! call each other. They return results, and [`Partition`] passes the results on.
 
 mod anti_entropy;
@@ -29,6 +30,7 @@ mod coordinator;
 mod dispatch;
 mod explain;
 mod fences;
+pub(super) mod fetch;
 mod gc;
 mod inspect;
 mod lifecycle;
@@ -54,6 +56,7 @@ use anti_entropy::AntiEntropy;
 use context::Context;
 use coordinator::Coordinator;
 pub use explain::{Explanation, TombstoneReport};
+use fetch::{Fetcher, Timeout};
 use gc::TombstoneGc;
 use lifecycle::Lifecycle;
 pub use report::{Counters, State, Status};
@@ -137,11 +140,32 @@ impl<P: Policy> Partition<P> {
             return None;
         }
         let tick_ms = self.anti_entropy.next_tick_ms();
-        let due_ms = match self.state() {
+        let others = [self.request_deadline(), self.cx.fetcher.due_ms()];
+        Some(others.into_iter().flatten().fold(tick_ms, u64::min))
+    }
+
+    /// Returns the time of the next timer that a client may be waiting for.
+    pub(crate) fn request_deadline(&self) -> Option<u64> {
+        match self.state() {
             State::Entering => self.switch.deadline_ms,
             _ => self.coordinator.next_due_ms(),
-        };
-        Some(due_ms.map_or(tick_ms, |due_ms| due_ms.min(tick_ms)))
+        }
+    }
+
+    /// Returns the fetcher, whose bulk requests from now on wait for
+    /// [`send_bulk_request`](Self::send_bulk_request).
+    pub(super) const fn fetcher_in_window(&mut self) -> &mut Fetcher {
+        self.cx.fetcher.has_window = true;
+        &mut self.cx.fetcher
+    }
+
+    /// Sends the bulk request that the node's window has admitted.
+    pub(super) fn send_bulk_request(&mut self, timeout: Timeout, now: Now) {
+        // Some inputs advance a partition's time without advancing the node's.
+        if now.elapsed_ms > self.cx.now.elapsed_ms {
+            self.cx.now = now;
+        }
+        self.cx.send_bulk_request(timeout);
     }
 
     /// Takes the pending state changes and outputs. The driver must make the changes durable before
@@ -300,6 +324,9 @@ impl<P: Policy> Partition<P> {
             }
             _ => self.coordinator.handle_timeout(&mut self.cx),
         }
+        if self.cx.fetcher.expire(&self.cx.config, now.elapsed_ms) {
+            self.replace_source();
+        }
         if self.anti_entropy.take_tick(&self.cx.config, now) {
             self.tick();
         }
@@ -316,11 +343,13 @@ impl<P: Policy> Partition<P> {
         if !cx.members.set_reachable(&cx.config, node, reachable) {
             return;
         }
+        cx.fetcher.note_connection(node);
         if reachable {
             self.greet(node);
         } else if self.lifecycle.state() != State::Entering {
             self.coordinator.abort_unreachable(cx);
         }
+        self.replace_source();
         self.check_reconciled();
     }
 
@@ -378,6 +407,7 @@ impl<P: Policy> Partition<P> {
         }
         // The changes since the previous batch are never saved.
         self.take_unsaved();
+        self.cx.fetcher.reset();
         self.lifecycle.fail(error.clone());
     }
 }

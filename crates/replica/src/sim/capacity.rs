@@ -30,6 +30,9 @@ pub struct Capacity {
     pub node_bytes_per_second: u64,
     /// A link or a node drops new messages while more than this many bytes wait for it.
     pub queue_bytes: u64,
+    /// Whether a node [hears of a message that arrives slowly](crate::Node::handle_receiving), as
+    /// it does over TCP. The default is `true`.
+    pub reports_progress: bool,
 }
 
 impl Capacity {
@@ -39,6 +42,7 @@ impl Capacity {
             link_bytes_per_second,
             node_bytes_per_second: 100_000_000,
             queue_bytes: 64 << 20,
+            reports_progress: true,
         }
     }
 }

@@ -101,6 +101,8 @@ fn of_nodes(counters: Counters) -> Vec<(&'static str, u64)> {
         deltas_refused,
         keys_expired,
         remains_forgotten,
+        fetched_new_bytes: _,
+        fetched_duplicate_bytes: _,
     } = counters;
     vec![
         ("writes minted again", writes_minted_again),

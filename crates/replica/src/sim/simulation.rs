@@ -155,6 +155,12 @@ enum Queued<P: Simulated> {
         to: NodeId,
         message: Box<MessageOf<P>>,
     },
+    /// Bytes of a message arrive, and more will until `until_ms`.
+    Receive {
+        from: NodeId,
+        to: NodeId,
+        until_ms: u64,
+    },
     Wake(NodeId),
 }
 

@@ -283,10 +283,11 @@ impl<P: Policy> Bench<P> {
     pub(crate) fn collect_promises_of(&mut self, node: u32, others: &[u32]) {
         for _ in 0..2 * self.nodes.len() {
             self.tick(node);
-            self.deliver(|f| {
-                f.from == node && others.contains(&f.to) && f.kind() == "sync request"
+            // A reply releases the request that has waited for it.
+            self.run(|f| match f.kind() {
+                "sync request" => f.from == node && others.contains(&f.to),
+                kind => f.to == node && kind == "sync answer",
             });
-            self.deliver(|f| f.to == node && f.kind() == "sync answer");
             self.take(|f| f.kind() == "sync request");
         }
         self.tick(node);

@@ -105,7 +105,17 @@ fn wipe(simulation: &mut Simulation) {
 /// times the bytes and the time that `copy` takes, and two seconds to start and to finish.
 #[track_caller]
 fn assert_catches_up<P: Simulated>(simulation: &mut Simulation<P>, rate: u64, copy: u64) {
-    simulation.capacity = Some(Capacity::new(rate));
+    assert_catches_up_with(simulation, Capacity::new(rate), copy);
+}
+
+#[track_caller]
+fn assert_catches_up_with<P: Simulated>(
+    simulation: &mut Simulation<P>,
+    capacity: Capacity,
+    copy: u64,
+) {
+    let rate = capacity.link_bytes_per_second;
+    simulation.capacity = Some(capacity);
     let before = simulation.bytes();
     let has_settled = simulation.settle(2_000 + 1_500 * copy / rate);
     let copies = (simulation.bytes() - before) as f64 / copy as f64;
@@ -153,6 +163,52 @@ fn empty_quorum_node_is_sent_one_copy() {
 fn empty_node_is_sent_one_copy_of_the_largest_values() {
     for config in [majority(16), gossip()] {
         assert_empty_node_catches_up(&config, 6, MIB);
+    }
+}
+
+#[test]
+fn node_whose_transport_reports_no_progress_measures_its_link() {
+    for config in [majority(1), majority(16), gossip()] {
+        let mut simulation = start(config);
+        let copy = fill(&mut simulation, 0..128, MIB / 8);
+        wipe(&mut simulation);
+        let mut capacity = Capacity::new(2 * MBIT);
+        capacity.reports_progress = false;
+        assert_catches_up_with(&mut simulation, capacity, copy);
+    }
+}
+
+#[test]
+fn status_shows_that_a_node_catches_up_and_what_it_has_fetched() {
+    for config in [majority(1), gossip()] {
+        let mut simulation = start(config);
+        // Each entry also has a key and a timestamp.
+        let values = fill(&mut simulation, 0..128, VALUE_BYTES);
+        let copy = values..values + 128 * 64;
+        wipe(&mut simulation);
+        simulation.capacity = Some(Capacity::new(2 * MBIT));
+        let status =
+            |simulation: &Simulation, node| simulation.partition(node).expect("it runs").status();
+        while status(&simulation, BEHIND).entries < 128 {
+            assert!(status(&simulation, BEHIND).is_catching_up);
+            assert!(!status(&simulation, NodeId(1)).is_catching_up);
+            assert!(simulation.now_ms() < 60_000);
+            simulation.run_for(100);
+        }
+        simulation.run_for(1_000);
+        let done = status(&simulation, BEHIND);
+        assert!(!done.is_catching_up);
+        assert!(copy.contains(&done.counters.fetched_new_bytes));
+        assert_eq!(done.counters.fetched_duplicate_bytes, 0);
+
+        // The network now delivers each reply twice.
+        wipe(&mut simulation);
+        simulation.capacity = None;
+        simulation.network.duplication = 1.0;
+        simulation.run_for(3_000);
+        let counters = status(&simulation, BEHIND).counters;
+        assert!(copy.contains(&counters.fetched_new_bytes));
+        assert!(counters.fetched_duplicate_bytes >= values);
     }
 }
 

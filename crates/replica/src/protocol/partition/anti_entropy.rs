@@ -33,9 +33,6 @@ const BYTES_OF_RANGE: usize = 16;
 #[derive(Debug)]
 pub(super) struct AntiEntropy {
     next_tick_ms: u64,
-    /// When the pending chunk of a full state transfer was requested, and where it starts. Only one
-    /// transfer runs at a time.
-    transfer: Option<(u64, Cut<Bytes>)>,
     /// For each peer, the number of consecutive replies in which its log did not cover the gap.
     truncations: BTreeMap<NodeId, u32>,
     pub(super) audits: Audits,
@@ -48,7 +45,6 @@ impl AntiEntropy {
         let offset_ms = config.sync_interval_ms * u64::from(turn) / u64::from(config.nodes);
         Self {
             next_tick_ms: now.elapsed_ms + offset_ms,
-            transfer: None,
             truncations: BTreeMap::new(),
             audits: Audits::default(),
         }
@@ -56,13 +52,6 @@ impl AntiEntropy {
 
     pub(super) const fn next_tick_ms(&self) -> u64 {
         self.next_tick_ms
-    }
-
-    /// Returns whether a requested chunk of a full state transfer may still arrive.
-    pub(super) fn is_transferring<P: Policy>(&self, cx: &Context<P>) -> bool {
-        let timeout_ms = 4 * cx.config.sync_interval_ms;
-        let transfer = self.transfer.as_ref();
-        transfer.is_some_and(|(at, _)| cx.now.elapsed_ms < at.saturating_add(timeout_ms))
     }
 
     /// Starts the next sync interval if it is due, and returns whether it was.
@@ -90,16 +79,16 @@ impl AntiEntropy {
                 cx.send(peer, Message::Probe { digest });
             }
         } else {
-            if let Some(peer) = cx.members.peers.next_round_robin() {
-                cx.request_entries_unless_pending(peer);
-            }
-            for leaver in cx.members.leavers() {
-                cx.request_entries(leaver);
-            }
             if has_too_many_exceptions(cx.local.knowledge(), &cx.config)
                 && let Some(peer) = transfer_source(cx)
             {
-                self.start_transfer(cx, peer);
+                cx.transfer_from(&[peer]);
+            }
+            if let Some(peer) = cx.members.peers.next_round_robin() {
+                cx.request_entries_if_idle(peer);
+            }
+            for leaver in cx.members.leavers() {
+                cx.request_entries(leaver);
             }
             self.audits.send_if_due(cx);
             let known_to_all = cx.peers().known_to_all(cx.local.knowledge().base());
@@ -115,17 +104,22 @@ impl AntiEntropy {
     ///
     /// That is so after two truncated replies in a row from one peer, because all other peers were
     /// asked in between. A node outside the rotation is not asked again, so one reply suffices.
+    /// One also suffices to resume a transfer that has lost its source.
     pub(super) fn note_extent<P: Policy>(
         &mut self,
         cx: &Context<P>,
         from: NodeId,
         extent: Extent,
     ) -> bool {
+        if extent == Extent::Part {
+            // This peer's log may still close the gap.
+            self.truncations.clear();
+        }
         if extent != Extent::Truncated {
             self.truncations.remove(&from);
             return false;
         }
-        if !cx.peers().contains(from) {
+        if !cx.peers().contains(from) || cx.fetcher.has_transfer() {
             return true;
         }
         let count = self.truncations.entry(from).or_default();
@@ -133,44 +127,21 @@ impl AntiEntropy {
         *count >= 2
     }
 
-    /// Starts a full state transfer from `peer`, unless one is running.
-    ///
-    /// A stalled transfer resumes where it stopped, because the earlier chunks are already merged.
-    pub(super) fn start_transfer<P: Policy>(&mut self, cx: &mut Context<P>, peer: NodeId) {
-        if !self.is_transferring(cx) {
-            let from = self.transfer.take().map_or(Cut::BelowAll, |(_, from)| from);
-            self.request_chunk(cx, peer, from);
-        }
-    }
-
-    /// Requests the chunk after the one that starts at `cut`, or compares again after the last one.
-    ///
-    /// A duplicate of a chunk has no effect.
-    pub(super) fn continue_transfer<P: Policy>(
-        &mut self,
-        cx: &mut Context<P>,
-        peer: NodeId,
-        cut: &Cut<Bytes>,
-        next: Option<Cut<Bytes>>,
-    ) {
-        if self.transfer.take_if(|(_, from)| from == cut).is_none() {
-            return;
-        }
-        match next {
-            Some(next) => self.request_chunk(cx, peer, next),
-            None => cx.request_entries(peer),
-        }
-    }
-
-    /// Forgets the transfer and the audits, because the node has discarded its data.
+    /// Forgets the audits, because the node has discarded its data.
     pub(super) fn reset(&mut self) {
-        self.transfer = None;
         self.audits = Audits::default();
     }
+}
 
-    fn request_chunk<P: Policy>(&mut self, cx: &mut Context<P>, peer: NodeId, from: Cut<Bytes>) {
-        self.transfer = Some((cx.now.elapsed_ms, from.clone()));
-        cx.send(peer, Message::TransferRequest { from });
+/// Starts an exchange with a gossip peer whose causal context has another `digest`.
+pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest: u128) {
+    if digest == cx.local.digest() {
+        return cx.fetcher.set_behind(false);
+    }
+    cx.counters.probes_differed += 1;
+    if !cx.request_entries_if_idle(from) && !cx.fetcher.is_behind() {
+        // The peer can still fetch what it lacks. It may know no other node.
+        cx.request_knowledge(from);
     }
 }
 

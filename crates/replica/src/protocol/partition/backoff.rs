@@ -22,9 +22,8 @@ impl Backoff {
             .is_some_and(|at| now_ms < at.saturating_add(timeout_ms))
     }
 
-    /// Returns whether the last request has had no reply.
-    pub(super) const fn lacks_reply(&self) -> bool {
-        self.unanswered > 0
+    pub(super) const fn unanswered(&self) -> u32 {
+        self.unanswered
     }
 
     pub(super) const fn note_request(&mut self, now_ms: u64) {

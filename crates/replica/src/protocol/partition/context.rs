@@ -5,6 +5,7 @@ use crdt::causal::CausalContext;
 use std::sync::Arc;
 
 use super::fences::Fences;
+use super::fetch::Fetcher;
 use super::local_state::LocalState;
 use super::membership::{Membership, Peers, Role};
 use super::response_time::ResponseTime;
@@ -30,6 +31,7 @@ pub(super) struct Context<P: Policy> {
     pub(super) local: LocalState<P>,
     pub(super) members: Membership,
     pub(super) fences: Fences,
+    pub(super) fetcher: Fetcher,
     pub(super) response_time: ResponseTime,
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
@@ -49,6 +51,7 @@ impl<P: Policy> Context<P> {
             local: LocalState::new(&config, random),
             members: Membership::new(&config),
             fences: Fences::default(),
+            fetcher: Fetcher::default(),
             response_time: ResponseTime::default(),
             doubts_layout: false,
             boot_id: random,
@@ -144,33 +147,13 @@ impl<P: Policy> Context<P> {
         self.counters.messages_sent_again += sent as u64;
     }
 
-    /// Sends the local causal context to a peer and asks for the entries that are missing here.
-    pub(super) fn request_entries(&mut self, node: NodeId) {
-        self.members
-            .peers
-            .note_entries_request(node, self.now.elapsed_ms);
-        self.send_sync_request(node, true);
-    }
-
-    /// Requests entries from a peer, unless a reply is probably in flight.
-    ///
-    /// Otherwise two nodes that both lack entries would ask each other faster and faster.
-    pub(super) fn request_entries_unless_pending(&mut self, node: NodeId) {
-        let timeout_ms = self.config.sync_interval_ms.min(self.config.resend_ms);
-        if !self
-            .peers()
-            .awaits_entries(node, self.now.elapsed_ms, timeout_ms)
-        {
-            self.request_entries(node);
-        }
-    }
-
     /// Asks a peer for its causal context, without any entries.
     pub(super) fn request_knowledge(&mut self, node: NodeId) {
         self.send_sync_request(node, false);
     }
 
-    fn send_sync_request(&mut self, node: NodeId, want_entries: bool) {
+    /// Sends the local causal context to a peer. Only the [`Fetcher`] sets `want_entries`.
+    pub(super) fn send_sync_request(&mut self, node: NodeId, want_entries: bool) {
         if let Some(clock) = self.members.peers.clock_mut(node) {
             clock.note_request(self.now.elapsed_ms);
         }

@@ -191,10 +191,7 @@ impl<P: Policy> Partition<P> {
             Message::WrittenBack { read } => {
                 self.coordinator.handle_written_back(cx, sender, read);
             }
-            Message::Probe { digest } if digest != cx.local.digest() => {
-                cx.counters.probes_differed += 1;
-                cx.request_entries(from);
-            }
+            Message::Probe { digest } => anti_entropy::answer_probe(cx, from, digest),
             Message::Audit { digest, checksum } => {
                 let audits = &mut self.anti_entropy.audits;
                 if let Err(Corrupt) = audits.compare(cx, sender, digest, checksum) {
@@ -220,7 +217,7 @@ impl<P: Policy> Partition<P> {
                 listings,
                 next,
                 closed,
-            } => self.handle_chunk(from, &cut, &listings, next, &closed),
+            } => self.handle_chunk(from, cut, &listings, next, &closed),
             _ => {}
         }
     }
@@ -269,13 +266,19 @@ impl<P: Policy> Partition<P> {
     ///
     /// The request carries the local causal context, so the peer also asks for what it lacks.
     pub(super) fn greet(&mut self, node: NodeId) {
-        self.cx.members.peers.reset_backoff(node);
-        if let Some(recovery) = self.lifecycle.recovery_mut() {
-            recovery.sources.reset_backoff();
+        if self.lifecycle.recovery().is_some() {
             self.advance_recovery();
         } else if self.lifecycle.is_ready() {
             self.cx.request_entries(node);
         }
+    }
+
+    /// Goes on fetching after a source has timed out or has become unreachable.
+    pub(super) fn replace_source(&mut self) {
+        if let Some(recovery) = self.lifecycle.recovery_mut() {
+            recovery.sources.request_data(&mut self.cx);
+        }
+        self.cx.send_next_request();
     }
 
     /// Joins a delta from a peer, and returns whether the causal context grew.

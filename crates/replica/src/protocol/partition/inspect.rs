@@ -198,7 +198,16 @@ impl<P: Policy> Partition<P> {
             disagreeing: self.anti_entropy.audits.disagreeing(&cx.members),
             pending: self.coordinator.pending(),
             recovery: self.lifecycle.recovery().map(|r| r.progress(cx)),
+            is_catching_up: self.is_catching_up(),
             counters: cx.counters,
+        }
+    }
+
+    fn is_catching_up(&self) -> bool {
+        match self.state() {
+            State::Up => self.cx.fetcher.is_behind() && !self.cx.peers().ids().is_empty(),
+            State::Recovering | State::Returning | State::Entering | State::Copying => true,
+            State::StorageFailed | State::Leaving => false,
         }
     }
 

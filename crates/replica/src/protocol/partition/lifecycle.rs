@@ -213,7 +213,7 @@ impl Lifecycle {
     pub(super) fn bootstrap<P: Policy>(&mut self, cx: &mut Context<P>) {
         let id = identity::first(cx);
         self.adopt(cx, id);
-        self.enter(Phase::Ready);
+        self.enter(Phase::Ready, cx);
     }
 
     /// Starts serving as a new writer of a gossip store.
@@ -222,7 +222,8 @@ impl Lifecycle {
     pub(super) fn join_gossip<P: Policy>(&mut self, cx: &mut Context<P>) {
         let id = identity::random(cx);
         self.adopt(cx, id);
-        self.enter(Phase::Ready);
+        self.enter(Phase::Ready, cx);
+        cx.fetcher.set_behind(true);
     }
 
     /// Starts a recovery as a new incarnation. The remaining local data shortens the recovery.
@@ -237,7 +238,7 @@ impl Lifecycle {
         self.tenure.copy = None;
         let mut recovery = Recovery::after_loss().with_old_data(cx.local.knowledge());
         if cx.local.replica().map().entry_count() > 0 {
-            recovery.sources.skip_transfer();
+            recovery.sources.starts_with_transfer = false;
         }
         let is_recent = |ms: u64| cx.now.elapsed_ms.saturating_sub(ms) < ACCEPTANCE_MS;
         if self.loss_accepted_ms.is_some_and(is_recent) {
@@ -245,7 +246,7 @@ impl Lifecycle {
         } else {
             recovery.broadcast_hello(cx);
         }
-        self.enter(Phase::Recovering(recovery));
+        self.enter(Phase::Recovering(recovery), cx);
     }
 
     /// Lets a running recovery finish with the sources that remain. Returns whether one is running.
@@ -263,9 +264,9 @@ impl Lifecycle {
     }
 
     /// Starts to rejoin with the local data, under a replica ID that is still to be chosen.
-    pub(super) fn rejoin<P: Policy>(&mut self, cx: &Context<P>) {
+    pub(super) fn rejoin<P: Policy>(&mut self, cx: &mut Context<P>) {
         let recovery = Recovery::after_restart().with_old_data(cx.local.knowledge());
-        self.enter(Phase::Recovering(recovery));
+        self.enter(Phase::Recovering(recovery), cx);
     }
 
     /// Starts the timeout of a rejoining node, or serves at once if the node waits for no peers.
@@ -343,7 +344,7 @@ impl Lifecycle {
         if self.is_confirmed {
             self.loss_accepted_ms = None;
         }
-        self.enter(self.phase_of_whole(cx));
+        self.enter(self.phase_of_whole(cx), cx);
         self.replace_copied_id(cx);
         if !self.is_ready() {
             return Some(Transition::Sealed);
@@ -373,7 +374,8 @@ impl Lifecycle {
         std::mem::take(&mut self.is_unsaved)
     }
 
-    fn enter(&mut self, phase: Phase) {
+    fn enter<P: Policy>(&mut self, phase: Phase, cx: &mut Context<P>) {
+        cx.fetcher.reset();
         self.phase = phase;
         self.is_unsaved = true;
     }

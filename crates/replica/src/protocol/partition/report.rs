@@ -137,6 +137,11 @@ counters! {
     /// Number of deleted keys whose leftover metadata ([remains](crate::Policy::has_remains)) this
     /// node removed.
     remains_forgotten,
+    /// Bytes of entries that this node lacked, and fetched by anti-entropy, gossip or a
+    /// full state transfer. The writes that coordinators send unasked do not count.
+    fetched_new_bytes,
+    /// Bytes of entries that this node fetched although it had them when they arrived.
+    fetched_duplicate_bytes,
 }
 
 /// The lifecycle state of a partition on one node.
@@ -201,6 +206,12 @@ pub struct Status {
     /// The progress of recovery: the number of replicas that this node has caught up with, and the
     /// number required. `None` if the node is neither recovering nor rejoining.
     pub recovery: Option<(usize, usize)>,
+    /// Whether the node is fetching data that it lacks: before it serves, or while it serves and
+    /// lacks more than one reply can carry. A gossip node that starts without its data is catching
+    /// up until it has all that one peer has.
+    ///
+    /// [`Counters::fetched_new_bytes`] shows the progress.
+    pub is_catching_up: bool,
     /// The counters of protocol events, such as read repairs and retransmissions.
     pub counters: Counters,
 }
@@ -219,6 +230,8 @@ mod tests {
             deltas_refused: 54 * by,
             keys_expired: 55 * by,
             remains_forgotten: 56 * by,
+            fetched_new_bytes: 57 * by,
+            fetched_duplicate_bytes: 58 * by,
             writes_minted_again: by,
             superseded_answers: 2 * by,
             read_repairs: 3 * by,

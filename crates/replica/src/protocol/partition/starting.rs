@@ -162,7 +162,7 @@ impl<P: Policy> Partition<P> {
         }
         self.forget_identity();
         self.cx.counters.names_given_up += 1;
-        self.lifecycle.rejoin(&self.cx);
+        self.lifecycle.rejoin(&mut self.cx);
         self.request_confirmation();
     }
 
@@ -175,7 +175,7 @@ impl<P: Policy> Partition<P> {
         self.lifecycle.forget_accepted_loss();
         if self.lifecycle.has_copy() && !self.lifecycle.is_returning() {
             self.cx.local.set_id(id);
-            return self.lifecycle.copy_again(&self.cx);
+            return self.lifecycle.copy_again(&mut self.cx);
         }
         self.start_over();
     }

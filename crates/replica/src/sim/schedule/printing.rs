@@ -94,12 +94,14 @@ fn option_lines(schedule: &Schedule) -> Vec<String> {
         link_bytes_per_second,
         node_bytes_per_second,
         queue_bytes,
+        reports_progress,
     }) = schedule.capacity
     {
         lines.extend([
             format!("let mut capacity = replica::sim::Capacity::new({link_bytes_per_second});"),
             format!("capacity.node_bytes_per_second = {node_bytes_per_second};"),
             format!("capacity.queue_bytes = {queue_bytes};"),
+            format!("capacity.reports_progress = {reports_progress};"),
             "schedule.capacity = Some(capacity);".into(),
         ]);
     }

@@ -5,6 +5,10 @@ use crate::api::NodeId;
 use crate::protocol::MessageOf;
 use crate::sim::capacity::{Bottleneck, Capacity};
 
+/// After how long a node first hears that a message is arriving, and how often it does afterwards.
+const FIRST_REPORT_MS: u64 = 20;
+const REPORT_INTERVAL_MS: u64 = 50;
+
 impl<P: Simulated> Simulation<P> {
     /// Queues a message of `bytes` bytes at its link. A lost message occupies the link too.
     pub(super) fn queue_at_link(
@@ -35,7 +39,24 @@ impl<P: Simulated> Simulation<P> {
                 message,
                 bytes,
             };
-            self.queue_at(passage_ms.end + latency_ms, arrival);
+            let until_ms = passage_ms.end + latency_ms;
+            self.queue_at(until_ms, arrival);
+
+            let report_ms = passage_ms.start + latency_ms + FIRST_REPORT_MS;
+            if capacity.reports_progress && report_ms < until_ms {
+                self.queue_at(report_ms, Queued::Receive { from, to, until_ms });
+            }
+        }
+    }
+
+    /// Tells `to` that a message is arriving, now and regularly until `until_ms`.
+    pub(super) fn report_progress(&mut self, from: NodeId, to: NodeId, until_ms: u64) {
+        if !self.is_paused(to) {
+            self.input(to, |node, now| node.handle_receiving(from, now));
+        }
+        let next_ms = self.now_ms + REPORT_INTERVAL_MS;
+        if next_ms < until_ms {
+            self.queue_at(next_ms, Queued::Receive { from, to, until_ms });
         }
     }
 

@@ -177,8 +177,8 @@ fn a_chunk_is_asked_for_again_as_soon_as_a_peer_can_be_reached() {
     for _ in 0..20 {
         bench.tick(C);
     }
-    bench.lose_all();
     bench.hint(C, A, false);
+    bench.lose_all();
     bench.hint(C, A, true);
     assert_eq!(receivers(&bench, "transfer request"), [A]);
 }
@@ -341,8 +341,9 @@ fn unreachable_peer_is_not_asked_for_a_transfer() {
     bench.hint(A, D, false);
     bench.lose_all();
     let mut asked = Vec::new();
-    for _ in 0..4 {
-        bench.pass(A, 2_000);
+    // The periodic requests take turns with the transfer, whose timeout doubles.
+    for _ in 0..8 {
+        bench.pass(A, 20_000);
         asked.extend(receivers(&bench, "transfer request"));
         bench.lose_all();
     }
@@ -371,11 +372,11 @@ fn a_transfer_that_nobody_can_help_with_is_not_begun() {
 }
 
 #[test]
-fn one_transfer_is_under_way_at_a_time_and_is_given_up_after_four_intervals() {
+fn serving_node_awaits_one_chunk_and_asks_nobody_else_for_two_intervals() {
     for (pauses, is_asked) in [
-        (&[510, 1_489][..], false),
-        (&[500, 500, 500, 500], true),
-        (&[510, 1_500], true),
+        (&[510, 489][..], false),
+        (&[500, 500], true),
+        (&[510, 500], true),
     ] {
         let mut bench = with_exceptions(3, &["a", "b"]);
         ask(&mut bench, C, A, false);
@@ -388,6 +389,7 @@ fn one_transfer_is_under_way_at_a_time_and_is_given_up_after_four_intervals() {
             assert_eq!(asked, NOBODY, "{pauses:?}");
             bench.pass(A, *pause);
             asked = receivers(&bench, "transfer request");
+            asked.extend(receivers(&bench, "sync request"));
         }
         assert_eq!(!asked.is_empty(), is_asked, "{pauses:?}");
     }

@@ -188,11 +188,11 @@ fn node_that_refuses_a_write_asks_whether_the_other_clocks_are_still_behind() {
     bench.settle();
     bench.set_clock(A, FAR_MS);
     assert!(is_refused(&mut bench, C) && is_refused(&mut bench, C));
-    assert_eq!(
-        bench.deliver(|f| f.kind() == "sync request"),
-        2,
-        "each peer once"
-    );
+    for requests in [1, 1, 0] {
+        let sent = bench.deliver(|f| f.kind() == "sync request");
+        assert_eq!(sent, requests, "each peer once, in turn");
+        bench.deliver(|f| f.kind() == "sync answer");
+    }
     bench.run(|_| true);
     assert!(!is_refused(&mut bench, C));
 }

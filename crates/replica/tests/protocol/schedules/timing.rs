@@ -61,6 +61,8 @@ fn nodes_that_start_together_take_turns_and_are_due_when_something_is() {
     assert!(bench.bag.is_empty(), "it is not its turn yet");
     bench.pass(A, 1);
     assert_eq!(receivers(&bench, "sync request").len(), 1);
+    assert_eq!(due(&bench, A), Some(226), "when the request times out");
+    bench.run(|_| true);
     assert_eq!(due(&bench, A), Some(666), "half a second later");
     bench.put(A, K, "v");
     assert_eq!(due(&bench, A), Some(226), "when the write is sent again");
@@ -276,8 +278,8 @@ fn peer_that_was_just_asked_to_sync_is_not_asked_again() {
         bench.pass(C, patience - 1);
         bench.lose_all();
         assert_eq!(asks_back(&mut bench, &question), NOBODY);
-        bench.pass(C, 1);
-        bench.lose_all();
+        bench.pass(A, 1);
+        bench.run(|f| f.among(&[A, C]));
         assert_eq!(asks_back(&mut bench, &question), [B], "it was lost");
         assert_eq!(asks_back(&mut bench, &question), NOBODY);
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use crdt::ReplicaId;
+use crdt::causal::{DotStore as _, Knows as _};
 use crdt::store::{Closed, Cut, Knowledge, Listing};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use super::Origin;
 use crate::api::{NodeId, Policy, node_of};
 use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
+use crate::protocol::partition::fetch::Received;
 use crate::protocol::partition::lifecycle::old_disks;
 use crate::protocol::partition::membership::{Copied, Role};
 use crate::protocol::partition::{Partition, State, anti_entropy};
@@ -79,8 +81,9 @@ impl<P: Policy> Partition<P> {
         let cx = &mut self.cx;
         cx.send(from, message);
         let is_learner = cx.members.role_of(from) == Some(Role::Learner);
-        if is_ready && want_entries && !is_learner && !cx.local.knowledge().includes(remote) {
-            cx.request_entries_unless_pending(from);
+        let is_exchange = want_entries || cx.is_gossip();
+        if is_ready && is_exchange && !is_learner && !cx.local.knowledge().includes(remote) {
+            cx.request_entries_if_idle(from);
         }
     }
 
@@ -124,8 +127,8 @@ impl<P: Policy> Partition<P> {
     fn add_fenced_events_to_base(&mut self) {
         let cx = &mut self.cx;
         let is_transferring = match self.lifecycle.recovery() {
-            Some(recovery) => recovery.sources.is_transferring(),
-            None => self.anti_entropy.is_transferring(cx),
+            Some(recovery) => recovery.sources.needs_chunks(cx),
+            None => cx.fetcher.is_transferring(),
         };
         if !is_transferring && cx.members.take_newly_fenced() {
             let is_fenced = |writer| cx.members.is_fenced(writer);
@@ -148,9 +151,6 @@ impl<P: Policy> Partition<P> {
             return self.give_up_identity();
         }
         let cx = &mut self.cx;
-        if answer.extent != Extent::KnowledgeOnly {
-            cx.members.peers.reset_backoff(from);
-        }
         anti_entropy::note_base(cx, sender, answer.knowledge.base());
         self.merge_closed(&answer.closed);
         if self.lifecycle.may_have_old_disk(&self.cx) {
@@ -163,16 +163,49 @@ impl<P: Policy> Partition<P> {
         if answer.to != self.cx.local.id() {
             return;
         }
-        let mut grew = false;
-        for listing in &answer.listings {
-            grew |= self.join(listing);
-        }
+        let received = self.join_fetched(&answer.listings);
         // The reply may have revealed that this node has lost events of its own. A reply to the old
         // replica ID proves nothing for the next one.
         if answer.to == self.cx.local.id() {
+            let has_more = answer.extent != Extent::KnowledgeOnly
+                && self.cx.note_entries(from, answer.extent, received);
             self.note_merged(origin, answer);
-            self.ask_for_more(from, answer, grew, needs_transfer);
+            if !has_more {
+                self.follow_up(from, answer, needs_transfer);
+            }
+            self.fetch_next();
         }
+    }
+
+    /// Joins the deltas of a reply, and measures how much of them was new.
+    fn join_fetched(&mut self, listings: &[StoreListing<P::Cell>]) -> Received {
+        let mut received = Received::default();
+        for listing in listings {
+            // A key range may be new only in part, which shows only before the join.
+            if let Listing::Interval(range) = listing {
+                for (key, cell) in range.cells() {
+                    let known = self.cx.local.knowledge().of_key(key);
+                    let is_new = cell.dots().any(|dot| !known.knows(dot));
+                    received.add(anti_entropy::weight::<P>(key, cell), is_new);
+                }
+            }
+            let has_grown = self.join(listing);
+            received.has_grown |= has_grown;
+            if let Listing::Key(entry) = listing {
+                received.add(
+                    anti_entropy::weight::<P>(entry.key(), entry.cell()),
+                    has_grown,
+                );
+            }
+        }
+        received
+    }
+
+    /// Sends the next request after a reply. If the reply ends a recovery, the requests that the
+    /// recovery has queued are dropped first.
+    fn fetch_next(&mut self) {
+        self.check_reconciled();
+        self.cx.send_next_request();
     }
 
     /// Records what a merged reply proves.
@@ -208,33 +241,25 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Sends the request that follows a merged reply. `grew` says whether the reply had anything
-    /// new.
-    fn ask_for_more(
-        &mut self,
-        from: NodeId,
-        answer: &SyncAnswer<P::Cell>,
-        grew: bool,
-        needs_transfer: bool,
-    ) {
+    /// Decides what follows a merged reply whose source is not asked for a further part.
+    fn follow_up(&mut self, from: NodeId, answer: &SyncAnswer<P::Cell>, needs_transfer: bool) {
         let cx = &mut self.cx;
-        // A partial reply with nothing new is a duplicate, or was overtaken. If each copy caused
-        // another request, the copies would multiply with every part.
-        if answer.extent == Extent::Part && grew {
-            cx.request_entries(from);
-        } else if let Some(recovery) = self.lifecycle.recovery_mut() {
+        if let Some(recovery) = self.lifecycle.recovery() {
             recovery.follow_up(cx, from, answer.extent);
         } else if let Some(copying) = self.lifecycle.copying_mut() {
             match answer.extent {
                 Extent::Complete if answer.reconciled => {
-                    copying.note_complete();
+                    copying.note_complete(cx);
                     self.anti_entropy.hurry(&cx.config, cx.now, 0);
                 }
-                _ if needs_transfer => copying.note_truncated(),
+                _ if needs_transfer => copying.note_truncated(cx),
                 _ => {}
             }
         } else if needs_transfer {
-            self.anti_entropy.start_transfer(cx, from);
+            cx.transfer_from(&[from]);
+        } else if !cx.fetcher.is_behind() && cx.local.knowledge().exception_count() == 0 {
+            // The logs have supplied the rest of a transfer that lost its source.
+            cx.fetcher.end_transfer();
         }
     }
 
@@ -260,31 +285,29 @@ impl<P: Policy> Partition<P> {
     pub(super) fn handle_chunk(
         &mut self,
         from: NodeId,
-        cut: &Cut<Bytes>,
+        cut: Cut<Bytes>,
         listings: &[StoreListing<P::Cell>],
         next: Option<Cut<Bytes>>,
         closed: &Closed,
     ) {
         self.merge_closed(closed);
-        for listing in listings {
-            self.cx.counters.transfer_chunks += 1;
-            self.join(listing);
-        }
-        if let Some(copying) = self.lifecycle.copying_mut() {
-            let bytes = listings.iter().map(copied_bytes::<P>).sum();
-            if copying.note_chunk(from, (cut, next), bytes) {
+        self.cx.counters.transfer_chunks += listings.len() as u64;
+        let received = self.join_fetched(listings);
+
+        let is_last = next.is_none();
+        if self.cx.note_chunk(from, cut, next, received) {
+            if let Some(copying) = self.lifecycle.copying_mut() {
+                let keys: usize = listings.iter().map(key_count).sum();
+                copying.note_chunk(&mut self.cx, from, received.bytes() + keys * BYTES_PER_KEY);
+            }
+            // The writes since the first chunk are still missing.
+            if is_last && let Some(recovery) = self.lifecycle.recovery() {
+                recovery.sources.request_entries(&mut self.cx);
+            } else if is_last {
                 self.cx.request_entries(from);
             }
-            return;
         }
-        let Some(recovery) = self.lifecycle.recovery_mut() else {
-            return self
-                .anti_entropy
-                .continue_transfer(&mut self.cx, from, cut, next);
-        };
-        if recovery.sources.note_chunk(cut, next) {
-            self.advance_recovery();
-        }
+        self.fetch_next();
     }
 
     /// Merges a peer's record of closed writers. A record with an unfenced writer is invalid.
@@ -307,11 +330,9 @@ impl<P: Policy> Partition<P> {
     }
 }
 
-/// Returns what a listing counts against a learner's rate limit.
-fn copied_bytes<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {
-    let bytes = |key, cell| anti_entropy::weight::<P>(key, cell) + BYTES_PER_KEY;
+fn key_count<C: crdt::causal::Cell>(listing: &StoreListing<C>) -> usize {
     match listing {
-        Listing::Key(listing) => bytes(listing.key(), listing.cell()),
-        Listing::Interval(listing) => listing.cells().iter().map(|(k, c)| bytes(k, c)).sum(),
+        Listing::Key(_) => 1,
+        Listing::Interval(range) => range.cells().len(),
     }
 }

@@ -51,7 +51,7 @@ impl Recovery {
     /// Creates the recovery of a node that has lost its data.
     pub(super) fn after_loss() -> Self {
         let mut recovery = Self::default();
-        recovery.sources.start_transfer();
+        recovery.sources.starts_with_transfer = true;
         recovery
     }
 
@@ -202,7 +202,6 @@ impl Recovery {
     pub(super) fn forget_replies(&mut self) {
         self.sources.targets.clear();
         self.hellos.clear();
-        self.sources.reset_backoff();
         if let Goal::Return(returning) = &mut self.goal {
             returning.without_data.clear();
         }
@@ -290,8 +289,7 @@ impl Recovery {
             return false;
         }
         self.sources.targets.insert(from, target);
-        let sources: Vec<NodeId> = self.sources.targets.keys().copied().collect();
-        self.sources.request_chunk(cx, &sources);
+        self.sources.continue_transfer(cx);
         true
     }
 
@@ -300,12 +298,8 @@ impl Recovery {
         let is_whole = self.is_returning() || self.is_entering();
         let repeats_hello = !is_whole && !self.has_enough_hellos(cx);
         let leavers = cx.members.leavers().into_iter().filter(|_| is_whole);
-        let mut sources = Vec::new();
         for peer in cx.peers().all().chain(leavers) {
             let is_source = self.sources.targets.contains_key(&peer);
-            if is_source {
-                sources.push(peer);
-            }
             // A sealed replica may have entered the epoch by now, and then suffices alone.
             let may_enter = self.entering().is_some_and(|e| !e.has_entered(peer));
             if !is_source || (may_enter && cx.peers().contains(peer)) {
@@ -320,16 +314,11 @@ impl Recovery {
                 self.send_hello(cx, peer);
             }
         }
-        self.sources.request_data(cx, &sources);
+        self.sources.request_data(cx);
     }
 
     /// Sends the request that follows an anti-entropy reply, unless a transfer is running.
-    pub(crate) fn follow_up<P: Policy>(
-        &mut self,
-        cx: &mut Context<P>,
-        from: NodeId,
-        extent: Extent,
-    ) {
+    pub(crate) fn follow_up<P: Policy>(&self, cx: &mut Context<P>, from: NodeId, extent: Extent) {
         let may_transfer = self.entering().is_none_or(Entering::has_waited);
         self.sources.follow_up(cx, from, extent, may_transfer);
     }

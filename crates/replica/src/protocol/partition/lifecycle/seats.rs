@@ -75,19 +75,20 @@ impl Lifecycle {
         cx.local.set_id(Some(id));
         self.is_confirmed = true;
         self.tenure.copy = Some(cx.random_number());
-        self.enter(Phase::Copying(Copying::new(cx)));
+        self.enter(Phase::Copying(Copying::new(cx)), cx);
     }
 
     /// Fetches the data again after the node has discarded its copy. The node has acknowledged
     /// nothing, so it stays whole.
-    pub(crate) fn copy_again<P: Policy>(&mut self, cx: &Context<P>) {
-        self.enter(if cx.members.has_role(Role::Learner) {
+    pub(crate) fn copy_again<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let phase = if cx.members.has_role(Role::Learner) {
             Phase::Copying(Copying::new(cx))
         } else {
             self.phase_of_whole(cx)
-        });
+        };
+        self.enter(phase, cx);
         if let Some(recovery) = self.recovery_mut() {
-            recovery.sources.start_transfer();
+            recovery.sources.starts_with_transfer = true;
         }
     }
 
@@ -99,6 +100,7 @@ impl Lifecycle {
         match &mut self.phase {
             Phase::Recovering(recovery) if !recovery.is_entering() => {
                 recovery.forget_replies();
+                cx.fetcher.abandon();
                 return None;
             }
             Phase::Copying(_) => {
@@ -109,14 +111,14 @@ impl Lifecycle {
                 cx.members.record_own(cx.local.id());
                 // A restarted learner may have served already, if its disk was rolled back.
                 if !self.is_confirmed {
-                    self.enter(Phase::Recovering(Recovery::after_restart()));
+                    self.enter(Phase::Recovering(Recovery::after_restart()), cx);
                     self.start_waiting(cx);
                     return None;
                 }
             }
             _ => {}
         }
-        self.enter(self.phase_of_whole(cx));
+        self.enter(self.phase_of_whole(cx), cx);
         Some(Transition::Sealed)
     }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use super::Retired;
 use crate::api::NodeId;
 use crate::api::identity::position_of;
-use crate::protocol::partition::backoff::Backoff;
 use crate::protocol::partition::clock_skew::PeerClock;
 
 /// The other replicas, in the order of their IDs.
@@ -28,8 +27,6 @@ struct Peer {
     is_reachable: bool,
     /// Whether the peer is connected but does not reply.
     is_suspected: bool,
-    /// The requests for entries that were sent to the peer.
-    requests: Backoff,
     /// The causal context that is common to all of the peer's keys.
     base: Option<(ReplicaId, CausalContext)>,
     /// The peer's view when it last sent a complete anti-entropy reply.
@@ -94,10 +91,9 @@ impl Peers {
         peer.is_some_and(|peer| peer.is_reachable && !peer.is_suspected)
     }
 
-    /// Returns whether a peer's reply with entries, or its next part, is probably in flight.
-    pub(crate) fn awaits_entries(&self, node: NodeId, now_ms: u64, timeout_ms: u64) -> bool {
-        let peer = self.peers.get(&node);
-        peer.is_some_and(|peer| peer.requests.is_pending(now_ms, timeout_ms))
+    /// Returns whether `node` is a peer that the driver has reported as unreachable.
+    pub(crate) fn is_unreachable(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| !peer.is_reachable)
     }
 
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (NodeId, &PeerClock)> {
@@ -187,15 +183,6 @@ impl Peers {
         });
         self.last_chosen = after.or_else(|| self.peers.iter().find_map(usable));
         self.last_chosen
-    }
-
-    pub(crate) fn note_entries_request(&mut self, node: NodeId, now_ms: u64) {
-        self.update(node, |peer| peer.requests.note_request(now_ms));
-    }
-
-    /// Resets the backoff of a peer that has replied with entries or has become reachable.
-    pub(crate) fn reset_backoff(&mut self, node: NodeId) {
-        self.update(node, |peer| peer.requests.note_reply());
     }
 
     pub(crate) fn clock_mut(&mut self, node: NodeId) -> Option<&mut PeerClock> {

@@ -42,15 +42,15 @@ fn node_recovers_from_diverged_sources_with_any_number_of_chunks() {
 }
 
 #[test]
-fn repeated_transfer_leaves_a_source_that_does_not_reply() {
+fn transfer_leaves_a_source_that_does_not_reply() {
     let mut bench = diverged_sources(&KEYS);
     let is_request = |flight: &Flight| flight.kind() == "transfer request";
     for _ in 0..200 {
-        if bench.node(C).counters().transfer_chunks <= KEYS.len() as u64 + 1 {
+        if bench.node(C).counters().transfer_chunks < 2 {
             bench.deliver(involves_c);
         }
     }
-    let silent = bench.take(is_request).pop().expect("a second transfer").to;
+    let silent = bench.take(is_request).pop().expect("a third chunk").to;
     (0..20).for_each(|_| bench.tick(C));
     assert!(bench.take(is_request).iter().any(|it| it.to != silent));
 }
