@@ -61,6 +61,7 @@
 //! | Inspect a node, or compare two nodes | [`Status`], [`Counters`], [`checksum()`] |
 //! | Detect failed peers | [`liveness`](crate::liveness) |
 
+mod backlog;
 mod checksum;
 pub(crate) mod clock;
 pub(crate) mod layout_agent;

@@ -101,13 +101,16 @@ pub struct Config {
     pub max_token_lead: u64,
     /// The maximum number of in-flight requests. Further requests fail with
     /// [`RequestError::Overloaded`](crate::RequestError::Overloaded).
+    ///
+    /// While requests keep waiting for each other, a node lowers the limit to the number that it
+    /// can complete in two thirds of the request timeout.
     pub max_pending: usize,
     /// The request timeout in milliseconds.
     pub request_timeout_ms: u64,
     /// The initial retransmission timeout for an unacknowledged message, in milliseconds.
     ///
     /// The timeout doubles after each retransmission. The node also lengthens it while replies are
-    /// slow.
+    /// slow, and for a large value.
     pub resend_ms: u64,
     /// The anti-entropy interval in milliseconds: how often a node compares the writes it has seen
     /// with those of a peer.

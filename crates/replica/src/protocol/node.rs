@@ -23,6 +23,7 @@ use std::fmt;
 use crate::api::{
     Config, Lww, NodeId, Outcome, PartitionId, Placement, Policy, Request, RequestError, RequestId,
 };
+use crate::protocol::backlog::Backlog;
 use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
@@ -76,6 +77,8 @@ pub struct Node<P: Policy = Lww> {
     stand_in: StandIn<P>,
     histories: Histories,
     window: FetchWindow,
+    /// The backlog of the requests that the partitions coordinate.
+    backlog: Backlog,
     /// The stand-in's messages to other nodes.
     hints: Vec<NodeOutput<P>>,
     /// The origin of each request that a local partition coordinates.
@@ -347,7 +350,9 @@ impl<P: Policy> Node<P> {
             }
             NodeMessage::Answer { number, result } => {
                 let result = result.map_err(RequestError::into_received);
-                let next = self.forwards.note_answer(from, number, result, now);
+                let next = self
+                    .forwards
+                    .note_answer(from, number, result, &self.config, now);
                 self.send_forward(next, now);
                 self.release_any(now);
             }
@@ -367,6 +372,7 @@ impl<P: Policy> Node<P> {
         self.now = now;
         for partition in self.partitions.values_mut() {
             if now.has_reached(partition.deadline()) {
+                *partition.backlog_mut() = self.backlog.shared(self.origins.len());
                 partition.handle_timeout(now);
             }
         }

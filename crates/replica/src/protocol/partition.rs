@@ -48,6 +48,7 @@ use std::collections::BTreeSet;
 
 use crate::api::{Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId, StoredCell};
 use crate::protocol::Now;
+use crate::protocol::backlog::Backlog;
 use crate::protocol::clock::Clock;
 use crate::protocol::message::{Envelope, Message};
 use crate::storage::{StorageError, WriteBatch};
@@ -150,6 +151,10 @@ impl<P: Policy> Partition<P> {
             State::Entering => self.switch.deadline_ms,
             _ => self.coordinator.next_due_ms(),
         }
+    }
+
+    pub(super) const fn backlog_mut(&mut self) -> &mut Backlog {
+        &mut self.cx.backlog
     }
 
     /// Returns the fetcher, whose bulk requests from now on wait for

@@ -1,23 +1,22 @@
 //! The stand-in's side of sloppy quorums. The replica's side is in
 //! `partition/coordinator/sloppy.rs`.
 
+mod handoffs;
+
 use bytes::Bytes;
 use crdt::Timestamp;
 use crdt::causal::{CausalContext, DotStore as _};
 use crdt::store::Listing;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::api::{ClockKind, Config, Lww, NodeId, PartitionId, Placement, Policy};
 use crate::layout::Layout;
 use crate::protocol::{Envelope, HintMessage, Message, Now, StoreListing};
+use handoffs::Handoffs;
 
 /// The most bytes of keys and values that one node keeps for others.
 const MAX_BYTES: usize = 256 << 20;
-
-/// Unconfirmed handoffs to one replica at a time. Also the most that a silent replica is sent per
-/// sync interval.
-const WINDOW: usize = 64;
 
 /// The state machine that keeps writes for unavailable replicas, and hands the writes over when
 /// those replicas return. See [`Level::Sloppy`](crate::Level::Sloppy).
@@ -43,8 +42,8 @@ pub struct StandIn<P: Policy = Lww> {
     interval_ms: u64,
     hints: BTreeMap<Bytes, Hint<P::Cell>>,
     bytes: usize,
-    /// The keys that each replica has yet to confirm. No set is empty.
-    owed: BTreeMap<NodeId, BTreeSet<Bytes>>,
+    /// The keys that each replica has yet to confirm. None is empty.
+    owed: BTreeMap<NodeId, Handoffs>,
     /// Starts at a random value, so that a confirmation from before a restart matches no hint.
     next_number: u64,
     next_handoff_ms: u64,
@@ -116,7 +115,7 @@ impl<P: Policy> StandIn<P> {
                 let listing = self.hints.get(&key).map(|hint| Arc::clone(&hint.listing));
                 self.send(from, &key, HintMessage::ReadAnswer { read, listing });
             }
-            HintMessage::HandedOff { key, number } => self.note_handed_off(from, &key, number),
+            HintMessage::HandedOff { key, number } => self.note_handed_off(from, &key, number, now),
             _ => {}
         }
     }
@@ -127,12 +126,9 @@ impl<P: Policy> StandIn<P> {
             return;
         }
         self.next_handoff_ms = now.elapsed_ms + self.interval_ms;
-        let mut due = Vec::new();
-        for (replica, keys) in &self.owed {
-            due.extend(keys.iter().take(WINDOW).map(|key| (*replica, key.clone())));
-        }
-        for (replica, key) in due {
-            self.hand_off(replica, &key);
+        let replicas: Vec<NodeId> = self.awaited().collect();
+        for replica in replicas {
+            self.offer(replica, now);
         }
     }
 
@@ -194,7 +190,7 @@ impl<P: Policy> StandIn<P> {
         Some(key.clone())
     }
 
-    fn note_handed_off(&mut self, from: NodeId, key: &Bytes, number: u64) {
+    fn note_handed_off(&mut self, from: NodeId, key: &Bytes, number: u64, now: Now) {
         let is_current = self.hints.get(key).is_some_and(|h| h.number == number);
         let Some(keys) = self.owed.get_mut(&from) else {
             return;
@@ -204,11 +200,23 @@ impl<P: Policy> StandIn<P> {
         }
         if keys.is_empty() {
             self.owed.remove(&from);
-        } else if let Some(next) = keys.iter().nth(WINDOW - 1).cloned() {
-            self.hand_off(from, &next);
+        } else {
+            keys.note_progress(now.elapsed_ms);
+            self.offer(from, now);
         }
         if !self.owed.values().any(|keys| keys.contains(key)) {
             self.bytes -= self.hints.remove(key).map_or(0, |hint| hint.bytes);
+        }
+    }
+
+    /// Sends `replica` as many hints as its window has room for.
+    fn offer(&mut self, replica: NodeId, now: Now) {
+        let Some(handoffs) = self.owed.get_mut(&replica) else {
+            return;
+        };
+        let size_of = |key: &Bytes| self.hints.get(key).map_or(0, |hint| hint.bytes);
+        for key in handoffs.take_due(size_of, self.interval_ms, now.elapsed_ms) {
+            self.hand_off(replica, &key);
         }
     }
 

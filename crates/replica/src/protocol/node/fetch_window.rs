@@ -57,6 +57,7 @@ impl<P: Policy> Node<P> {
     pub fn handle_receiving(&mut self, from: NodeId, now: Now) {
         self.now = now;
         self.note_progress(from, Progress::Bytes);
+        self.forwards.note_receiving(from, &self.config, now);
     }
 
     /// Lets the partitions that have waited longest send their bulk requests, as far as the window

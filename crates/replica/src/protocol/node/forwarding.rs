@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, MessageOf, NodeMessage};
+use crate::api::panics::caught;
 use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
+use crate::protocol::backlog::{Backlog, Resending};
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
@@ -22,6 +24,7 @@ pub(super) struct Forwards<P: Policy> {
     farewells: BTreeSet<NodeId>,
     /// How often a request was sent again.
     sent_again: u64,
+    backlog: Backlog,
 }
 
 /// The nodes that get a request only if no other replica is available.
@@ -56,8 +59,7 @@ struct Pending<P: Policy> {
     /// Whether the partition may have other replicas than those that were asked.
     has_moved: bool,
     deadline_ms: u64,
-    resend_ms: u64,
-    resend_after_ms: u64,
+    resending: Resending,
 }
 
 /// What comes next for a forwarded request.
@@ -90,6 +92,7 @@ impl<P: Policy> Forwards<P> {
             avoided: Avoided::default(),
             farewells: BTreeSet::new(),
             sent_again: 0,
+            backlog: Backlog::default(),
         }
     }
 
@@ -199,6 +202,17 @@ impl<P: Policy> Forwards<P> {
             });
             return Some(Next::Reply { request, result });
         }
+        // The replica reports a write whose size cannot be measured.
+        let size = || forwarded.command.written().map_or(0, P::size);
+        let bytes = caught::<P, _>(size).unwrap_or(0);
+        if let Err(error) = self
+            .backlog
+            .admit(config, self.pending.len(), bytes, now.elapsed_ms)
+        {
+            let result = Err(error);
+            return Some(Next::Reply { request, result });
+        }
+
         let limit_ms = config.request_timeout_ms;
         let timeout_ms = forwarded.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
         let asked = owners
@@ -208,6 +222,7 @@ impl<P: Policy> Forwards<P> {
         let number = self.next;
         self.next = self.next.wrapping_add(1);
         let epoch = self.epochs.get(&owners[asked]).copied();
+        let resending = Resending::new(now.elapsed_ms, config.resend_ms);
         let pending = Pending {
             request,
             epoch,
@@ -219,8 +234,7 @@ impl<P: Policy> Forwards<P> {
             is_doubtful: false,
             has_moved: false,
             deadline_ms: now.elapsed_ms + timeout_ms,
-            resend_ms: now.elapsed_ms + config.resend_ms,
-            resend_after_ms: config.resend_ms,
+            resending: resending.with_load(config, bytes, self.pending.len()),
         };
         let next = pending.send(number, self.boot_id, now);
         let due_ms = pending.due_ms();
@@ -236,6 +250,7 @@ impl<P: Policy> Forwards<P> {
         from: NodeId,
         number: u64,
         result: Answer<P>,
+        config: &Config,
         now: Now,
     ) -> Option<Next<P>> {
         let pending = self.pending.get_mut(&number)?;
@@ -258,6 +273,10 @@ impl<P: Policy> Forwards<P> {
                 request: pending.request,
                 forwarded: pending.forwarded,
             });
+        }
+        if result.is_ok() {
+            self.backlog
+                .record(config, &pending.resending, now.elapsed_ms);
         }
         let result = result.map_err(|error| pending.as_far_as_known(error));
         Some(Next::Reply {
@@ -330,10 +349,8 @@ impl<P: Policy> Forwards<P> {
             });
         }
         for (number, pending) in &mut self.pending {
-            if now_ms >= pending.resend_ms {
+            if pending.resending.take_due(&self.backlog, now_ms) {
                 self.sent_again += 1;
-                pending.resend_after_ms = pending.resend_after_ms.saturating_mul(2);
-                pending.resend_ms = now_ms.saturating_add(pending.resend_after_ms);
                 let is_write = pending.forwarded.command.is_write();
                 if !is_write || pending.become_retry() {
                     pending.is_doubtful |= is_write;
@@ -345,6 +362,17 @@ impl<P: Policy> Forwards<P> {
         }
         self.due_ms = self.pending.values().map(Pending::due_ms).min();
         next
+    }
+
+    /// Lets the reads that went to `from` wait, because a large message is arriving from there.
+    pub(super) fn note_receiving(&mut self, from: NodeId, config: &Config, now: Now) {
+        for pending in self.pending.values_mut() {
+            if pending.owners.get(pending.asked) == Some(&from)
+                && !pending.forwarded.command.is_write()
+            {
+                pending.resending.await_reply(config, now.elapsed_ms);
+            }
+        }
     }
 
     /// Returns the number of retransmissions.
@@ -380,7 +408,7 @@ impl<P: Policy> Pending<P> {
     }
 
     fn due_ms(&self) -> u64 {
-        self.deadline_ms.min(self.resend_ms)
+        self.deadline_ms.min(self.resending.due_ms)
     }
 
     /// Turns to the next owner, one that is not avoided if there is one.

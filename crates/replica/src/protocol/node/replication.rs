@@ -27,7 +27,9 @@ impl<P: Policy> Node<P> {
         };
         let agrees = is_hint || self.layouts.is_none() || partition.agrees_with(from, header.epoch);
         let before = partition.state();
+        *partition.backlog_mut() = self.backlog.shared(self.origins.len());
         partition.handle_message_in(header.epoch, from, envelope, now);
+        self.backlog = *partition.backlog_mut();
         let may_release =
             partition.take_released() || partition.state() != before || before == State::Leaving;
         if let Some(bytes) = partition.take_copied_bytes()

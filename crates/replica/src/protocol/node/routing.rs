@@ -262,6 +262,7 @@ impl<P: Policy> Node<P> {
                 let id = RequestId(self.next_request);
                 self.origins.insert(id, origin);
                 if let Some(partition) = self.partitions.get_mut(&partition) {
+                    *partition.backlog_mut() = self.backlog.shared(self.origins.len() - 1);
                     partition.handle_request(id, request, now);
                 }
             }

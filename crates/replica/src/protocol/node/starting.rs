@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FetchWindow, Forwards, Histories, Layouts, Node, Serving, Waiting};
+use super::{Backlog, FetchWindow, Forwards, Histories, Layouts, Node, Serving, Waiting};
 use crate::api::{Config, ConfigError, MAX_NODES, NodeId, PartitionId, Policy};
 use crate::protocol::layout_agent::LayoutAgent;
 use crate::protocol::{Now, Partition, StandIn};
@@ -271,6 +271,7 @@ impl<P: Policy> Node<P> {
             is_batching: false,
             is_hedging: false,
             window: FetchWindow::default(),
+            backlog: Backlog::default(),
             hints: Vec::new(),
             unmanaged_plans: Vec::new(),
             now,

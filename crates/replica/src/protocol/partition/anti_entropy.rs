@@ -12,8 +12,8 @@
 mod audit;
 
 use bytes::Bytes;
-use crdt::causal::CausalContext;
-use crdt::store::{Budget, Cut, Knowledge, Listing};
+use crdt::causal::{CausalContext, DotStore as _};
+use crdt::store::{Budget, Claim, Cut, KeyListing, Knowledge, Listing};
 use crdt::{Lattice as _, ReplicaId};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -28,6 +28,9 @@ pub(super) use audit::Corrupt;
 
 /// Approximate size of a range of events in a message.
 const BYTES_OF_RANGE: usize = 16;
+
+/// The size below which a value costs little more than the causal context that could replace it.
+const MIN_LEFT_OUT_BYTES: usize = 128;
 
 /// The periodic exchanges of a serving node.
 #[derive(Debug)]
@@ -156,12 +159,16 @@ pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base:
 
 /// Returns the entries that a peer with the causal context `remote` lacks, as far as they fit into
 /// one message. A large value is sent as a delta if its history reaches back far enough.
+///
+/// The `queued` events are on their way to the peer, and are not sent a second time.
 pub(super) fn missing_entries<P: Policy>(
     cx: &mut Context<P>,
     remote: &Knowledge<Bytes>,
+    queued: &CausalContext,
 ) -> (Vec<StoreListing<P::Cell>>, Extent) {
     let mut listings = Vec::new();
-    let mut covered = CausalContext::default();
+    let mut covered = queued.difference(remote.base());
+    let omits_events = !covered.is_empty();
     let mut budget = budget(&cx.config);
     for delta in cx.local.missing_deltas(remote) {
         if budget.bytes == 0 {
@@ -173,16 +180,26 @@ pub(super) fn missing_entries<P: Policy>(
         covered.extend(delta.covered().iter().copied());
         listings.push(Listing::Key(delta));
     }
-    let remote = if covered.is_empty() {
+    let assumed = if covered.is_empty() {
         Cow::Borrowed(remote)
     } else {
         Cow::Owned(remote.with_events(&covered))
     };
-    match cx.local.replica().delta_since(&remote, budget, weight::<P>) {
-        Ok(mut delta) => {
-            listings.append(&mut delta.listings);
+    let weigh = |key: &Bytes, cell: &P::Cell| {
+        // A key with additional context may be sent in a key range, which leaves no value out.
+        let may_be_in_range = cx.local.knowledge().of_key(key).beyond().is_some();
+        if !may_be_in_range && is_left_out::<P>(cell, remote.base()) {
+            key.len()
+        } else {
+            weight::<P>(key, cell)
+        }
+    };
+    match cx.local.replica().delta_since(&assumed, budget, weigh) {
+        Ok(delta) => {
+            let whole = delta.listings.into_iter();
+            listings.extend(whole.map(|listing| without_known_value::<P>(listing, remote.base())));
             cx.counters.cut_answers += u64::from(!delta.complete);
-            if delta.complete {
+            if delta.complete && !omits_events {
                 (listings, Extent::Complete)
             } else {
                 (listings, Extent::Part)
@@ -193,6 +210,36 @@ pub(super) fn missing_entries<P: Policy>(
             (Vec::new(), Extent::Truncated)
         }
     }
+}
+
+/// Returns whether a peer with the base context `remote` has `cell`, and the cell is large enough
+/// to be left out of a reply.
+fn is_left_out<P: Policy>(cell: &P::Cell, remote: &CausalContext) -> bool {
+    cell.dot_ranges().all(|range| remote.contains_range(range))
+        && P::weight(cell) >= MIN_LEFT_OUT_BYTES
+        && cell.unknown_to(remote).is_bottom()
+}
+
+/// Reduces the delta of a key whose value the peer has to the events that this value has replaced.
+///
+/// A key's missing events may be spread over many partial replies. Each would repeat the value.
+fn without_known_value<P: Policy>(
+    listing: StoreListing<P::Cell>,
+    remote: &CausalContext,
+) -> StoreListing<P::Cell> {
+    let entry = match &listing {
+        Listing::Key(entry) if is_left_out::<P>(entry.cell(), remote) => entry,
+        _ => return listing,
+    };
+    // The context must omit the live events too, or the peer would take them for removed.
+    let covered = entry.covered().iter().copied();
+    let replaced = match entry.claim() {
+        Claim::Itself => covered.clone().collect(),
+        Claim::Context(known) => known.difference(&entry.cell().dot_ranges().collect()),
+    };
+    let claim = Claim::Context(Arc::new(replaced));
+    let reduced = KeyListing::new(entry.key().clone(), P::Cell::default(), claim, covered);
+    reduced.map_or(listing, Listing::Key)
 }
 
 /// Sends the chunk of a full state transfer that starts at `cut`.

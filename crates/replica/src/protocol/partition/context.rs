@@ -13,6 +13,7 @@ use super::{Counters, Output};
 use crate::api::{Config, NodeId, Outcome, Policy, RequestError, RequestId};
 use crate::layout::Assignment;
 use crate::protocol::Now;
+use crate::protocol::backlog::Backlog;
 use crate::protocol::message::{Envelope, Message};
 
 /// Capacity of the output buffer that is kept when the driver takes the outputs.
@@ -33,6 +34,7 @@ pub(super) struct Context<P: Policy> {
     pub(super) fences: Fences,
     pub(super) fetcher: Fetcher,
     pub(super) response_time: ResponseTime,
+    pub(super) backlog: Backlog,
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
     pub(super) doubts_layout: bool,
@@ -53,6 +55,7 @@ impl<P: Policy> Context<P> {
             fences: Fences::default(),
             fetcher: Fetcher::default(),
             response_time: ResponseTime::default(),
+            backlog: Backlog::default(),
             doubts_layout: false,
             boot_id: random,
             random,

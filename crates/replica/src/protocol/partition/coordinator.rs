@@ -37,6 +37,8 @@ mod turns;
 mod write_backs;
 mod writes;
 
+use crdt::causal::CausalContext;
+
 use super::clock_skew;
 use super::context::Context;
 use crate::api::{
@@ -76,6 +78,18 @@ impl<P: Policy> Coordinator<P> {
     /// Returns the number of requests that have no reply yet.
     pub(super) const fn pending(&self) -> usize {
         self.writes.pending.len() + self.reads.len() + self.jobs.len()
+    }
+
+    /// Returns the events of the pending writes, if these wait in a long queue.
+    pub(super) fn queued_events(&self, cx: &Context<P>) -> CausalContext {
+        if cx
+            .backlog
+            .is_long(&cx.config, self.pending(), cx.now.elapsed_ms)
+        {
+            self.writes.pending.events()
+        } else {
+            CausalContext::default()
+        }
     }
 
     /// Returns a time before which no request times out or needs a retransmission.
@@ -140,15 +154,17 @@ impl<P: Policy> Coordinator<P> {
 
     /// Starts a client request. The node must be serving.
     pub(super) fn start(&mut self, cx: &mut Context<P>, id: RequestId, request: Request<P::Write>) {
-        if let Err(error) =
-            limits::check_limits(cx, &request, &self.writes.operations, self.pending())
-        {
-            if let RequestError::ClockAhead { bound_ms, .. } = error {
-                cx.counters.refused_by_clock += 1;
-                clock_skew::refresh(cx, bound_ms);
+        let pending = self.pending();
+        let bytes = match limits::check_limits(cx, &request, &self.writes.operations, pending) {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                if let RequestError::ClockAhead { bound_ms, .. } = error {
+                    cx.counters.refused_by_clock += 1;
+                    clock_skew::refresh(cx, bound_ms);
+                }
+                return cx.reply(id, Err(error));
             }
-            return cx.reply(id, Err(error));
-        }
+        };
         let Request {
             command,
             level,
@@ -159,7 +175,10 @@ impl<P: Policy> Coordinator<P> {
         if let Some(events) = sessions::without_epochs(&floor.context, cx.members.epoch()) {
             floor.context = events;
         }
-        let timer = Timer::new(cx, timeout_ms);
+        let mut timer = Timer::new(cx, timeout_ms);
+        timer.resending = timer
+            .resending
+            .with_load(&cx.config, bytes, cx.backlog.pending(pending));
         match command {
             Command::Get { key } => {
                 let reader = Reader {

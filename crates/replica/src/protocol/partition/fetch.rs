@@ -277,7 +277,10 @@ impl<P: Policy> Context<P> {
         );
 
         let fetcher = &mut self.fetcher;
-        fetcher.is_behind = extent != Extent::Complete;
+        fetcher.is_behind = match extent {
+            Extent::Part => fetcher.is_behind || received.has_grown,
+            _ => extent == Extent::Truncated,
+        };
         fetcher.expects_large_reply &= fetcher.is_behind;
 
         // A partial reply with nothing new is a duplicate, or was overtaken. If each copy caused

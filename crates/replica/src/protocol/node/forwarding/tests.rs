@@ -118,7 +118,7 @@ fn an_owner_is_told_how_much_time_is_left() {
     assert_eq!(forwards.next_due(), None);
     let (_, number, _, left) = sent(ask(&mut forwards, 1, get()));
     assert_eq!((left, forwards.next_due()), (Some(1_000), Some(200)));
-    let again = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), at(150));
+    let again = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), at(150));
     assert_eq!(sent(again).3, Some(950));
     let (.., left) = sent(ask(&mut forwards, 2, get().within(50)));
     assert_eq!((left, forwards.next_due()), (Some(50), Some(150)));
@@ -131,8 +131,9 @@ fn a_refusal_turns_to_the_next_owner_until_all_have_refused() {
     let mut forwards = Forwards::new(1);
     let (to, number, ..) = sent(ask(&mut forwards, 1, get()));
     assert_eq!(to, OWNERS[0]);
-    let refuse =
-        |forwards: &mut Forwards<Lww>, by| forwards.note_answer(by, number, refusal(by), START);
+    let refuse = |forwards: &mut Forwards<Lww>, by| {
+        forwards.note_answer(by, number, refusal(by), &config(), START)
+    };
     assert_eq!(sent(refuse(&mut forwards, OWNERS[0])).0, OWNERS[1]);
     assert!(
         refuse(&mut forwards, OWNERS[0]).is_none(),
@@ -150,7 +151,7 @@ fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
     forwards.set_reachable(OWNERS[1], false);
     let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
     for now in [200, 400, 800].map(at) {
-        let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), now);
+        let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), now);
         assert_eq!(sent(next).0, OWNERS[2]);
         assert_eq!(sent(forwards.expire(now).pop()).0, OWNERS[0]);
     }
@@ -165,9 +166,10 @@ fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
     // It is silent, so the others are asked for the write that it may have made, and they refuse.
     let (second, ..) = sent(forwards.expire(at(200)).pop());
     assert_ne!(first, second);
-    let (third, ..) = sent(forwards.note_answer(second, number, refusal(second), at(201)));
-    let (again, ..) = sent(forwards.note_answer(third, number, refusal(third), at(202)));
-    let last = forwards.note_answer(again, number, refusal(again), at(203));
+    let (third, ..) =
+        sent(forwards.note_answer(second, number, refusal(second), &config(), at(201)));
+    let (again, ..) = sent(forwards.note_answer(third, number, refusal(third), &config(), at(202)));
+    let last = forwards.note_answer(again, number, refusal(again), &config(), at(203));
     let denied = 0;
     let owners = OWNERS.len();
     let unknown = RequestError::OutcomeUnknown { denied, owners };
@@ -176,9 +178,9 @@ fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
     let named = put().named(OperationId::new(6));
     let (mut asked, number, ..) = sent(ask(&mut forwards, 2, named));
     for _ in 1..OWNERS.len() {
-        (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), at(210)));
+        (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), &config(), at(210)));
     }
-    let last = forwards.note_answer(asked, number, refusal(asked), at(211));
+    let last = forwards.note_answer(asked, number, refusal(asked), &config(), at(211));
     assert_eq!(reply(last), (2, refusal(asked)));
 }
 
@@ -186,15 +188,15 @@ fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
 fn reply_from_any_replica_completes_the_request() {
     let mut forwards = Forwards::new(1);
     let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
-    let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), START);
+    let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), START);
     assert_eq!(sent(next).0, OWNERS[1]);
     // A copy of the question reaches the first owner once it is up again.
-    let answer = forwards.note_answer(OWNERS[0], number, written(5), START);
+    let answer = forwards.note_answer(OWNERS[0], number, written(5), &config(), START);
     assert_eq!(reply(answer), (1, written(5)));
     // An error that no other owner can mend is passed on at once.
     let (_, number, ..) = sent(ask(&mut forwards, 2, put()));
     let error = || Err(RequestError::TimestampNeeded);
-    let answer = forwards.note_answer(OWNERS[0], number, error(), START);
+    let answer = forwards.note_answer(OWNERS[0], number, error(), &config(), START);
     assert_eq!(reply(answer), (2, error()));
 }
 
@@ -215,7 +217,7 @@ fn write_is_resent_only_in_the_first_epoch_that_its_replica_reports() {
     assert!(elsewhere.is_none(), "another owner starts again");
     let next = forwards.note_epoch(OWNERS[0], number, 11, START);
     assert_eq!(reply(next), (1, unreachable(true)));
-    let refused = forwards.note_answer(OWNERS[0], number + 1, refusal(OWNERS[0]), START);
+    let refused = forwards.note_answer(OWNERS[0], number + 1, refusal(OWNERS[0]), &config(), START);
     assert_eq!(sent(refused).2, Some(21), "the latest life of the second");
 }
 
@@ -364,9 +366,10 @@ fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
             assert_eq!((again.0, again.2), (asked, Some(10 + life)));
         }
         for _ in 1..OWNERS.len() {
-            (asked, ..) = sent(forwards.note_answer(asked, number, refusal(asked), START));
+            (asked, ..) =
+                sent(forwards.note_answer(asked, number, refusal(asked), &config(), START));
         }
-        let last = reply(forwards.note_answer(asked, number, refusal(asked), START));
+        let last = reply(forwards.note_answer(asked, number, refusal(asked), &config(), START));
         let denied = 0;
         let owners = OWNERS.len();
         let expected = match lives {

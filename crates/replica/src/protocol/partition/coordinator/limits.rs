@@ -6,13 +6,14 @@ use crate::api::{ClockKind, Command, Config, Level, Mode, Policy, Request, Reque
 use crate::protocol::partition::clock_skew;
 use crate::protocol::partition::context::Context;
 
-/// Checks `request` at a coordinator that has `pending` other requests.
+/// Checks `request` at a coordinator that has `pending` other requests. Returns the size of its
+/// write, in bytes.
 pub(super) fn check_limits<P: Policy>(
     cx: &Context<P>,
     request: &Request<P::Write>,
     operations: &Operations,
     pending: usize,
-) -> Result<(), RequestError> {
+) -> Result<usize, RequestError> {
     let config = &cx.config;
     let level = request.level;
     let size = request.command.key().len();
@@ -20,8 +21,9 @@ pub(super) fn check_limits<P: Policy>(
     if size > limit {
         return Err(RequestError::KeyTooLarge { size, limit });
     }
+    let mut size = 0;
     if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
-        let size = caught::<P, _>(|| P::size(write))?;
+        size = caught::<P, _>(|| P::size(write))?;
         let limit = config.max_value_bytes;
         if size > limit && P::LIMITS_WRITE_SIZE {
             return Err(RequestError::ValueTooLarge { size, limit });
@@ -59,7 +61,11 @@ pub(super) fn check_limits<P: Policy>(
     if pending >= limit {
         return Err(RequestError::Overloaded { pending, limit });
     }
-    Ok(())
+    // A request at level `One` waits in no queue.
+    if level != Level::One {
+        cx.backlog.admit(config, pending, size, cx.now.elapsed_ms)?;
+    }
+    Ok(size)
 }
 
 fn check_execute<P: Policy>(

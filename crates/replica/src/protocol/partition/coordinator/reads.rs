@@ -129,7 +129,7 @@ impl<P: Policy> PendingReads<P> {
         }
         // Only the reply that completes the quorum is a sample. Any longer wait has another cause.
         if is_first && pending.replies.len() + 1 == pending.needed {
-            cx.response_time.record(pending.timer.elapsed_ms(cx.now));
+            pending.timer.record_completion(cx);
             if is_hedging && pending.hedge.is_none() && pending.may_hedge(cx) {
                 self.hedging.fastest = pending.replies.keys().copied().collect();
             }
@@ -221,7 +221,11 @@ impl<P: Policy> PendingReads<P> {
                 due.expired.push(read);
                 continue;
             }
-            let resends = pending.timer.take_resend(cx.now);
+            let resending = &mut pending.timer.resending;
+            if cx.fetcher.is_busy(cx.now.elapsed_ms) {
+                resending.await_reply(&cx.config, cx.now.elapsed_ms);
+            }
+            let resends = resending.take_due(&cx.backlog, cx.now.elapsed_ms);
             let is_open = pending.purpose.is_some();
             let is_due = |hedge: &mut Hedge| is_open && hedge.due_ms <= cx.now.elapsed_ms;
             if let Some(hedge) = pending.hedge.take_if(is_due)

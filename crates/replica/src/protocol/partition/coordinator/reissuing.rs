@@ -57,7 +57,8 @@ impl<P: Policy> Writes<P> {
     pub(super) fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
         let first = self.pending.requests(key).next();
         let is_overdue = first.map(|request| request.timer).is_some_and(|timer| {
-            timer.elapsed_ms(cx.now) >= (timer.deadline_ms - timer.started_ms) / PATIENCE_DIVISOR
+            timer.elapsed_ms(cx.now)
+                >= (timer.deadline_ms - timer.resending.started_ms) / PATIENCE_DIVISOR
         });
         let is_doubted = |attempt: &Attempt<P::Cell>| {
             let has_waited =
@@ -86,7 +87,7 @@ impl<P: Policy> Writes<P> {
     pub(super) fn may_overtake(&self, key: &Bytes, job: &Job<P::Write>, is_blind: bool) -> bool {
         let mut pending = self.pending.requests(key).filter(|_| P::BY_TIME);
         pending.any(|write| {
-            let is_earlier = write.timer.started_ms <= job.timer.started_ms;
+            let is_earlier = write.timer.resending.started_ms <= job.timer.resending.started_ms;
             write.fallback.is_some() || (write.reissue.is_some() && is_earlier && !is_blind)
         })
     }

@@ -89,7 +89,7 @@ impl<P: Policy> Writes<P> {
     }
 
     pub(super) fn expire(&mut self, cx: &mut Context<P>) {
-        let (expired, resend) = self.pending.run_timers(cx.now);
+        let (expired, resend) = self.pending.run_timers(&cx.backlog, cx.now);
         for key in expired {
             self.fail_expired(cx, &key);
         }

@@ -2,15 +2,14 @@
 
 use crate::api::Policy;
 use crate::protocol::Now;
+use crate::protocol::backlog::Resending;
 use crate::protocol::partition::context::Context;
 
 /// The deadline and the retransmission timer of one request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timer {
-    pub(super) started_ms: u64,
     pub(super) deadline_ms: u64,
-    resend_ms: u64,
-    resend_after_ms: u64,
+    pub(super) resending: Resending,
 }
 
 impl Timer {
@@ -19,15 +18,13 @@ impl Timer {
         let limit_ms = cx.config.request_timeout_ms;
         let resend_after_ms = cx.response_time.resend_after_ms(&cx.config);
         Self {
-            started_ms: now_ms,
             deadline_ms: now_ms.saturating_add(timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms))),
-            resend_ms: now_ms.saturating_add(resend_after_ms),
-            resend_after_ms,
+            resending: Resending::new(now_ms, resend_after_ms),
         }
     }
 
     pub(super) const fn elapsed_ms(&self, now: Now) -> u64 {
-        now.elapsed_ms.saturating_sub(self.started_ms)
+        now.elapsed_ms.saturating_sub(self.resending.started_ms)
     }
 
     pub(super) const fn has_expired(&self, now: Now) -> bool {
@@ -36,7 +33,7 @@ impl Timer {
 
     /// Returns the time of the next retransmission or of the deadline, whichever is first.
     pub(super) fn next_ms(&self) -> u64 {
-        self.deadline_ms.min(self.resend_ms)
+        self.deadline_ms.min(self.resending.due_ms)
     }
 
     /// Lowers `due_ms` to the next time at which this timer fires.
@@ -45,13 +42,10 @@ impl Timer {
         *due_ms = Some(due_ms.map_or(next_ms, |due_ms| due_ms.min(next_ms)));
     }
 
-    /// Returns whether a retransmission is due. If so, doubles the interval until the next one.
-    pub(super) const fn take_resend(&mut self, now: Now) -> bool {
-        let is_due = now.elapsed_ms >= self.resend_ms;
-        if is_due {
-            self.resend_after_ms = self.resend_after_ms.saturating_mul(2);
-            self.resend_ms = now.elapsed_ms.saturating_add(self.resend_after_ms);
-        }
-        is_due
+    /// Records that the request has had the replies that it needs.
+    pub(super) fn record_completion<P: Policy>(&self, cx: &mut Context<P>) {
+        cx.response_time.record(self.elapsed_ms(cx.now));
+        cx.backlog
+            .record(&cx.config, &self.resending, cx.now.elapsed_ms);
     }
 }

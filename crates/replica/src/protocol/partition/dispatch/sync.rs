@@ -36,13 +36,16 @@ impl<P: Policy> Partition<P> {
         {
             return;
         }
+        let from = node_of(sender);
+        let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
         let (listings, extent) = if want_entries {
             self.add_fenced_events_to_base();
-            anti_entropy::missing_entries(&mut self.cx, remote)
+            // A learner is sent no writes.
+            let queued = (!is_learner).then(|| self.coordinator.queued_events(&self.cx));
+            anti_entropy::missing_entries(&mut self.cx, remote, &queued.unwrap_or_default())
         } else {
             (Vec::new(), Extent::KnowledgeOnly)
         };
-        let from = node_of(sender);
         if extent == Extent::Complete && listings.is_empty() && self.state() == State::Leaving {
             self.switch
                 .note_handed_over(from, self.cx.local.replica().own_counter());
@@ -80,7 +83,6 @@ impl<P: Policy> Partition<P> {
         let message = self.message_for(answer);
         let cx = &mut self.cx;
         cx.send(from, message);
-        let is_learner = cx.members.role_of(from) == Some(Role::Learner);
         let is_exchange = want_entries || cx.is_gossip();
         if is_ready && is_exchange && !is_learner && !cx.local.knowledge().includes(remote) {
             cx.request_entries_if_idle(from);

@@ -160,7 +160,7 @@ impl<P: Policy> Coordinator<P> {
         };
         for (request, acknowledged) in completed.requests.iter_mut().zip(completed.counts) {
             request.took_effect &= !(request.has_no_effect_if_lost && completed.has_lost);
-            cx.response_time.record(request.timer.elapsed_ms(cx.now));
+            request.timer.record_completion(cx);
             let held = cx.local.time_of(&completed.key).max(request.timestamp);
             reply_written(cx, &completed.key, request, held, acknowledged);
         }
