@@ -1,9 +1,10 @@
 //! The event log: which key each event touched.
 //!
-//! The log is a B-tree of small blocks per writer. A ring buffer would grow with the distance
-//! between the lowest and the highest counter, which a faulty peer can make huge.
+//! The log is a sorted list of small blocks per writer. A slot for each counter would grow with the
+//! distance between the lowest and the highest one, which a faulty peer can make huge. A B-tree
+//! would take 400 bytes for a writer of one event, and a gossip store has a thousand writers.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
@@ -17,9 +18,9 @@ use crate::causal::{CausalContext, Dot, DotRange, ReplicaId};
 /// invariant as I4. If a peer lacks a trimmed event, the lookup fails and the peer needs a full
 /// state transfer. Trimming can therefore cause transfers, but never affects correctness.
 ///
-/// **Cost.** The log stores one entry per event until the event is trimmed. Insertion and lookup
-/// take logarithmic time. An event whose counter is far ahead of the others costs no more than any
-/// other event.
+/// **Cost.** The log stores one entry per event until the event is trimmed. A lookup takes
+/// logarithmic time, and so does an insertion unless it falls into a wide gap between the writer's
+/// events. An event whose counter is far ahead of the others costs no more than any other event.
 ///
 /// ```
 /// use crdt::causal::Dot;
@@ -52,45 +53,56 @@ const BLOCK: u64 = 32;
 /// The keys of one writer's events, in blocks of counters. Counters usually arrive in order, which
 /// fills a block completely but would leave B-tree nodes half empty.
 ///
-/// **Invariants.** No block is empty, counters ascend in a block, `len` is their number.
+/// **Invariants.** No block is empty. Blocks ascend, and so do the counters in a block. `len` is
+/// the number of counters.
 #[derive(Debug, Clone)]
 struct Keys<K> {
-    blocks: BTreeMap<u64, Vec<(u64, K)>>,
+    blocks: VecDeque<(u64, Vec<(u64, K)>)>,
     len: usize,
 }
 
 impl<K> Default for Keys<K> {
     fn default() -> Self {
         Self {
-            blocks: BTreeMap::new(),
+            blocks: VecDeque::new(),
             len: 0,
         }
     }
 }
 
 impl<K> Keys<K> {
+    /// Returns the index of the block of `counter`, or the index at which that block belongs.
+    fn find(&self, counter: u64) -> Result<usize, usize> {
+        let wanted = counter / BLOCK;
+        match self.blocks.back() {
+            Some((last, _)) if *last == wanted => Ok(self.blocks.len() - 1),
+            Some((last, _)) if *last < wanted => Err(self.blocks.len()),
+            _ => self
+                .blocks
+                .binary_search_by_key(&wanted, |(number, _)| *number),
+        }
+    }
+
     fn get(&self, counter: u64) -> Option<&K> {
-        let block = self.blocks.get(&(counter / BLOCK))?;
+        let (_, block) = &self.blocks[self.find(counter).ok()?];
         let at = block.binary_search_by_key(&counter, |(c, _)| *c).ok()?;
         Some(&block[at].1)
     }
 
     fn iter(&self) -> impl Iterator<Item = &(u64, K)> {
-        self.blocks.values().flatten()
+        self.blocks.iter().flat_map(|(_, block)| block)
     }
 
     /// Sets the key of `counter`. Returns `true` if the counter is new.
     fn insert(&mut self, counter: u64, key: K) -> bool {
-        let block = match self.blocks.last_entry() {
-            Some(last) if *last.key() == counter / BLOCK => last.into_mut(),
-            last => {
-                // A writer that has filled one block will probably fill the next.
-                let previous = last.filter(|last| *last.key() + 1 == counter / BLOCK);
-                let room = previous.map_or(0, |previous| previous.get().len());
-                let block = self.blocks.entry(counter / BLOCK);
-                block.or_insert_with(|| Vec::with_capacity(room))
+        let index = match self.find(counter) {
+            Ok(index) => index,
+            Err(index) => {
+                self.add_block(index, counter / BLOCK);
+                index
             }
         };
+        let (_, block) = &mut self.blocks[index];
         let is_behind = block.last().is_none_or(|(last, _)| *last < counter);
         let at = if is_behind {
             Err(block.len())
@@ -105,10 +117,28 @@ impl<K> Keys<K> {
         at.is_err()
     }
 
+    /// Adds an empty block at `index`.
+    fn add_block(&mut self, index: usize, number: u64) {
+        if self.blocks.is_empty() {
+            self.blocks.reserve_exact(1);
+        }
+        // A writer that has filled one block will probably fill the next.
+        let previous = self.blocks.back().filter(|(last, _)| last + 1 == number);
+        let capacity = previous.map_or(1, |(_, block)| block.len().next_power_of_two());
+        self.blocks
+            .insert(index, (number, Vec::with_capacity(capacity)));
+    }
+
     /// Removes the counters in `first..=last`, and calls `see` for each removed counter.
     fn remove(&mut self, first: u64, last: u64, mut see: impl FnMut(u64)) {
-        let mut emptied = Vec::new();
-        for (id, block) in self.blocks.range_mut(first / BLOCK..=last / BLOCK) {
+        let start = self.find(first).unwrap_or_else(|index| index);
+        let end = self
+            .find(last)
+            .map_or_else(|index| index, |index| index + 1);
+        // Only the first and the last of these blocks can keep a counter.
+        let mut emptied = None;
+        for index in start..end {
+            let (_, block) = &mut self.blocks[index];
             let before = block.len();
             block.retain(|(counter, _)| {
                 let stays = *counter < first || *counter > last;
@@ -119,23 +149,23 @@ impl<K> Keys<K> {
             });
             self.len -= before - block.len();
             if block.is_empty() {
-                emptied.push(*id);
+                emptied.get_or_insert(index..index).end = index + 1;
             }
         }
-        for id in emptied {
-            self.blocks.remove(&id);
+        if let Some(emptied) = emptied {
+            self.blocks.drain(emptied);
         }
     }
 
     /// Removes the `count` lowest counters, and calls `see` for each.
     fn remove_lowest(&mut self, mut count: usize, mut see: impl FnMut(u64)) {
         while count > 0
-            && let Some(mut block) = self.blocks.first_entry()
+            && let Some((_, block)) = self.blocks.front_mut()
         {
-            let taken = count.min(block.get().len());
-            block.get_mut().drain(..taken).for_each(|(c, _)| see(c));
-            if block.get().is_empty() {
-                block.remove();
+            let taken = count.min(block.len());
+            block.drain(..taken).for_each(|(c, _)| see(c));
+            if block.is_empty() {
+                self.blocks.pop_front();
             }
             self.len -= taken;
             count -= taken;
