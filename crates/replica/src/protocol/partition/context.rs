@@ -4,13 +4,14 @@ use crdt::Timestamp;
 use crdt::causal::CausalContext;
 use std::sync::Arc;
 
+use super::clock_skew::PeerClock;
 use super::fences::Fences;
 use super::fetch::Fetcher;
 use super::local_state::LocalState;
 use super::membership::{Membership, Peers, Role};
 use super::response_time::ResponseTime;
 use super::{Counters, Output};
-use crate::api::{Config, NodeId, Outcome, Policy, RequestError, RequestId};
+use crate::api::{ClockKind, Config, NodeId, Outcome, Policy, RequestError, RequestId};
 use crate::layout::Assignment;
 use crate::protocol::Now;
 use crate::protocol::backlog::Backlog;
@@ -105,6 +106,15 @@ impl<P: Policy> Context<P> {
         self.local.upgrade();
     }
 
+    /// Returns the estimate of a peer's wall clock. Of the gossip nodes, only those with hybrid
+    /// clocks have a use for one.
+    pub(super) fn clock_of(&mut self, node: NodeId) -> Option<&mut PeerClock> {
+        if self.is_gossip() && !matches!(self.config.clock, ClockKind::Hybrid { .. }) {
+            return None;
+        }
+        self.members.peers.clock_mut(node)
+    }
+
     /// Advances the local clock to a peer's, unless the peer is ahead by more than the drift bound.
     pub(super) fn observe_clock(&mut self, clock: Timestamp) {
         if !self.local.observe(clock, self.now) {
@@ -157,8 +167,9 @@ impl<P: Policy> Context<P> {
 
     /// Sends the local causal context to a peer. Only the [`Fetcher`] sets `want_entries`.
     pub(super) fn send_sync_request(&mut self, node: NodeId, want_entries: bool) {
-        if let Some(clock) = self.members.peers.clock_mut(node) {
-            clock.note_request(self.now.elapsed_ms);
+        let now_ms = self.now.elapsed_ms;
+        if let Some(clock) = self.clock_of(node) {
+            clock.note_request(now_ms);
         }
         let request = Message::SyncRequest {
             life: self.boot_id,

@@ -146,7 +146,7 @@ impl<P: Policy> Partition<P> {
         if answer.to != cx.local.id() || answer.life != cx.boot_id() {
             return;
         }
-        if let Some(clock) = cx.members.peers.clock_mut(from) {
+        if let Some(clock) = cx.clock_of(from) {
             clock.note_reply(answer.unix_ms.max(origin.unix_ms));
         }
         if self.lacks_own_events_of(&answer.knowledge) {
@@ -158,8 +158,10 @@ impl<P: Policy> Partition<P> {
         if self.lifecycle.may_have_old_disk(&self.cx) {
             self.discard_old_disk(&old_disks::possibly_closed(&self.cx, answer));
         }
-        let peers = &mut self.cx.members.peers;
-        peers.note_retired(from, sender, &answer.retired);
+        if !self.cx.is_gossip() {
+            let peers = &mut self.cx.members.peers;
+            peers.note_retired(from, sender, &answer.retired);
+        }
         let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer.extent);
         // The reply may contain deltas that build on data that this node has just discarded.
         if answer.to != self.cx.local.id() {
@@ -222,7 +224,7 @@ impl<P: Policy> Partition<P> {
             self.gc.merge(promises);
         }
         // A rejoining peer may know less than it did before its restart.
-        if answer.extent == Extent::Complete && !answer.returning {
+        if answer.extent == Extent::Complete && !answer.returning && !cx.is_gossip() {
             cx.members.peers.note_complete(from, sender, origin.view);
         }
         if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {

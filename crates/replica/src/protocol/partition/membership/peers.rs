@@ -21,12 +21,20 @@ pub(crate) struct Peers {
     last_chosen: Option<NodeId>,
 }
 
-/// One peer. Each report is stored with the incarnation that sent it.
+/// One peer.
 #[derive(Debug, Clone, Default)]
 struct Peer {
     is_reachable: bool,
     /// Whether the peer is connected but does not reply.
     is_suspected: bool,
+    /// Allocated with the first report. A gossip node has a thousand peers and needs few reports.
+    reports: Option<Box<Reports>>,
+    clock: Option<Box<PeerClock>>,
+}
+
+/// A peer's latest reports, each with the incarnation that sent it.
+#[derive(Debug, Clone, Default)]
+struct Reports {
     /// The causal context that is common to all of the peer's keys.
     base: Option<(ReplicaId, CausalContext)>,
     /// The peer's view when it last sent a complete anti-entropy reply.
@@ -34,7 +42,18 @@ struct Peer {
     /// What that reply covered. Recorded only if the policy has expiry.
     copied: Option<(ReplicaId, Copied)>,
     retired: Option<(ReplicaId, Retired)>,
-    clock: PeerClock,
+}
+
+impl Peer {
+    fn reports(&self) -> &Reports {
+        static NONE: Reports = Reports {
+            base: None,
+            complete: None,
+            copied: None,
+            retired: None,
+        };
+        self.reports.as_deref().unwrap_or(&NONE)
+    }
 }
 
 /// A past state of a peer that this node has merged completely.
@@ -97,19 +116,21 @@ impl Peers {
     }
 
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (NodeId, &PeerClock)> {
-        self.peers.iter().map(|(node, peer)| (*node, &peer.clock))
+        self.peers
+            .iter()
+            .filter_map(|(node, peer)| Some((*node, peer.clock.as_deref()?)))
     }
 
     /// Returns the base causal context that each peer reported last.
     pub(crate) fn bases(&self) -> impl Iterator<Item = (NodeId, &CausalContext)> {
         let peers = self.peers.iter();
-        peers.filter_map(|(node, peer)| Some((*node, &peer.base.as_ref()?.1)))
+        peers.filter_map(|(node, peer)| Some((*node, &peer.reports().base.as_ref()?.1)))
     }
 
     /// Returns the events of `own` that every peer has reported. Empty until all have reported.
     pub(crate) fn known_to_all(&self, own: &CausalContext) -> CausalContext {
         let peers = self.peers.values();
-        peers.fold(own.clone(), |all, peer| match &peer.base {
+        peers.fold(own.clone(), |all, peer| match &peer.reports().base {
             Some((_, base)) => all.intersection(base),
             None => CausalContext::default(),
         })
@@ -119,7 +140,7 @@ impl Peers {
     /// node has every event that a peer issued without having seen them.
     pub(crate) fn settled(&self, own: &CausalContext) -> CausalContext {
         let peers = self.peers.values();
-        peers.fold(own.clone(), |all, peer| match &peer.copied {
+        peers.fold(own.clone(), |all, peer| match &peer.reports().copied {
             Some((_, copied)) => all.intersection(&copied.base),
             None => CausalContext::default(),
         })
@@ -130,7 +151,10 @@ impl Peers {
         let Some(index) = count.checked_sub(1) else {
             return u64::MAX;
         };
-        let copied = self.peers.values().filter_map(|peer| peer.copied.as_ref());
+        let copied = self
+            .peers
+            .values()
+            .filter_map(|peer| peer.reports().copied.as_ref());
         let mut times: Vec<u64> = copied.map(|(_, copied)| copied.unix_ms).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
         times.get(index).copied().unwrap_or(0)
@@ -138,14 +162,14 @@ impl Peers {
 
     /// Returns whether every peer has sent a complete reply while its view included `view`.
     pub(super) fn all_complete_since(&self, view: &OwnerView) -> bool {
-        let mut complete = self.peers.values().map(|peer| &peer.complete);
+        let mut complete = self.peers.values().map(|peer| &peer.reports().complete);
         complete.all(|given| given.as_ref().is_some_and(|(_, then)| **then >= *view))
     }
 
     /// Returns whether every peer has retired the incarnations before `first` at `position`.
     pub(super) fn all_retired(&self, position: u32, first: ReplicaId) -> bool {
         self.peers.values().all(|peer| {
-            let retired = peer.retired.as_ref();
+            let retired = peer.reports().retired.as_ref();
             let theirs = retired.and_then(|(_, all)| all.get(&position));
             theirs.is_some_and(|theirs| *theirs >= first)
         })
@@ -168,7 +192,9 @@ impl Peers {
     }
 
     pub(crate) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
-        self.update(node, |peer| peer.is_suspected = suspected);
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.is_suspected = suspected;
+        }
     }
 
     /// Chooses the next peer in rotation. Prefers reachable peers, and among those the ones that
@@ -186,7 +212,7 @@ impl Peers {
     }
 
     pub(crate) fn clock_mut(&mut self, node: NodeId) -> Option<&mut PeerClock> {
-        self.peers.get_mut(&node).map(|peer| &mut peer.clock)
+        Some(self.peers.get_mut(&node)?.clock.get_or_insert_default())
     }
 
     pub(crate) fn note_base(&mut self, node: NodeId, id: ReplicaId, base: &CausalContext) {
@@ -208,7 +234,7 @@ impl Peers {
 
     /// Forgets all complete replies, because their recipient has lost events since.
     pub(super) fn forget_complete(&mut self) {
-        for peer in self.peers.values_mut() {
+        for peer in self.reports_mut() {
             peer.complete = None;
             peer.copied = None;
         }
@@ -217,7 +243,7 @@ impl Peers {
     /// Forgets the reports of fenced incarnations, because their nodes may have lost that data.
     pub(super) fn forget_fenced(&mut self, view: &OwnerView) {
         let is_fenced = |id: ReplicaId| view.is_fenced(position_of(id), id);
-        for peer in self.peers.values_mut() {
+        for peer in self.reports_mut() {
             peer.base.take_if(|(id, _)| is_fenced(*id));
             peer.complete.take_if(|(id, _)| is_fenced(*id));
             peer.copied.take_if(|(id, _)| is_fenced(*id));
@@ -225,9 +251,15 @@ impl Peers {
         }
     }
 
-    fn update(&mut self, node: NodeId, change: impl FnOnce(&mut Peer)) {
+    fn update(&mut self, node: NodeId, change: impl FnOnce(&mut Reports)) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            change(peer);
+            change(peer.reports.get_or_insert_default());
         }
+    }
+
+    fn reports_mut(&mut self) -> impl Iterator<Item = &mut Reports> {
+        self.peers
+            .values_mut()
+            .filter_map(|peer| peer.reports.as_deref_mut())
     }
 }
