@@ -1,17 +1,22 @@
-//! The thread that moves bulk and drives timeouts.
+//! The thread that delivers bulk messages and runs timers.
+//!
+//! The timers of requests run at each tick. Periodic work, such as a round of gossip, causes more
+//! messages, so one partition at a time queues for it behind the messages. Under overload, the
+//! rounds therefore take longer, and the queue stays short.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::builder::ClusterError;
-use super::cell::{Delivery, lock};
+use super::cell::{Delivery, NodeCell, lock};
 use super::engine::{Engine, Work};
 use crate::api::{Config, NodeId, PartitionId, Policy};
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
+use crate::protocol::Partition;
 
-/// Messages that may wait for the thread. More are lost, as on a network, and sent again.
-const MAX_QUEUE: usize = 1 << 16;
+/// No further message is queued while this many bytes wait. It is lost, as on a network.
+const MAX_QUEUE_BYTES: usize = 256 << 20;
 
 /// Longest and shortest time between two looks at the deadlines.
 const TICK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
@@ -38,39 +43,59 @@ pub(super) struct Background<C> {
 
 #[derive(Debug)]
 struct Queue<C> {
-    deliveries: VecDeque<Delivery<C>>,
-    /// Those that are on their way, by when they arrive and then by number.
-    travelling: BTreeMap<(Moment, u64), Delivery<C>>,
+    /// Messages and periodic work in order of arrival, each with its size.
+    ready: VecDeque<(Next<C>, usize)>,
+    /// The messages that are on their way, by when they arrive and then by number.
+    travelling: BTreeMap<(Moment, u64), (Next<C>, usize)>,
     departed: u64,
+    /// The size of `ready` and `travelling`.
+    bytes: usize,
     /// The partitions whose timers cannot wait for the next tick.
     alarms: BTreeSet<(Moment, NodeId, PartitionId)>,
+    /// Whether the previous task was a timer, so that a message goes next.
+    was_timer: bool,
     stops: bool,
 }
 
 impl<C> Queue<C> {
-    fn len(&self) -> usize {
-        self.deliveries.len() + self.travelling.len()
-    }
-
-    /// The next message that has arrived.
-    fn next(&mut self, now: Moment) -> Option<Delivery<C>> {
-        if let Some(first) = self.travelling.first_entry()
+    /// Takes the next task that is due. Timers and messages take turns.
+    fn next(&mut self, now: Moment, tick_at: Moment) -> Option<Next<C>> {
+        while let Some(first) = self.travelling.first_entry()
             && first.key().0 <= now
         {
-            return Some(Delivery {
-                has_travelled: true,
-                ..first.remove()
-            });
+            self.ready.push_back(first.remove());
         }
-        self.deliveries.pop_front()
+
+        if (!self.was_timer || self.ready.is_empty())
+            && let Some(timer) = self.next_timer(now, tick_at)
+        {
+            self.was_timer = true;
+            return Some(timer);
+        }
+        let (task, bytes) = self.ready.pop_front()?;
+        self.was_timer = false;
+        self.bytes -= bytes;
+        Some(task)
+    }
+
+    fn next_timer(&mut self, now: Moment, tick_at: Moment) -> Option<Next<C>> {
+        if tick_at <= now {
+            return Some(Next::Tick);
+        }
+        let (_, node, partition) = *self.alarms.first().filter(|(at, ..)| *at <= now)?;
+        self.alarms.pop_first();
+        Some(Next::Alarm(node, partition))
     }
 }
 
 /// What the thread does next.
-#[expect(clippy::large_enum_variant, reason = "a value is consumed at once")]
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all tasks are messages")]
 enum Next<C> {
     Deliver(Delivery<C>),
     Alarm(NodeId, PartitionId),
+    /// The periodic work of the next partition that is due.
+    Periodic,
     Tick,
     Stop,
 }
@@ -79,7 +104,9 @@ impl<C> Default for Background<C> {
     fn default() -> Self {
         Self {
             queue: Mutex::new(Queue {
-                deliveries: VecDeque::new(),
+                ready: VecDeque::new(),
+                bytes: 0,
+                was_timer: false,
                 travelling: BTreeMap::new(),
                 departed: 0,
                 alarms: BTreeSet::new(),
@@ -92,26 +119,28 @@ impl<C> Default for Background<C> {
 }
 
 impl<C> Background<C> {
-    /// Gives the thread a message to deliver.
-    pub(super) fn push(&self, delivery: Delivery<C>) {
+    /// Gives the thread a message of `bytes` bytes to deliver, at once or when it `arrives_at`.
+    pub(super) fn push(&self, delivery: Delivery<C>, bytes: usize, arrives_at: Option<Moment>) {
         let mut queue = lock(&self.queue);
-        if queue.len() < MAX_QUEUE {
-            queue.deliveries.push_back(delivery);
+        if queue.bytes >= MAX_QUEUE_BYTES {
+            return;
+        }
+        queue.bytes += bytes;
+        let task = (Next::Deliver(delivery), bytes);
+        if let Some(at) = arrives_at {
+            queue.departed += 1;
+            let place = (at, queue.departed);
+            queue.travelling.insert(place, task);
+        } else {
+            queue.ready.push_back(task);
         }
         drop(queue);
         self.work.notify_one();
     }
 
-    /// Gives the thread a message to deliver at `at`.
-    pub(super) fn push_at(&self, at: Moment, delivery: Delivery<C>) {
-        let mut queue = lock(&self.queue);
-        if queue.len() < MAX_QUEUE {
-            queue.departed += 1;
-            let place = (at, queue.departed);
-            queue.travelling.insert(place, delivery);
-        }
-        drop(queue);
-        self.work.notify_one();
+    /// Queues periodic work behind the messages that are waiting.
+    fn push_periodic(&self) {
+        lock(&self.queue).ready.push_back((Next::Periodic, 0));
     }
 
     /// Makes the thread run the timers of a node's partition at `at`.
@@ -139,19 +168,13 @@ impl<C> Background<C> {
                 return Next::Stop;
             }
             let now = Moment::now();
-            if tick_at <= now {
-                return Next::Tick;
-            }
-            let alarm = queue.alarms.first().copied();
-            if let Some((_, node, partition)) = alarm.filter(|(at, ..)| *at <= now) {
-                queue.alarms.pop_first();
-                return Next::Alarm(node, partition);
-            }
-            if let Some(delivery) = queue.next(now) {
-                return Next::Deliver(delivery);
+            if let Some(task) = queue.next(now, tick_at) {
+                return task;
             }
             let arrives_at = queue.travelling.keys().next().map(|(at, _)| *at);
-            let wakes_at = arrives_at.into_iter().chain(alarm.map(|(at, ..)| at));
+            let wakes_at = arrives_at
+                .into_iter()
+                .chain(queue.alarms.first().map(|(at, ..)| *at));
             let left = wakes_at.fold(tick_at, Moment::min).since(now);
             self.progress.notify_all();
             let woken = self.work.wait_timeout(queue, left);
@@ -172,6 +195,8 @@ pub(super) fn spawn<P: Policy>(engine: &Arc<Engine<P>>) -> Result<JoinHandle<()>
 fn work<P: Policy>(engine: &Engine<P>) {
     let every = tick_length(&engine.config);
     let mut tick_at = Moment::now().plus(every);
+    // The partitions that have yet to do the periodic work of this round.
+    let mut round = VecDeque::new();
     loop {
         match engine.background.next(tick_at) {
             Next::Stop => return,
@@ -185,22 +210,61 @@ fn work<P: Policy>(engine: &Engine<P>) {
                     engine.tick(cell);
                 }
             }),
-            Next::Tick => {
-                tick_at = Moment::now().plus(every);
-                guard(|| engine.read_clock());
-                for cell in engine.cells() {
+            Next::Periodic => {
+                if let Some(cell) = round.pop_front() {
                     guard(|| engine.tick(cell));
+                }
+                if !round.is_empty() {
+                    engine.background.push_periodic();
+                }
+            }
+            Next::Tick => {
+                let start = Moment::now();
+                guard(|| engine.read_clock());
+                let due = run_request_timers(engine);
+                if round.is_empty() && !due.is_empty() {
+                    round = due;
+                    engine.background.push_periodic();
                 }
                 guard(|| engine.tick_stand_ins());
                 guard(|| engine.announce_failures());
-                guard(|| {
-                    if engine.advance_layout() {
-                        tick_at = Moment::now().plus(every.min(CHANGING_TICK));
-                    }
-                });
+                let mut is_changing = false;
+                guard(|| is_changing = engine.advance_layout());
+
+                // Messages get at least as much time as a tick has taken.
+                let pause = if is_changing {
+                    every.min(CHANGING_TICK)
+                } else {
+                    every
+                };
+                tick_at = start.plus(pause.max(2 * start.elapsed()));
             }
         }
     }
+}
+
+/// Runs the timers that clients wait for. Returns the other partitions that have a timer due.
+fn run_request_timers<P: Policy>(engine: &Engine<P>) -> VecDeque<&NodeCell<P>> {
+    let now = engine.now();
+    let mut periodic = VecDeque::new();
+    for cell in engine.cells() {
+        // A busy partition waits for the next tick.
+        let is_due = |deadline: fn(&Partition<P>) -> Option<u64>| {
+            let due_ms = cell
+                .peek()
+                .and_then(|state| deadline(state.partition.as_ref()?));
+            now.has_reached(due_ms)
+        };
+        if !is_due(Partition::deadline) {
+            continue;
+        }
+        if is_due(Partition::request_deadline) {
+            guard(|| engine.tick(cell));
+        } else {
+            periodic.push_back(cell);
+        }
+    }
+    periodic
 }
 
 /// Goes on after a panic, which has failed the node that it happened in and no other.
@@ -218,6 +282,49 @@ fn tick_length(config: &Config) -> Duration {
 #[cfg(all(test, not(shuttle)))]
 mod tests {
     use super::*;
+    use crate::protocol::{Envelope, Message};
+
+    fn probe() -> Delivery<()> {
+        Delivery {
+            from: NodeId(1),
+            to: NodeId(2),
+            partition: PartitionId(0),
+            epoch: 0,
+            envelope: Envelope {
+                from: None,
+                view: Arc::default(),
+                clock: crdt::Timestamp(0),
+                message: Message::Probe { digest: 0 },
+            },
+            has_travelled: false,
+        }
+    }
+
+    #[test]
+    fn messages_and_overdue_ticks_take_turns_and_periodic_work_queues_behind_messages() {
+        let background = Background::default();
+        background.push(probe(), 1, None);
+        background.push_periodic();
+        background.push(probe(), 1, None);
+        let overdue = Moment::now();
+        let tasks = [(); 6].map(|()| background.next(overdue));
+        use Next::{Deliver, Periodic, Tick};
+        assert!(
+            matches!(tasks, [Tick, Deliver(_), Tick, Periodic, Tick, Deliver(_)]),
+            "{tasks:?}"
+        );
+    }
+
+    #[test]
+    fn queue_drops_messages_while_it_holds_its_limit_of_bytes() {
+        let background = Background::default();
+        let later = Moment::now().plus(Duration::from_secs(3_600));
+        for _ in 0..2 {
+            (0..10).for_each(|_| background.push(probe(), MAX_QUEUE_BYTES / 4, None));
+            let next = || lock(&background.queue).next(Moment::now(), later);
+            assert_eq!(std::iter::from_fn(next).count(), 4);
+        }
+    }
 
     #[test]
     fn alarms_ring_in_order_and_before_a_later_tick() {

@@ -1,5 +1,8 @@
 //! One partition of one node, with the locks around it.
 
+use bytes::Bytes;
+use crdt::causal::{Cell, DotRange};
+use crdt::store::Listing;
 use std::sync::{PoisonError, TryLockError};
 
 use super::subscription::Subscribers;
@@ -8,14 +11,14 @@ use crate::api::{Config, NodeId, PartitionId, Policy, RequestError};
 use crate::driver::threading::{
     Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop, tries,
 };
-use crate::protocol::{Envelope, Partition, State};
+use crate::protocol::{Envelope, Message, Partition, State, StoreListing};
 
 /// The attempts to take a busy lock before a message goes into the inbox. They take about as long
 /// as joining a write.
 const SPINS: usize = tries(200);
 
-/// The capacity of an inbox. Further messages are dropped, as on a network, and resent.
-const MAX_INBOX: usize = 1 << 16;
+/// An inbox drops further messages while it holds this many bytes, as a network would.
+const MAX_INBOX_BYTES: usize = 64 << 20;
 
 /// A message on its way.
 #[derive(Debug)]
@@ -30,6 +33,35 @@ pub(super) struct Delivery<C> {
     pub(super) has_travelled: bool,
 }
 
+impl<C: Cell> Delivery<C> {
+    /// Estimates the memory that the message keeps alive.
+    pub(super) fn bytes<P: Policy<Cell = C>>(&self) -> usize {
+        let of_entry =
+            |key: &Bytes, cell| size_of::<StoreListing<C>>() + key.len() + P::weight(cell);
+        let message = &self.envelope.message;
+        let entries = message.listings().iter().map(|listing| match listing {
+            Listing::Key(entry) => of_entry(entry.key(), entry.cell()),
+            Listing::Interval(range) => range
+                .cells()
+                .iter()
+                .map(|(key, cell)| of_entry(key, cell))
+                .sum(),
+        });
+        let ranges = match message {
+            Message::SyncRequest { knowledge, .. } => knowledge.base().range_count(),
+            _ => 0,
+        };
+        size_of::<Self>() + entries.sum::<usize>() + ranges * size_of::<DotRange>()
+    }
+}
+
+/// The messages that wait for a busy partition.
+#[derive(Debug, Default)]
+struct Inbox<C> {
+    deliveries: Vec<Delivery<C>>,
+    bytes: usize,
+}
+
 /// One partition of one node.
 ///
 /// A thread tries the lock after it has put a message into the inbox, and checks the inbox after it
@@ -42,7 +74,7 @@ pub(super) struct NodeCell<P: Policy> {
     pub(super) peers: Vec<NodeId>,
     /// A thread never waits for another node's lock while it holds this one.
     state: RwLock<NodeState<P>>,
-    inbox: Mutex<Vec<Delivery<P::Cell>>>,
+    inbox: Mutex<Inbox<P::Cell>>,
     pub(super) waiting: Waiting<P::Cell>,
 }
 
@@ -198,9 +230,11 @@ impl<P: Policy> NodeCell<P> {
 
     /// Puts a message into the inbox. If the node is no longer busy, takes all queued messages.
     pub(super) fn leave(&self, delivery: Delivery<P::Cell>) -> Vec<Delivery<P::Cell>> {
+        let bytes = delivery.bytes::<P>();
         let mut inbox = lock(&self.inbox);
-        if inbox.len() < MAX_INBOX {
-            inbox.push(delivery);
+        if inbox.bytes < MAX_INBOX_BYTES {
+            inbox.bytes += bytes;
+            inbox.deliveries.push(delivery);
         }
         drop(inbox);
         // Readers do not check the inbox.
@@ -213,7 +247,7 @@ impl<P: Policy> NodeCell<P> {
 
     /// Empties the inbox.
     pub(super) fn take_left(&self) -> Vec<Delivery<P::Cell>> {
-        std::mem::take(&mut *lock(&self.inbox))
+        std::mem::take(&mut *lock(&self.inbox)).deliveries
     }
 
     /// Fails the node after a panic under its lock, which leaves its state unknown.

@@ -164,16 +164,19 @@ impl<P: Policy> Engine<P> {
     /// helped others enough.
     pub(super) fn run(&self, work: &mut Work<P::Cell>) {
         let mut helped = 0;
-        while let Some(delivery) = work.queue.pop_front() {
+        while let Some(mut delivery) = work.queue.pop_front() {
             if let Some(latency) = &self.latency
                 && !delivery.has_travelled
             {
                 let arrives_at = Moment::now().plus(latency.draw());
-                self.background.push_at(arrives_at, delivery);
+                let bytes = delivery.bytes::<P>();
+                delivery.has_travelled = true;
+                self.background.push(delivery, bytes, Some(arrives_at));
                 continue;
             }
             if is_bulk(&delivery.envelope.message) || helped >= MAX_HELP {
-                self.background.push(delivery);
+                let bytes = delivery.bytes::<P>();
+                self.background.push(delivery, bytes, None);
                 continue;
             }
             helped += usize::from(work.answer.is_some() && work.awaited.is_some());
