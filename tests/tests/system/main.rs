@@ -10,6 +10,7 @@ mod gossip;
 mod majority;
 mod mixed;
 mod old_devices;
+mod outages;
 mod own_merge;
 mod siblings;
 mod timestamped;

@@ -64,7 +64,7 @@ use engine::Engine;
 ///
 /// | Fault | Are the nodes notified? | A request that cannot reach a quorum |
 /// |---|---|---|
-/// | [`fail`](Cluster::fail), [`partition`](Cluster::partition) | yes | fails immediately |
+/// | [`stop`](Cluster::stop), [`fail`](Cluster::fail), [`partition`](Cluster::partition) | yes | fails immediately |
 /// | [`cut`](Cluster::cut) | no | fails when it times out |
 /// | [`set_loss`](Cluster::set_loss) | no | fails when it times out |
 ///
@@ -106,8 +106,9 @@ pub enum RecoverError {
     /// acknowledged write.
     #[error(
         "cannot recover {node}: it needs {needed} other replicas that are up and caught up, but \
-         there are {reconciled}; try again later, or accept the loss of acknowledged writes that \
-         only failed nodes stored (`recover_accepting_loss`, accept-loss)"
+         there are {reconciled}; if the others have lost their data too, call \
+         `Cluster::recover_accepting_loss`, which gives up the writes that only failed nodes \
+         stored. For an outage that keeps a node's data, use `Cluster::stop` instead of `fail`"
     )]
     TooFewSources {
         /// The node that was to be recovered.
@@ -177,9 +178,38 @@ impl<P: Policy> Cluster<P> {
         NodeHandle { inner, node }
     }
 
-    /// Crashes a node. Does nothing if the node is already down.
+    /// Takes a node down and keeps its data, like the crash of a server with a disk. Does nothing
+    /// if the node is already down.
     ///
-    /// The node loses its data. Until it is recovered, every operation through it fails with
+    /// Until [`recover`](Self::recover) restarts the node, every operation through it fails with
+    /// [`RequestError::NodeFailed`](crate::RequestError::NodeFailed). Any number of nodes can stop
+    /// and restart. As on a server, the [hints](crate::Level::Sloppy) that the node keeps for
+    /// others are lost.
+    ///
+    /// ```
+    /// use replica::{MajorityStore, NodeId};
+    ///
+    /// let store = MajorityStore::new(3)?;
+    /// store.node(1).insert("sky", "blue")?;
+    /// for node in 1..=3 {
+    ///     store.cluster().stop(NodeId(node));
+    /// }
+    /// store.recover(2)?;
+    /// store.recover(3)?;
+    /// assert_eq!(store.node(3).get("sky")?.as_deref(), Some("blue"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    #[doc(alias = "outage", alias = "pause")]
+    pub fn stop(&self, node: NodeId) {
+        self.inner.engine.stop(node);
+    }
+
+    /// Crashes a node and erases its data, even if the node has already [stopped](Self::stop).
+    ///
+    /// Until the node is recovered, every operation through it fails with
     /// [`RequestError::NodeFailed`](crate::RequestError::NodeFailed).
     ///
     /// # Panics
@@ -189,9 +219,10 @@ impl<P: Policy> Cluster<P> {
         self.inner.engine.fail(node);
     }
 
-    /// Restarts a failed node with no data.
+    /// Restarts a node that is down. The node catches up in the background.
     ///
-    /// The node catches up in the background. It serves requests once it has all the writes of
+    /// After [`stop`](Self::stop), the node has its data and serves at once. After
+    /// [`fail`](Self::fail), it is empty, and serves requests once it has all the writes of
     /// [enough other replicas](Config::sources_needed). Use [`wait_until_up`](Self::wait_until_up)
     /// to wait for that.
     ///

@@ -237,6 +237,12 @@ impl<P: Policy> Partition<P> {
         }
     }
 
+    /// Forgets the requests in flight, whose clients the driver has told of a crash.
+    pub(crate) fn forget_requests(&mut self) {
+        self.coordinator.abort_all(&mut self.cx);
+        self.cx.take_outputs();
+    }
+
     /// Returns until when `request` should wait before it starts, so that a ballot can complete.
     pub(crate) fn yields_until_ms(&self, request: &Request<P::Write>) -> Option<u64> {
         self.coordinator.yields_until_ms(request)

@@ -127,7 +127,7 @@ impl MajorityStore {
     }
 
     /// Restarts a failed node with no data. The node serves requests once it has caught up with the
-    /// other nodes.
+    /// other nodes. A node that has only [stopped](Cluster::stop) keeps its data.
     ///
     /// # Errors
     /// Fails if the node has not failed, or if too few other nodes are up to guarantee that it

@@ -83,6 +83,8 @@ pub(super) struct NodeCell<P: Policy> {
 pub(super) struct NodeState<P: Policy> {
     /// `None` while the node has failed, or has no seat in the partition.
     pub(super) partition: Option<Partition<P>>,
+    /// The state machine of a node that is down and has kept its data.
+    pub(super) stopped: Option<Box<Partition<P>>>,
     pub(super) has_failed: bool,
     pub(super) last_request: u64,
     /// How often the state machine has been dropped. A dropped one replies to no request.
@@ -151,6 +153,7 @@ impl<P: Policy> NodeCell<P> {
             config,
             state: RwLock::new(NodeState {
                 partition: None,
+                stopped: None,
                 has_failed: false,
                 last_request: 0,
                 ends: 0,
@@ -261,10 +264,25 @@ impl<P: Policy> NodeCell<P> {
     /// Drops the state machine, and reports the failure to waiting requests and to subscribers.
     pub(super) fn end(&self, state: &mut NodeState<P>) {
         state.partition = None;
+        state.stopped = None;
         state.has_failed = true;
         state.ends += 1;
         state.subscribers.tell_of_failure();
         self.waiting.answer_all(&self.failed());
+    }
+
+    /// Fails the partition like [`end`](Self::end), but keeps its state machine for a restart.
+    pub(super) fn stop(&self, state: &mut NodeState<P>) {
+        let mut kept = state
+            .partition
+            .take()
+            .map(Box::new)
+            .or(state.stopped.take());
+        if let Some(partition) = &mut kept {
+            partition.forget_requests();
+        }
+        self.end(state);
+        state.stopped = kept;
     }
 
     /// Returns the error for a request in flight when the node fails. The waiting thread corrects

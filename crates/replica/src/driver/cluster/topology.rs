@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::RecoverError;
-use super::cell::{NodeCell, lock};
+use super::cell::{NodeCell, NodeState, lock};
 use super::engine::Engine;
 use super::layouts::Chunk;
 use super::machine::Machine;
@@ -24,13 +24,21 @@ pub(super) struct Topology {
 
 impl<P: Policy> Engine<P> {
     pub(super) fn fail(&self, node: NodeId) {
+        self.take_down(node, NodeCell::end);
+    }
+
+    pub(super) fn stop(&self, node: NodeId) {
+        self.take_down(node, NodeCell::stop);
+    }
+
+    fn take_down(&self, node: NodeId, end: fn(&NodeCell<P>, &mut NodeState<P>)) {
         let machine = self.machine(node);
         let mut topology = lock(&self.topology);
         machine.set_up(false);
         self.reset_stand_in(machine, false);
         for cell in machine.cells() {
             let mut state = cell.enter();
-            cell.end(&mut state);
+            end(cell, &mut state);
             self.release_and_run(cell, state);
         }
         if machine.cells().is_empty() {
@@ -75,7 +83,10 @@ impl<P: Policy> Engine<P> {
         for (id, (_, assignment)) in layout.partitions().zip(layout.assignments()) {
             let state = |node| self.cell(node, id)?.see(Partition::state);
             let set = &assignment.set;
-            if !set.contains(node) || state(node).is_some() {
+            let is_kept = self
+                .cell(node, id)
+                .is_some_and(|cell| cell.look().stopped.is_some());
+            if !set.contains(node) || state(node).is_some() || is_kept {
                 continue;
             }
             let reconciled = set.nodes().filter(|n| state(*n) == Some(State::Up)).count();
@@ -91,11 +102,15 @@ impl<P: Policy> Engine<P> {
         Ok(())
     }
 
-    /// Gives each failed cell of a node an empty state machine, if the node has a seat there.
+    /// Gives each failed cell of a node the state machine that it has kept, or else an empty one
+    /// if the node has a seat there.
     fn restart(&self, machine: &Machine<P>) {
         for cell in machine.cells() {
             let mut state = cell.enter();
-            if state.has_failed {
+            if let Some(kept) = state.stopped.take() {
+                state.start(*kept);
+                state.tell_subscribers_of_all();
+            } else if state.has_failed {
                 state.has_failed = false;
                 // After a layout change, `follow` starts the partition.
                 if !self.has_changed() {
