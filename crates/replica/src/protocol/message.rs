@@ -418,8 +418,8 @@ pub enum Extent {
     Complete,
     /// The reply contains the first part of the missing data. Another request fetches more.
     Part,
-    /// The sender's event log no longer covers all the missing writes, so the requester needs a
-    /// full state transfer.
+    /// The requester needs a full state transfer. The sender's event log no longer covers all the
+    /// missing writes, or they would exceed [`Config::max_exceptions`](crate::Config::max_exceptions).
     Truncated,
     /// The reply contains no entries, because the request asked only for the causal context.
     KnowledgeOnly,

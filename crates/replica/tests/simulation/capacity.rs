@@ -248,6 +248,34 @@ fn sibling_node_is_sent_one_copy_after_a_long_partition() {
     }
 }
 
+/// Each sibling in a partial reply or a pushed write leaves a causal context for its own key, and
+/// every further join visits all of those.
+#[test]
+fn sibling_node_that_lacks_many_keys_keeps_few_contexts_for_single_keys() {
+    for mut config in [majority(1), gossip()] {
+        config.chunk_keys = 100;
+        config.max_exceptions = 50;
+        let is_gossip = config.gossip.is_some();
+        let mut simulation = start::<MultiValue>(config);
+        isolate(&mut simulation, BEHIND);
+        for number in 0..600 {
+            if is_gossip && number == 300 {
+                simulation.network.heal();
+            }
+            let write = Command::write(key(number), SiblingWrite::Put("v".into()));
+            execute(&mut simulation, NodeId(1), write, Level::One);
+        }
+        assert!(simulation.settle(10_000));
+        let status = simulation.partition(BEHIND).expect("it runs").status();
+        assert_eq!(status.entries, 600);
+        assert!(
+            status.counters.exceptions_left <= 50,
+            "{:?}",
+            status.counters
+        );
+    }
+}
+
 #[test]
 fn node_that_the_logs_no_longer_cover_is_sent_one_copy() {
     for mut config in [majority(1), gossip()] {

@@ -12,7 +12,7 @@
 mod audit;
 
 use bytes::Bytes;
-use crdt::causal::{CausalContext, DotStore as _};
+use crdt::causal::{CausalContext, Cell as _, DotStore as _};
 use crdt::store::{Budget, Claim, Cut, KeyListing, Knowledge, Listing};
 use crdt::{Lattice as _, ReplicaId};
 use std::borrow::Cow;
@@ -31,6 +31,9 @@ const BYTES_OF_RANGE: usize = 16;
 
 /// The size below which a value costs little more than the causal context that could replace it.
 const MIN_LEFT_OUT_BYTES: usize = 128;
+
+/// The number of exceptions from which a gossip node [ignores pushed writes](ignores_pushes).
+const MAX_PUSHED_EXCEPTIONS: usize = 16;
 
 /// The periodic exchanges of a serving node.
 #[derive(Debug)]
@@ -210,6 +213,32 @@ pub(super) fn missing_entries<P: Policy>(
             (Vec::new(), Extent::Truncated)
         }
     }
+}
+
+/// Returns whether a partial reply with `listings` would leave a peer with too many exceptions.
+///
+/// Each delta that needs a causal context leaves one, until the peer has all parts. The peer would
+/// spend quadratic time on them, and then start a full state transfer anyway.
+pub(super) fn would_fragment<P: Policy>(
+    config: &Config,
+    remote: &Knowledge<Bytes>,
+    listings: &[StoreListing<P::Cell>],
+) -> bool {
+    let keys = listings
+        .iter()
+        .filter(|listing| matches!(listing, Listing::Key(_)))
+        .count();
+    !P::Cell::PROVES_ITSELF && keys > 0 && keys + remote.exception_count() > config.max_exceptions
+}
+
+/// Returns whether a gossip node leaves the writes that peers push to a later exchange.
+///
+/// A node is pushed only some of each peer's writes. Each that needs a causal context leaves an
+/// exception and a gap, which every later delta of this node would have to list.
+pub(super) fn ignores_pushes<P: Policy>(cx: &Context<P>) -> bool {
+    !P::Cell::PROVES_ITSELF
+        && cx.is_gossip()
+        && cx.local.knowledge().exception_count() >= MAX_PUSHED_EXCEPTIONS
 }
 
 /// Returns whether a peer with the base context `remote` has `cell`, and the cell is large enough

@@ -133,6 +133,7 @@ impl<P: Policy> Partition<P> {
                 listing,
                 operations,
             } => self.handle_write(from, dot, &listing, &operations),
+            Message::Repair { .. } if anti_entropy::ignores_pushes(cx) => {}
             Message::Repair { listing } => {
                 self.join(&listing);
                 if let (State::Leaving, Listing::Key(event)) = (self.state(), &*listing) {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use crdt::ReplicaId;
-use crdt::causal::{DotStore as _, Knows as _};
+use crdt::causal::{CausalContext, DotStore as _, Knows as _};
 use crdt::store::{Closed, Cut, Knowledge, Listing};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,10 +39,7 @@ impl<P: Policy> Partition<P> {
         let from = node_of(sender);
         let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
         let (listings, extent) = if want_entries {
-            self.add_fenced_events_to_base();
-            // A learner is sent no writes.
-            let queued = (!is_learner).then(|| self.coordinator.queued_events(&self.cx));
-            anti_entropy::missing_entries(&mut self.cx, remote, &queued.unwrap_or_default())
+            self.entries_for(remote, is_learner)
         } else {
             (Vec::new(), Extent::KnowledgeOnly)
         };
@@ -87,6 +84,30 @@ impl<P: Policy> Partition<P> {
         if is_ready && is_exchange && !is_learner && !cx.local.knowledge().includes(remote) {
             cx.request_entries_if_idle(from);
         }
+    }
+
+    /// Returns the entries of the reply to a peer with the causal context `remote`.
+    fn entries_for(
+        &mut self,
+        remote: &Knowledge<Bytes>,
+        is_learner: bool,
+    ) -> (Vec<StoreListing<P::Cell>>, Extent) {
+        self.add_fenced_events_to_base();
+        let cx = &mut self.cx;
+        // A learner is sent no writes, and would fall further behind in another rate-limited transfer.
+        if is_learner {
+            return anti_entropy::missing_entries(cx, remote, &CausalContext::default());
+        }
+
+        let queued = self.coordinator.queued_events(cx);
+        let (listings, extent) = anti_entropy::missing_entries(cx, remote, &queued);
+        if extent == Extent::Part
+            && anti_entropy::would_fragment::<P>(&cx.config, remote, &listings)
+        {
+            cx.counters.truncated_answers += 1;
+            return (Vec::new(), Extent::Truncated);
+        }
+        (listings, extent)
     }
 
     /// Returns whether `remote` has an event of this node that the local data lacks.
