@@ -4,9 +4,7 @@ use axum::extract::ws::{Message, WebSocket};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;
-use crdt::document::cluster::internal::{
-    CONNECTION, MAX_FRAME_BYTES, PROTOCOL_2, ToDevice, encode,
-};
+use crdt::document::cluster::internal::{CONNECTION, PROTOCOL_2, ToDevice, encode};
 use futures_util::stream::SplitSink;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::sync::Arc;
@@ -18,6 +16,10 @@ use super::output::Output;
 use super::reader::read;
 use super::session::Session;
 use crate::node::documents::Share;
+
+/// The size of the frames of a long message. A device sees only whole frames, and leaves a node
+/// after 2.5 seconds without one. At 100 kbit/s, a frame takes a third of a second.
+const FRAME_BYTES: usize = 4 << 10;
 
 struct Writer {
     server: Arc<Server>,
@@ -103,7 +105,7 @@ impl Writer {
 
     async fn write(&mut self, mut stream: Bytes) -> Result<(), axum::Error> {
         while !stream.is_empty() {
-            let frame = stream.split_to(stream.len().min(MAX_FRAME_BYTES));
+            let frame = stream.split_to(stream.len().min(FRAME_BYTES));
             self.sink.send(Message::Binary(frame)).await?;
         }
         Ok(())
