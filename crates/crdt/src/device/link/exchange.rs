@@ -111,30 +111,33 @@ impl<D: Syncable + ?Sized> Synced<D> {
         delta: &[u8],
         outbox: &mut Outbox,
     ) -> bool {
+        if self.document.drop_repeated_template(theirs.context()) {
+            self.link.renew();
+            return false;
+        }
+
+        // The join comes before the check of access, so that a renewal does not repeat the delta.
+        self.link.unreadable = None;
+        self.join(delta, outbox);
         let link = &mut self.link;
+        if matches!(link.stage, Stage::Ended { .. }) {
+            return false;
+        }
+
         // A hook may let an expired token read. That alone must not withhold a writer's edits.
         if !can_write && !link.is_read_only && link.stored < link.edits && link.denials == 0 {
             link.denials = 1;
             link.renew();
             return false;
         }
+
         link.is_read_only = !can_write;
-        link.unreadable = None;
         link.denials = 0;
         link.unconfirmed.clear();
         link.company.start(outbox.now_ms);
         let is_over = |error: &SyncError| error.is_transient() || *error == SyncError::Denied;
         if link.error.as_ref().is_some_and(is_over) {
             link.error = None;
-        }
-        if self.document.drop_repeated_template(theirs.context()) {
-            link.renew();
-            return false;
-        }
-        self.join(delta, outbox);
-        let link = &mut self.link;
-        if matches!(link.stage, Stage::Ended { .. }) {
-            return false;
         }
         link.opened_channel = link.channel;
         link.is_renewing = false;
