@@ -15,8 +15,11 @@ pub(super) const FIRST_PATIENCE_MS: u64 = 2_500;
 /// A device that was itself suspended gets this long to read the replies that wait for it.
 const GRACE_MS: u64 = 250;
 
-/// The slowest upload that does not count as silence, and the least size of an upload.
+/// The bytes of an unfinished transfer that extend the allowed silence by a millisecond. On a slow
+/// link, one lost segment stalls TCP for seconds, and a new connection would repeat the transfer.
 const BYTES_PER_MS: usize = 32;
+
+/// The least size of an upload.
 const UPLOAD_BYTES: usize = 4 << 10;
 
 #[derive(Debug, Default)]
@@ -33,8 +36,8 @@ pub(super) struct Connection {
     pub(super) capacity: Option<usize>,
     /// The time since which some request has been without a reply.
     busy_ms: Option<u64>,
-    /// The time by which the latest upload has arrived.
-    uploaded_ms: u64,
+    /// The size of the largest upload since `busy_ms`.
+    upload_bytes: usize,
     /// The time at which the device found that its patience had run out.
     suspected_ms: Option<u64>,
 }
@@ -57,11 +60,11 @@ impl Connection {
         if is_awaited {
             self.busy_ms.get_or_insert(now_ms);
             if bytes >= UPLOAD_BYTES {
-                self.uploaded_ms = self.uploaded_ms.max(now_ms + (bytes / BYTES_PER_MS) as u64);
+                self.upload_bytes = self.upload_bytes.max(bytes);
             }
             return false;
         }
-        self.uploaded_ms = 0;
+        self.upload_bytes = 0;
         let busy_ms = self.busy_ms.take();
         busy_ms.is_some_and(|since_ms| now_ms < since_ms + FIRST_PATIENCE_MS / 2)
     }
@@ -89,7 +92,10 @@ impl Connection {
             self.suspected_ms = None;
             return Ok(next_ms);
         };
-        let due_ms = since_ms.max(self.uploaded_ms).saturating_add(patience_ms);
+
+        let transfer_bytes = self.upload_bytes.max(self.decoder.buffered_bytes());
+        let extension_ms = (transfer_bytes / BYTES_PER_MS) as u64;
+        let due_ms = (since_ms + extension_ms).saturating_add(patience_ms);
         if now_ms < due_ms {
             return Ok(next_ms.min(due_ms));
         }
