@@ -21,6 +21,7 @@ mod renewal;
 mod restores;
 mod scenarios;
 mod server_code;
+mod slow_links;
 mod support;
 mod timing;
 mod tls;

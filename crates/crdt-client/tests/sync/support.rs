@@ -23,7 +23,7 @@ pub(crate) use laptop::Laptop;
 pub(crate) use machines::{
     HEARTBEAT_MS, PING, Shared, TestCache, TestDevice, blank, delta, frame, opened,
 };
-pub(crate) use network::{Endpoint, Proxy, RawSocket, open_request};
+pub(crate) use network::{Endpoint, Proxy, RawSocket, Traffic, open_request};
 
 pub(crate) type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 

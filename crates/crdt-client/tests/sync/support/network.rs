@@ -7,16 +7,25 @@ use crdt::document::cluster::internal::{
 };
 use crdt::encoding::Shape as _;
 use crdt_client::SyncError;
+use futures_util::future::try_join;
 use futures_util::{SinkExt as _, StreamExt as _};
 use replica_runtime::sync::{Server, axum};
+use std::mem;
 use std::net::{Ipv4Addr, SocketAddr};
-use tokio::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::time;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use super::{Bounded as _, NAME, Note, assert_matches, frame};
+
+/// The payload of a TCP segment on Ethernet.
+const SEGMENT_BYTES: usize = 1_448;
 
 pub(crate) struct Endpoint {
     pub(crate) url: String,
@@ -27,6 +36,14 @@ pub(crate) struct Endpoint {
 pub(crate) struct Proxy {
     pub(crate) url: String,
     target: watch::Sender<Option<SocketAddr>>,
+    traffic: Arc<Mutex<Traffic>>,
+}
+
+/// The connection attempts of devices, and the bytes in both directions.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    pub(crate) attempts: usize,
+    pub(crate) bytes: usize,
 }
 
 /// Sends messages that the client would never send.
@@ -65,14 +82,31 @@ impl Endpoint {
 
 impl Proxy {
     pub(crate) fn offline() -> Self {
+        Self::offline_with(Duration::ZERO)
+    }
+
+    /// Returns a cut network that takes `byte_time` for each byte of a connection, each way.
+    pub(crate) fn offline_with(byte_time: Duration) -> Self {
         let (listener, Endpoint { url, .. }) = Endpoint::bind();
         let (target, targets) = watch::channel(None);
+        let traffic = Arc::<Mutex<Traffic>>::default();
+        let counted = Arc::clone(&traffic);
         tokio::spawn(async move {
             while let Ok((device, _)) = listener.accept().await {
-                tokio::spawn(forward(device, targets.clone()));
+                counted.lock().unwrap().attempts += 1;
+                tokio::spawn(forward(
+                    device,
+                    targets.clone(),
+                    byte_time,
+                    Arc::clone(&counted),
+                ));
             }
         });
-        Self { url, target }
+        Self {
+            url,
+            target,
+            traffic,
+        }
     }
 
     pub(crate) fn to(endpoint: &Endpoint) -> Self {
@@ -90,11 +124,18 @@ impl Proxy {
     pub(crate) fn cut(&self) {
         self.target.send_replace(None);
     }
+
+    /// Returns the traffic since the previous call.
+    pub(crate) fn take_traffic(&self) -> Traffic {
+        mem::take(&mut self.traffic.lock().unwrap())
+    }
 }
 
 async fn forward(
     mut device: TcpStream,
     mut targets: watch::Receiver<Option<SocketAddr>>,
+    byte_time: Duration,
+    traffic: Arc<Mutex<Traffic>>,
 ) -> io::Result<()> {
     let Some(target) = *targets.borrow_and_update() else {
         return Ok(());
@@ -102,10 +143,35 @@ async fn forward(
     let mut node = TcpStream::connect(target).await?;
     device.set_nodelay(true)?;
     node.set_nodelay(true)?;
+
+    let (from_device, to_device) = device.split();
+    let (from_node, to_node) = node.split();
+    let up = copy(from_device, to_node, byte_time, &traffic);
+    let down = copy(from_node, to_device, byte_time, &traffic);
     tokio::select! {
         biased;
         _ = targets.changed() => Ok(()),
-        copied = io::copy_bidirectional(&mut device, &mut node) => copied.map(drop),
+        copied = try_join(up, down) => copied.map(drop),
+    }
+}
+
+async fn copy(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    byte_time: Duration,
+    traffic: &Mutex<Traffic>,
+) -> io::Result<()> {
+    let mut segment = [0; SEGMENT_BYTES];
+    loop {
+        let bytes = from.read(&mut segment).await?;
+        if bytes == 0 {
+            return to.shutdown().await;
+        }
+        if !byte_time.is_zero() {
+            time::sleep(byte_time * bytes as u32).await;
+        }
+        traffic.lock().unwrap().bytes += bytes;
+        to.write_all(&segment[..bytes]).await?;
     }
 }
 
