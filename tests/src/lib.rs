@@ -1,5 +1,7 @@
 //! What the tests that cross the crates share.
 
+pub mod link;
+pub mod load;
 pub mod mixed;
 pub mod scenario;
 pub mod scenarios;

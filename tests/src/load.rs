@@ -1,0 +1,129 @@
+//! Offers a cluster more requests than it can serve, and counts the results.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The time between two groups of requests.
+const STEP: Duration = Duration::from_millis(5);
+
+/// The number of requests that a normal load keeps in flight.
+const CLIENTS: usize = 200;
+
+/// The numbers of requests that have ended.
+#[derive(Debug, Default)]
+pub struct Results {
+    /// The requests that succeeded.
+    pub completed: AtomicUsize,
+    /// The requests that failed and changed nothing.
+    pub rejected: AtomicUsize,
+    /// The writes that were executed, but timed out.
+    pub wasted: AtomicUsize,
+}
+
+impl Results {
+    fn failed(&self) -> usize {
+        self.rejected.load(Relaxed) + self.wasted.load(Relaxed)
+    }
+
+    fn ended(&self) -> usize {
+        self.completed.load(Relaxed) + self.failed()
+    }
+}
+
+/// A source of requests.
+#[derive(Debug)]
+pub struct Load<F> {
+    start: F,
+    started: usize,
+    results: Arc<Results>,
+}
+
+impl<F: FnMut(usize)> Load<F> {
+    /// Creates a load. `start` starts the request with the given number and does not block. Each
+    /// request counts itself in `results` when it ends.
+    pub const fn new(results: Arc<Results>, start: F) -> Self {
+        Self {
+            start,
+            started: 0,
+            results,
+        }
+    }
+
+    /// Offers five times `capacity` requests per second for `duration`.
+    ///
+    /// # Panics
+    /// Panics unless 80 % of the executed requests complete, and the cluster then recovers.
+    pub fn assert_little_is_wasted(mut self, capacity: usize, duration: Duration) {
+        self.open_loop(5 * capacity, duration);
+        self.drain();
+        let results = &self.results;
+        println!("{results:?}");
+        assert!(results.failed() > 0, "the cluster was not overloaded");
+        assert!(results.completed.load(Relaxed) > 4 * results.wasted.load(Relaxed));
+        self.closed_loop(STEP);
+    }
+
+    /// Measures the peak rate, and offers five times as much for four request timeouts.
+    ///
+    /// # Panics
+    /// Panics unless the cluster keeps 80 % of the peak rate, and then recovers.
+    pub fn assert_rate_is_kept(mut self, timeout: Duration) {
+        let peak = self.closed_loop(Duration::from_secs(3));
+        // The queues fill during the first half.
+        let early = self.open_loop(5 * peak, 2 * timeout);
+        let late = self.open_loop(5 * peak, 2 * timeout);
+        self.drain();
+        println!(
+            "peak {peak}/s, overloaded {early}/s and {late}/s: {:?}",
+            self.results
+        );
+        println!("afterwards {}/s", self.closed_loop(Duration::from_secs(2)));
+        assert!(5 * late >= 4 * peak);
+    }
+
+    /// Starts `rate` requests per second. Returns the completed requests per second.
+    fn open_loop(&mut self, rate: usize, duration: Duration) -> usize {
+        let before = self.started;
+        self.run(duration, |_, elapsed_ms| before + rate * elapsed_ms / 1_000)
+    }
+
+    /// Runs a normal load, of which no request may fail. Returns the completed requests per second.
+    fn closed_loop(&mut self, duration: Duration) -> usize {
+        let failed = self.results.failed();
+        let rate = self.run(duration, |results, _| results.ended() + CLIENTS);
+        self.drain();
+        assert_eq!(self.results.failed(), failed, "a normal load has failures");
+        rate
+    }
+
+    /// Keeps the total of started requests at `due`, which gets the elapsed milliseconds.
+    fn run(&mut self, duration: Duration, due: impl Fn(&Results, usize) -> usize) -> usize {
+        let before = self.results.completed.load(Relaxed);
+        let began = Instant::now();
+        let mut elapsed = Duration::ZERO;
+        while elapsed < duration {
+            for number in self.started..due(&self.results, elapsed.as_millis() as usize) {
+                (self.start)(number);
+                self.started += 1;
+            }
+            thread::sleep(STEP);
+            elapsed = began.elapsed();
+        }
+        (self.results.completed.load(Relaxed) - before) * 1_000 / elapsed.as_millis() as usize
+    }
+
+    fn drain(&self) {
+        let began = Instant::now();
+        while self.results.ended() < self.started {
+            assert!(
+                began.elapsed().as_secs() < 90,
+                "requests do not end: {:?}",
+                self.results
+            );
+            thread::sleep(STEP);
+        }
+    }
+}
