@@ -22,8 +22,10 @@
 //!
 //! A frame is a four-byte big-endian length followed by that many bytes. An empty frame is a
 //! heartbeat. The receiver replies with a heartbeat, and sends nothing else on an accepted
-//! connection. A peer that neither replies to heartbeats nor accepts pending bytes becomes
-//! unreachable after [`TransportTimeouts::dead`]. Its connections are then closed and redialled.
+//! connection. On a slow link heartbeats wait behind data, so the receiver also replies once per
+//! heartbeat interval while any bytes arrive. A peer that neither replies nor accepts pending bytes
+//! becomes unreachable after [`TransportTimeouts::dead`]. Its connections are then closed and
+//! redialled.
 //!
 //! # Handshake
 //!

@@ -1,4 +1,6 @@
-//! Tests of a node and of its store. They share one binary so that generic code is compiled once.
+//! Tests of a node, its store and its transport. They share one binary so that generic code is
+//! compiled once.
 
 mod node;
 mod store;
+mod transport;

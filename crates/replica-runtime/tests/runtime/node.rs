@@ -77,7 +77,7 @@ async fn restart_all_but_node_3<V: Value>(cluster: &mut Cluster<V>) {
     }
 }
 
-async fn until(mut is_true: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(mut is_true: impl AsyncFnMut() -> bool) {
     let start = Instant::now();
     while !is_true().await {
         assert!(start.elapsed() < LIMIT, "the condition has not come true");

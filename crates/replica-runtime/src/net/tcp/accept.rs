@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time;
+use tokio::time::{self, Instant};
 
 use super::error::{LinkError, Refusal};
 use super::handshake::{self, Answer, Hello, Welcome};
@@ -40,6 +40,8 @@ struct Incoming {
     offered: Versions,
     identity: Option<Identity>,
     receiving: Receiving,
+    /// When this node last sent a heartbeat reply.
+    replied: Instant,
 }
 
 /// A lane that a peer has connected. The peer is reachable only while both of its lanes exist.
@@ -231,6 +233,7 @@ async fn greet(
         offered,
         identity,
         receiving: Receiving::new(buffer, hello.lane, options.limits.max_frame_bytes),
+        replied: Instant::now(),
     }))
 }
 
@@ -346,7 +349,11 @@ impl Incoming {
         let counters = &shared.peers[&from].counters;
         counters.frames_received.fetch_add(frames, Relaxed);
         counters.bytes_received.fetch_add(bytes as u64, Relaxed);
-        if is_asked {
+
+        // On a slow link, the peer's heartbeats wait behind its data. So data gets replies too.
+        let now = Instant::now();
+        if is_asked || now - self.replied >= shared.options.timeouts.heartbeat {
+            self.replied = now;
             // One reply covers any number of heartbeats. A peer that does not accept it is
             // disconnected.
             write_heartbeat(&mut self.stream, dead).await?;

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{self, Instant, MissedTickBehavior};
@@ -21,9 +21,7 @@ use super::handshake::{self, Answer, Hello};
 use super::peer::Peer;
 use super::protocol::{LAYOUT_VERSION, Lane, Versions};
 use super::shared::{Shared, stopped};
-use super::stream::{
-    Stream, connect_to_one, read_frame, unless_dead, write_frame, write_heartbeat,
-};
+use super::stream::{Stream, connect_to_one, read_frame, write_frame};
 use crate::cluster::ClusterId;
 use crate::net::frame::Frame;
 use crate::net::tls::Identity;
@@ -33,6 +31,8 @@ const BATCH_FRAMES: usize = 1024;
 const BATCH_BYTES: usize = 256 * 1024;
 /// The maximum number of slices in one vectored write.
 const SLICES: usize = 64;
+/// The most bytes of heartbeat replies in one read.
+const REPLY_BYTES: usize = 64;
 
 /// Why a healthy connection is closed.
 enum End {
@@ -265,27 +265,21 @@ impl Dialler {
         let times = &shared.options.timeouts;
         let dead = times.dead;
         let mut writer = Writer {
+            shared: &shared,
+            to: self.to,
             peer,
             lane: self.lane,
-            dead,
             alive: Instant::now(),
             batch: Batch::default(),
             frames: Vec::new(),
         };
         let mut ticks = time::interval(times.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut echo = [0; 64];
+        let mut echo = [0; REPLY_BYTES];
         loop {
             tokio::select! {
                 biased;
-                read = stream.read(&mut echo) => match read? {
-                    0 => return Err(LinkError::Closed),
-                    count if echo[..count].iter().all(|byte| *byte == 0) => {
-                        writer.alive = Instant::now();
-                        shared.handler.heard(self.to);
-                    }
-                    _ => return Err(LinkError::Malformed("it sent data other than heartbeat replies on a one-way connection")),
-                },
+                read = stream.read(&mut echo) => writer.handle_replies(&echo[..read?])?,
                 () = stopped(stop) => {
                     while writer.write_some(stream).await? {}
                     stream.shutdown().await?;
@@ -304,7 +298,8 @@ impl Dialler {
                     if !shared.wants(peer) {
                         return Err(LinkError::Unlisted);
                     }
-                    write_heartbeat(stream, dead).await?;
+                    writer.batch.push(Frame::default());
+                    writer.write_batch(stream).await?;
                 }
                 () = peer.queue(self.lane).filled() => {
                     writer.write_some(stream).await?;
@@ -316,9 +311,10 @@ impl Dialler {
 
 /// Writes batches.
 struct Writer<'a> {
+    shared: &'a Shared,
+    to: NodeId,
     peer: &'a Peer,
     lane: Lane,
-    dead: Duration,
     /// The last time that the peer was seen to accept data.
     alive: Instant,
     batch: Batch,
@@ -337,7 +333,6 @@ impl Writer<'_> {
         for frame in self.frames.drain(..) {
             self.batch.push(frame);
         }
-        self.batch.seal();
         self.write_batch(stream).await?;
         let counters = self.peer.counters.lane(self.lane);
         queue.written(count, bytes, counters);
@@ -348,27 +343,78 @@ impl Writer<'_> {
         Ok(true)
     }
 
-    /// Writes the batch. A peer that accepts no bytes for too long counts as dead. Progress on a
-    /// blocked write shows that the peer is alive.
+    /// Writes and flushes the batch. Fails if the peer neither replies nor accepts bytes for too
+    /// long.
     async fn write_batch(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
-        while self.batch.has_remaining() {
-            let mut waited = false;
+        let dead = self.shared.options.timeouts.dead;
+        let mut is_blocked = false;
+        self.batch.seal();
+        loop {
+            let left = dead.saturating_sub(self.alive.elapsed());
             let write = poll_fn(|context| {
-                let mut slices = [IoSlice::new(&[]); SLICES];
-                let count = self.batch.chunks_vectored(&mut slices);
-                let polled = Pin::new(&mut *stream).poll_write_vectored(context, &slices[..count]);
-                waited |= polled.is_pending();
-                polled
+                let polled = self.poll_write(stream, context, is_blocked);
+                is_blocked = polled.is_pending();
+                if !is_blocked {
+                    return polled;
+                }
+
+                // A large socket buffer on a slow link can block a write for much longer than
+                // `dead`. Only the peer's replies show that the data moves.
+                loop {
+                    let mut replies = [0; REPLY_BYTES];
+                    let mut replies = ReadBuf::new(&mut replies);
+                    ready!(Pin::new(&mut *stream).poll_read(context, &mut replies))?;
+                    self.handle_replies(replies.filled())?;
+                }
             });
-            let written = unless_dead(self.dead, write).await?;
-            if written == 0 {
-                return Err(LinkError::Closed);
+            match time::timeout(left, write).await {
+                Ok(result) => return result,
+                Err(_) if self.alive.elapsed() >= dead => return Err(LinkError::Dead(dead)),
+                Err(_) => {}
             }
-            if waited {
+        }
+    }
+
+    /// Writes as much of the batch as the socket accepts, and then flushes it.
+    fn poll_write(
+        &mut self,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+        was_blocked: bool,
+    ) -> Poll<Result<(), LinkError>> {
+        let mut stream = Pin::new(stream);
+        while self.batch.has_remaining() {
+            let mut slices = [IoSlice::new(&[]); SLICES];
+            let count = self.batch.chunks_vectored(&mut slices);
+            let written = ready!(
+                stream
+                    .as_mut()
+                    .poll_write_vectored(context, &slices[..count])
+            )?;
+            if written == 0 {
+                return Poll::Ready(Err(LinkError::Closed));
+            }
+            // Peers up to 0.1.3 do not reply to data, so they give no other sign of life.
+            if was_blocked {
                 self.alive = Instant::now();
             }
             self.batch.advance(written);
         }
-        unless_dead(self.dead, stream.flush()).await
+        stream.poll_flush(context).map_err(LinkError::from)
+    }
+
+    /// Processes the bytes of one read, which must be heartbeat replies.
+    fn handle_replies(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
+        if bytes.is_empty() {
+            return Err(LinkError::Closed);
+        }
+        if bytes.iter().any(|byte| *byte != 0) {
+            return Err(LinkError::Malformed(
+                "it sent data other than heartbeat replies on a one-way connection",
+            ));
+        }
+        self.alive = Instant::now();
+        self.shared.handler.heard(self.to);
+        Ok(())
     }
 }
