@@ -19,6 +19,7 @@ mod admission;
 mod control;
 mod disk;
 mod home;
+mod inbox;
 mod layouts;
 mod links;
 mod loading;
@@ -30,6 +31,7 @@ mod startup;
 mod suspects;
 mod watch;
 mod watchdog;
+mod window;
 pub mod wire;
 
 use bytes::Bytes;
@@ -52,6 +54,7 @@ pub use home::{BeginError, Directory, Home};
 pub use layouts::LayoutError;
 pub use loading::{Build, OpenError, Origin, Source, load, open_file};
 pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
+pub(crate) use mailbox::Stage;
 pub use mailbox::{InboxLimits, Mailbox};
 pub(crate) use watchdog::timed_out;
 

@@ -4,6 +4,8 @@
 //! releases the messages and replies that depend on them (group commit). The next batch accumulates
 //! in the inbox during the commit.
 
+mod inputs;
+
 use replica::api::RequestId;
 use replica::layout::ApplyError;
 use replica::protocol::Now;
@@ -13,46 +15,34 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
-use std::{fmt, io, mem, thread};
+use std::{fmt, future, io, mem, thread};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{self, Sleep};
 
 use super::admission::FreeSpace;
 use super::control::{Command, Health};
+use super::inbox::Inbox;
 use super::machine::leader;
 use super::mailbox::{Input, Inspection, Shared, URGENT_MESSAGES, Weighed};
 use super::plans::Plans;
 use super::saving::Saving;
 use super::watch::Watch;
 use super::watchdog::{Clients, Watchdog};
+use super::window::Window;
 use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
 };
 use crate::system::{blocking, milliseconds, now};
 
-/// The most inputs in one batch, so that the first of them does not wait indefinitely.
-const BATCH_INPUTS: usize = 1 << 12;
-
-/// The most bytes of values in one batch.
-const BATCH_BYTES: usize = 8 << 20;
-
-/// The longest time for which a batch takes inputs. Other tasks on the thread wait meanwhile,
-/// including the heartbeats to peers.
-const BATCH_TIME: Duration = Duration::from_millis(10);
-
-/// The most inputs that the actor handles before it lets readers take the lock.
-const LOCKED_INPUTS: usize = 64;
-
 /// The capacity of the output buffer that is kept between batches.
 const KEPT_OUTPUTS: usize = 1 << 12;
 
-/// The number of changed keys at which they are encoded before the sync interval ends. They are
-/// still in the processor's cache then.
-const UNSAVED_KEYS: usize = 1 << 10;
-
 /// How long an actor without timers sleeps, in milliseconds.
 const IDLE_MS: u64 = 1_000;
+
+/// How often an actor with a backlog checks whether time alone has opened its window.
+const BACKLOG_MS: u64 = 10;
 
 /// Sends a message to a peer, or drops it. It MUST NOT block.
 pub type Router<T> = Box<dyn FnMut(NodeId, T) + Send>;
@@ -70,12 +60,16 @@ pub struct Actor<M: Machine> {
     shared: Arc<Shared<M>>,
     health: Arc<Health>,
     router: Router<M::Message>,
-    inbox: mpsc::Receiver<Weighed<M>>,
+    inbox: Inbox<M>,
     urgent: mpsc::Receiver<Weighed<M>>,
     signals: mpsc::UnboundedReceiver<Command>,
     plans: Plans,
     clients: Clients<M>,
     batch: Batch<M>,
+    window: Window,
+    request_timeout: Duration,
+    /// The number of consecutive batches that ended at one of their limits.
+    full_batches: u64,
     next_request: u64,
     /// When `Now::elapsed_ms` was zero.
     started: Instant,
@@ -118,6 +112,7 @@ impl<M: Machine> Actor<M> {
         limits: InboxLimits,
     ) -> (Self, Mailbox<M>) {
         let node = leader(&machine).config().node;
+        let timeout_ms = leader(&machine).config().request_timeout_ms;
         let health = Arc::new(Health::default());
         health.publish(&machine, false);
         let shared = Arc::new(Shared::new(machine));
@@ -142,7 +137,7 @@ impl<M: Machine> Actor<M> {
             shared,
             health,
             router,
-            inbox,
+            inbox: Inbox::new(inbox, limits),
             urgent,
             signals,
             plans: Plans::default(),
@@ -155,6 +150,9 @@ impl<M: Machine> Actor<M> {
                 outputs: Vec::new(),
                 inspections: Vec::new(),
             },
+            window: Window::new(timeout_ms),
+            request_timeout: Duration::from_millis(timeout_ms),
+            full_batches: 0,
             next_request: 0,
             started: Instant::now(),
             is_stopping: false,
@@ -225,10 +223,12 @@ impl<M: Machine> Actor<M> {
         if alarm.is_elapsed() || due < alarm.deadline() {
             alarm.as_mut().reset(due);
         }
+        let has_work = self.inbox.has_backlog() && self.may_start();
         let first = tokio::select! {
             biased;
+            () = future::ready(()), if has_work => None,
             Some(first) = self.urgent.recv() => Some(first),
-            first = self.inbox.recv() => {
+            first = self.inbox.arrivals.recv() => {
                 self.is_stopping |= first.is_none();
                 first
             }
@@ -246,8 +246,11 @@ impl<M: Machine> Actor<M> {
     fn time_to_next_timer(&self) -> Duration {
         let elapsed_ms = now(self.started).elapsed_ms;
         let deadline = deadline(&*self.shared.read());
-        let wait =
-            Duration::from_millis(deadline.map_or(IDLE_MS, |due| due.saturating_sub(elapsed_ms)));
+        let mut wait_ms = deadline.map_or(IDLE_MS, |due| due.saturating_sub(elapsed_ms));
+        if self.inbox.has_backlog() {
+            wait_ms = wait_ms.min(BACKLOG_MS);
+        }
+        let wait = Duration::from_millis(wait_ms);
         let save = self.saving.time_to_next_save().filter(|_| !self.has_failed);
         save.map_or(wait, |save| save.min(wait))
     }
@@ -280,75 +283,6 @@ impl<M: Machine> Actor<M> {
         self.health
             .is_clock_ahead
             .store(self.watch.is_clock_ahead(), Relaxed);
-    }
-
-    fn take_inputs(&mut self, first: Option<Weighed<M>>) {
-        let shared = Arc::clone(&self.shared);
-        let mut next = first.or_else(|| self.next_input());
-        // A signal that was sent before the first input takes effect before it.
-        self.take_commands();
-        let began = Instant::now();
-        let mut inputs = 0;
-        let mut bytes = 0;
-        loop {
-            let now = now(self.started);
-            let mut machine = shared.write();
-            for _ in 0..LOCKED_INPUTS {
-                let Some((input, weight)) = next.take() else {
-                    break;
-                };
-                inputs += 1;
-                bytes += weight;
-                shared.dequeue(weight);
-                self.saving.add_bytes(weight);
-                self.handle(&mut machine, *input, now);
-                machine.lead(now);
-                if inputs < BATCH_INPUTS && bytes < BATCH_BYTES && began.elapsed() < BATCH_TIME {
-                    next = self.next_input();
-                }
-            }
-            let is_last = next.is_none();
-            if is_last && deadline(&*machine).is_some_and(|due| due <= now.elapsed_ms) {
-                for keyspace in machine.keyspaces_mut() {
-                    keyspace.handle_timeout(now);
-                }
-                machine.lead(now);
-            }
-            // The outputs wait for the commit anyway, and more of them make fewer messages.
-            if is_last {
-                machine.take_outputs(&mut self.batch.outputs);
-            }
-            self.plans.take_results(&mut *machine);
-            let is_deferred = self.saving.is_deferred();
-            self.batch.is_flushed =
-                !is_deferred || is_last && (self.saving.is_due() || self.is_stopping);
-            let unsaved = || {
-                machine
-                    .keyspaces()
-                    .map(Keyspace::unsaved_keys)
-                    .sum::<usize>()
-            };
-            let flush = if self.batch.is_flushed || unsaved() >= UNSAVED_KEYS {
-                Flush::All
-            } else {
-                Flush::Optional
-            };
-            machine.take_batches(flush, &mut self.batch.changes);
-            // This must happen before the lock is released, or readers would take the state for durable.
-            if !is_deferred && !self.batch.changes.is_empty() {
-                shared.set_durable(false);
-            }
-            if is_last {
-                return;
-            }
-        }
-    }
-
-    fn next_input(&mut self) -> Option<Weighed<M>> {
-        self.urgent
-            .try_recv()
-            .or_else(|_| self.inbox.try_recv())
-            .ok()
     }
 
     fn take_commands(&mut self) {
@@ -388,7 +322,7 @@ impl<M: Machine> Actor<M> {
             Signal::Save => self.saving.request(),
             Signal::Stop => {
                 self.is_stopping = true;
-                self.inbox.close();
+                self.inbox.arrivals.close();
                 self.urgent.close();
             }
             _ => {
@@ -399,20 +333,24 @@ impl<M: Machine> Actor<M> {
         }
     }
 
-    fn handle(&mut self, machine: &mut M, input: Input<M>, now: Now) {
+    fn handle(&mut self, machine: &mut M, input: Input<M>, bytes: usize, now: Now) {
         let admission = self.space.admission(now);
         match input {
             Input::Request {
                 request,
                 client,
                 arrived,
+                ..
             } => {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
-                let admission = admission.after_waiting(milliseconds(arrived.elapsed()));
+                let waited_ms = milliseconds(arrived.elapsed());
+                self.window.note_wait(waited_ms);
+                let admission = admission.after_waiting(waited_ms, self.window.needed_ms());
                 if let Err(error) = machine.handle_request(id, request, admission) {
                     M::reply(client, self.node, id, Err(error));
                 } else {
+                    self.window.start(id, bytes, self.clients.len());
                     self.clients.insert(id, client);
                 }
             }
@@ -484,10 +422,12 @@ impl<M: Machine> Actor<M> {
     }
 
     fn release(&mut self) {
+        self.window.advance(milliseconds(self.started.elapsed()));
         for output in self.batch.outputs.drain(..) {
             match output {
                 Output::Send(to, message) => (self.router)(to, message),
                 Output::Reply(id, result) => {
+                    self.window.end(id, result.is_ok());
                     if let Some(client) = self.clients.remove(&id) {
                         self.saving
                             .withhold(M::reply(client, self.node, id, result));

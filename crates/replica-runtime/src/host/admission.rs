@@ -1,4 +1,4 @@
-//! Rejects expired requests, and writes for which the disk has no space.
+//! Rejects requests that are bound to time out, and writes for which the disk has no space.
 //!
 //! A node with a nearly full disk rejects writes before it executes them, including forwarded ones.
 //! It drops the peer messages that add data, as if they were lost, and it still serves reads.
@@ -46,6 +46,8 @@ const DEADLINE_BYTES: usize = 64;
 pub struct Admission {
     now: Now,
     waited_ms: u64,
+    /// The time that a request is expected to need once it has started.
+    needed_ms: u64,
     room: Room,
     /// Whether anti-entropy may add data although the disk is nearly full.
     may_catch_up: bool,
@@ -58,6 +60,7 @@ impl Admission {
         Self {
             now,
             waited_ms: 0,
+            needed_ms: 0,
             may_catch_up: false,
             room: Room::Enough,
         }
@@ -68,15 +71,20 @@ impl Admission {
         self.now
     }
 
-    pub(super) const fn after_waiting(self, waited_ms: u64) -> Self {
-        Self { waited_ms, ..self }
+    pub(super) const fn after_waiting(self, waited_ms: u64, needed_ms: u64) -> Self {
+        Self {
+            waited_ms,
+            needed_ms,
+            ..self
+        }
     }
 
     /// Starts a request on `node`. The time that the request has waited in the node's input queue
     /// counts against its timeout.
     ///
     /// # Errors
-    /// Fails if the request has already timed out, or is a write for which the disk has no space.
+    /// Fails if the request has waited too long to complete in time, or is a write for which the
+    /// disk has no space.
     pub fn request<P: Policy>(
         self,
         node: &mut Node<P>,
@@ -85,10 +93,13 @@ impl Admission {
     ) -> Result<(), RequestError> {
         let limit_ms = node.config().request_timeout_ms;
         let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
-        if allowed_ms <= self.waited_ms {
+        // A request with over half of its time left always starts, whatever the estimate says.
+        let left_ms = allowed_ms.saturating_sub(self.waited_ms);
+        if left_ms <= self.needed_ms.min(self.waited_ms) {
             return Err(timed_out(false));
         }
-        request.timeout_ms = Some(allowed_ms - self.waited_ms);
+        request.timeout_ms = Some(left_ms);
+
         if let Some(write) = request.command.written()
             && let Some(refusal) = self.refusal(node.config().node, || P::is_removal(write))
             && node.partition_for(request.command.key()).is_some()

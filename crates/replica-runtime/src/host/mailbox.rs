@@ -19,11 +19,14 @@ pub(super) const URGENT_MESSAGES: usize = 256;
 /// When the inbox is full, the node rejects client requests as overloaded, and drops peer messages,
 /// which the peers send again. It does not wait for space, because two nodes with full inboxes
 /// could then block each other.
+///
+/// A busy node moves the requests that it cannot start yet to a backlog, so that they neither delay
+/// nor displace peer messages. The same limits apply to the backlog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InboxLimits {
     /// The maximum number of queued requests and messages. It can be set to at most 2^29.
     pub inputs: usize,
-    /// The maximum number of queued bytes. A request counts with the size of its values, and a
+    /// The maximum number of queued bytes. A request counts with its key and values, and a
     /// message with its [size in memory](super::wire::memory_bytes). An empty inbox accepts one
     /// input that exceeds this limit.
     pub bytes: usize,
@@ -41,12 +44,21 @@ impl Default for InboxLimits {
 /// A function that reads the machine once the preceding inputs are committed.
 pub(super) type Inspection<M> = Box<dyn FnOnce(&M) + Send>;
 
+/// The position of a request among those of one call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    First,
+    /// The request skips the backlog, because rejecting it would waste the call's earlier requests.
+    FollowUp,
+}
+
 pub(super) enum Input<M: Machine> {
     Request {
         request: M::Request,
         client: M::Client,
         /// The request's timeout starts here.
         arrived: Instant,
+        stage: Stage,
     },
     Message(NodeId, M::Message),
     Inspect(Inspection<M>),
@@ -121,10 +133,22 @@ impl<M: Machine> Mailbox<M> {
         client: M::Client,
         bytes: usize,
     ) -> Result<(), RequestError> {
+        self.submit_at(Stage::First, request, client, bytes)
+    }
+
+    /// Queues a request like [`submit`](Self::submit), at any stage of its call.
+    pub(crate) fn submit_at(
+        &self,
+        stage: Stage,
+        request: M::Request,
+        client: M::Client,
+        bytes: usize,
+    ) -> Result<(), RequestError> {
         let input = Input::Request {
             request,
             client,
             arrived: Instant::now(),
+            stage,
         };
         self.push(input, bytes)
     }

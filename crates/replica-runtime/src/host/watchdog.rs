@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 use tokio::sync::mpsc;
 
-use super::Machine;
 use super::control::Health;
+use super::inbox::Inbox;
 use super::machine::leader;
-use super::mailbox::{Input, Shared, Weighed};
+use super::mailbox::{Input, Shared};
+use super::{InboxLimits, Machine};
 use crate::system::lock;
 
 /// The time between checks.
@@ -25,7 +26,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// A shorter operation is no stall, however short the request timeout is.
 const MIN_STALL: Duration = Duration::from_secs(1);
 
-type Inbox<M> = mpsc::Receiver<Weighed<M>>;
 pub(super) type Clients<M> = HashMap<RequestId, <M as Machine>::Client, FixedState>;
 
 /// Watches the disk operations of one actor.
@@ -55,7 +55,7 @@ impl<M: Machine> Watchdog<M> {
             health: Arc::clone(health),
             lent: Mutex::new(Lent {
                 since: None,
-                inbox: mpsc::channel(1).1,
+                inbox: Inbox::new(mpsc::channel(1).1, InboxLimits::default()),
                 clients: HashMap::default(),
             }),
         })
@@ -111,13 +111,20 @@ impl<M: Machine> Watchdog<M> {
         for (id, client) in mem::take(&mut lent.clients) {
             M::reply(client, node, id, Err(timed_out(true)));
         }
-        let queued = lent.inbox.len();
-        for (input, bytes) in (0..queued).map_while(|_| lent.inbox.try_recv().ok()) {
-            self.shared.dequeue(bytes);
-            // Peers send their messages again, and a dropped inspection returns `None`.
-            if let Input::Request { client, .. } = *input {
+
+        // Peers send their messages again, and a dropped inspection returns `None`.
+        let discard = |input: Input<M>| {
+            if let Input::Request { client, .. } = input {
                 M::reply(client, node, RequestId(0), Err(timed_out(false)));
             }
+        };
+        while let Some((input, _)) = lent.inbox.take_deferred(Duration::ZERO) {
+            discard(*input);
+        }
+        let arrivals = &mut lent.inbox.arrivals;
+        for (input, bytes) in (0..arrivals.len()).map_while(|_| arrivals.try_recv().ok()) {
+            self.shared.dequeue(bytes);
+            discard(*input);
         }
     }
 }

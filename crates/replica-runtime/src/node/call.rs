@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{self, Instant};
 
 use super::{Engine, Error};
+use crate::host::Stage;
 use crate::net::BoxFuture;
 use crate::system::random;
 
@@ -122,6 +123,7 @@ impl<'a, T: 'a> Call<'a, T> {
             let result = run(Context {
                 engine,
                 deadline,
+                stage: Stage::First,
                 options,
             });
             Box::pin(async move {
@@ -198,6 +200,8 @@ pub(crate) fn timed_out(may_take_effect: bool) -> Error {
 pub(crate) struct Context<'a, P: Policy> {
     pub(crate) engine: Arc<Engine<P>>,
     pub(crate) deadline: Instant,
+    /// The stage of the next request.
+    stage: Stage,
     options: Options<'a>,
 }
 
@@ -222,6 +226,7 @@ impl<P: Policy> Context<'_, P> {
         Context {
             engine: Arc::clone(&self.engine),
             deadline: self.deadline,
+            stage: self.stage,
             options: Options {
                 level: self.options.level,
                 timeout: self.options.timeout,
@@ -255,8 +260,8 @@ impl<P: Policy> Context<'_, P> {
     ) -> Result<Outcome<P::Cell>, Error> {
         let engine = Arc::clone(&self.engine);
         let deadline = self.deadline;
-        self.execute_with(command, floor, |request| async move {
-            engine.execute(&request, deadline).await
+        self.execute_with(command, floor, |stage, request| async move {
+            engine.execute_at(stage, &request, deadline).await
         })
         .await
     }
@@ -266,7 +271,7 @@ impl<P: Policy> Context<'_, P> {
         &mut self,
         command: Command<P::Write>,
         floor: &Floor,
-        execute: impl FnOnce(Request<P::Write>) -> F,
+        execute: impl FnOnce(Stage, Request<P::Write>) -> F,
     ) -> Result<Outcome<P::Cell>, Error> {
         let key = command.key().clone();
         let is_write = command.is_write();
@@ -295,7 +300,8 @@ impl<P: Policy> Context<'_, P> {
                 request.named(key.id)
             };
         }
-        let result = execute(request).await;
+        let result = execute(self.stage, request).await;
+        self.stage = Stage::FollowUp;
         if let (Some(key), Err(error)) = (idempotency_key, &result) {
             key.is_used = was_used || error.may_take_effect();
         }

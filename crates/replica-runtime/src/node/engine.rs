@@ -13,7 +13,7 @@ use super::Error;
 use super::machine::Single;
 use super::service::NodeService;
 use super::writers::Writers;
-use crate::host::{Control, Host, Mailbox, NodeState};
+use crate::host::{Control, Host, Mailbox, NodeState, Stage};
 use crate::system::{milliseconds, unix_ms};
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
@@ -122,16 +122,27 @@ impl<P: Policy> Engine<P> {
         Ok(())
     }
 
-    /// Executes a request. While too few nodes are up, tries again until the deadline.
-    ///
-    /// Only an attempt that has certainly changed nothing is repeated, so no write executes twice.
+    /// Executes the first request of a call. See [`execute_at`](Self::execute_at).
+    #[cfg(feature = "documents")]
     pub(crate) async fn execute(
         &self,
         request: &Request<P::Write>,
         deadline: Instant,
     ) -> Result<Outcome<P::Cell>, Error> {
+        self.execute_at(Stage::First, request, deadline).await
+    }
+
+    /// Executes a request. While too few nodes are up, tries again until the deadline.
+    ///
+    /// Only an attempt that has certainly changed nothing is repeated, so no write executes twice.
+    pub(crate) async fn execute_at(
+        &self,
+        stage: Stage,
+        request: &Request<P::Write>,
+        deadline: Instant,
+    ) -> Result<Outcome<P::Cell>, Error> {
         let mut pause = FIRST_PAUSE;
-        let mut result = self.attempt(request, deadline).await;
+        let mut result = self.attempt(stage, request, deadline).await;
         while result.as_ref().is_err_and(Error::is_transient) {
             time::sleep_until(deadline.min(Instant::now() + pause)).await;
             // An attempt without time would replace the cause with a mere timeout.
@@ -139,7 +150,7 @@ impl<P: Policy> Engine<P> {
                 break;
             }
             pause = LONGEST_PAUSE.min(2 * pause);
-            result = match self.attempt(request, deadline).await {
+            result = match self.attempt(stage, request, deadline).await {
                 // So would an attempt whose time ran out in the inbox.
                 Err(Error::Request(RequestError::Deadline {
                     answered: 0,
@@ -163,6 +174,7 @@ impl<P: Policy> Engine<P> {
 
     async fn attempt(
         &self,
+        stage: Stage,
         request: &Request<P::Write>,
         deadline: Instant,
     ) -> Result<Outcome<P::Cell>, Error> {
@@ -170,10 +182,10 @@ impl<P: Policy> Engine<P> {
         if let Some(outcome) = read_locally(mailbox, request) {
             return Ok(outcome);
         }
-        let bytes = request.command.written().map_or(0, P::size);
+        let bytes = request.command.key().len() + request.command.written().map_or(0, P::size);
         let (client, reply) = oneshot::channel();
         let timeout_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
-        mailbox.submit(request.clone().within(timeout_ms), client, bytes)?;
+        mailbox.submit_at(stage, request.clone().within(timeout_ms), client, bytes)?;
         match reply.await {
             Ok(result) => Ok(result?),
             Err(_) if request.command.is_write() => {

@@ -223,9 +223,9 @@ impl Draft for LatticeDraft {
         let Plan { command, floor } = self.read.into_plan();
         let runtime = engine.runtime.clone();
         // The task holds the lock until the write has ended, even if the caller drops this future.
-        let execute = |request| async move {
+        let execute = |stage, request| async move {
             let write = runtime.spawn(async move {
-                let result = engine.execute(&request, deadline).await;
+                let result = engine.execute_at(stage, &request, deadline).await;
                 if let Some(epoch) = remote {
                     engine.writers.record(epoch, &key, &result);
                 }

@@ -5,9 +5,10 @@ use std::task::{Context, Waker};
 use tokio::sync::oneshot;
 
 use super::super::saving::EARLY_BYTES;
+use super::super::window::MAX_HEADROOM;
 use super::*;
 use crate::disk::Room;
-use crate::host::NodeState;
+use crate::host::{Admission, NodeState, Stage};
 use crate::node::{Changes, Single};
 use crate::system::lock;
 
@@ -261,6 +262,67 @@ fn time_in_the_inbox_counts_against_the_timeout() {
     };
     assert_eq!(late.try_recv(), Ok(Err(expired)));
     assert_eq!(log.mailbox().control().key_count(), 0);
+}
+
+#[test]
+fn request_is_rejected_only_if_it_has_used_half_of_its_time_and_needs_more_than_the_rest() {
+    let mut node = Node::<Lww>::bootstrap(Config::new(NODE, 1), 1, Now::default()).expect("valid");
+    for (waited_ms, needed_ms, starts) in [(40, 500, true), (60, 30, true), (60, 50, false)] {
+        let admission = Admission::at(Now::default()).after_waiting(waited_ms, needed_ms);
+        let request = Request::new(put("a"), Level::One).within(100);
+        let result = admission.request(&mut node, RequestId(needed_ms), request);
+        assert_eq!(result.is_ok(), starts, "{waited_ms} and {needed_ms} ms");
+    }
+}
+
+#[test]
+fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
+    let (mut actor, log) = actor(
+        InboxLimits {
+            inputs: 2,
+            bytes: 100,
+        },
+        |_| (),
+    );
+    let mut submit = |stage, level, bytes| {
+        let (client, mut reply) = oneshot::channel();
+        let request = Request::new(put("a"), level);
+        log.mailbox()
+            .submit_at(stage, request, client, bytes)
+            .expect("the inbox is empty");
+        (0..3).for_each(|_| actor.step());
+        reply.try_recv().ok()
+    };
+    // No peer replies, so these requests close the window.
+    for _ in 0..MAX_HEADROOM {
+        assert_eq!(submit(Stage::First, Level::Quorum, 0), None);
+    }
+    assert!(matches!(
+        [80, 21, 20, 0].map(|bytes| submit(Stage::First, Level::One, bytes)),
+        [
+            None,
+            Some(Err(RequestError::TooMuchWaiting { .. })),
+            None,
+            Some(Err(RequestError::Overloaded { .. }))
+        ]
+    ));
+    assert_eq!(submit(Stage::FollowUp, Level::Quorum, 100), None);
+    assert_eq!(actor.clients.len(), MAX_HEADROOM + 1);
+
+    let request = Request::new(put("b"), Level::One);
+    let forward = NodeMessage::Forward {
+        number: 1,
+        asker: 1,
+        life: None,
+        request,
+    };
+    log.mailbox().deliver(NodeId(2), forward, 100);
+    actor.step();
+    assert!(matches!(
+        lock(&log.sent).pop(),
+        Some(NodeMessage::Life { .. })
+    ));
+    assert!(actor.inbox.has_backlog());
 }
 
 #[test]

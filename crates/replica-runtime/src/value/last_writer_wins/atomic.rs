@@ -241,9 +241,9 @@ async fn latest(call: &mut Context<'_, Register>, key: &Bytes) -> Result<Option<
     call.check_deadline()?;
     let engine = Arc::clone(&call.engine);
     let deadline = call.deadline;
-    let execute = |mut request: Request<_>| async move {
+    let execute = |stage, mut request: Request<_>| async move {
         request.level = Level::Linearizable;
-        engine.execute(&request, deadline).await
+        engine.execute_at(stage, &request, deadline).await
     };
     let get = Command::get(key.clone());
     match call.execute_with(get, &Floor::default(), execute).await? {

@@ -1,0 +1,92 @@
+//! The receiving end of a mailbox.
+//!
+//! A node that keeps up handles its inputs in their order of arrival. Otherwise it moves requests
+//! to a *backlog*, so that peers' messages overtake them. Those messages complete the requests that
+//! have already started.
+
+use replica::api::RequestId;
+use replica::{NodeId, RequestError};
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+use super::mailbox::{Input, Stage, Weighed};
+use super::{InboxLimits, Machine};
+
+/// The inputs that wait for an actor.
+pub(super) struct Inbox<M: Machine> {
+    pub(super) arrivals: mpsc::Receiver<Weighed<M>>,
+    /// The requests that have yet to start, and the inspections that must follow them.
+    backlog: VecDeque<Weighed<M>>,
+    backlog_bytes: usize,
+    limits: InboxLimits,
+}
+
+impl<M: Machine> Inbox<M> {
+    pub(super) const fn new(arrivals: mpsc::Receiver<Weighed<M>>, limits: InboxLimits) -> Self {
+        Self {
+            arrivals,
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+            limits,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.arrivals.is_empty() && !self.has_backlog()
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Returns whether an input that has just arrived belongs in the backlog.
+    pub(super) fn must_defer(&self, input: &Input<M>, is_busy: bool) -> bool {
+        match input {
+            Input::Request { stage, .. } => {
+                *stage == Stage::First && (is_busy || self.has_backlog())
+            }
+            Input::Inspect(_) => self.has_backlog(),
+            Input::Message(..) => false,
+        }
+    }
+
+    /// Appends an input to the backlog of `node`, or rejects a request that does not fit.
+    pub(super) fn defer(&mut self, node: NodeId, (input, bytes): Weighed<M>) {
+        if let Err(error) = self.check_capacity(bytes)
+            && let Input::Request { client, .. } = *input
+        {
+            M::reply(client, node, RequestId(0), Err(error));
+        } else {
+            self.backlog_bytes += bytes;
+            self.backlog.push_back((input, bytes));
+        }
+    }
+
+    /// Takes the oldest input of the backlog, unless it is a request that is younger than `age`.
+    pub(super) fn take_deferred(&mut self, age: Duration) -> Option<Weighed<M>> {
+        let (oldest, bytes) = self.backlog.front()?;
+        if let Input::Request { arrived, .. } = **oldest
+            && !age.is_zero()
+            && arrived.elapsed() < age
+        {
+            return None;
+        }
+        self.backlog_bytes -= bytes;
+        self.backlog.pop_front()
+    }
+
+    fn check_capacity(&self, bytes: usize) -> Result<(), RequestError> {
+        let pending = self.backlog.len();
+        let waiting = self.backlog_bytes.saturating_add(bytes);
+        if pending >= self.limits.inputs {
+            let limit = self.limits.inputs;
+            Err(RequestError::Overloaded { pending, limit })
+        } else if self.backlog_bytes > 0 && waiting > self.limits.bytes {
+            let limit = self.limits.bytes;
+            Err(RequestError::TooMuchWaiting { waiting, limit })
+        } else {
+            Ok(())
+        }
+    }
+}

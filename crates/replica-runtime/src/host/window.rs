@@ -1,0 +1,217 @@
+//! Limits the requests in flight to the number that the cluster completes in good time.
+//!
+//! A request that has started takes the time of replicas, disks and links even if it times out. A
+//! node that started every request would therefore complete none under overload.
+//!
+//! The window is the number of requests that completed during the last *target latency*, plus some
+//! headroom. By Little's law, it grows while requests are faster than the target, and shrinks while
+//! they are slower, wherever the bottleneck is.
+
+use replica::api::RequestId;
+use std::collections::VecDeque;
+
+/// The headroom while requests meet the target latency. An idle node starts this many at once.
+pub(super) const MAX_HEADROOM: usize = 256;
+
+/// The headroom while requests miss the target latency.
+const MIN_HEADROOM: usize = 8;
+
+/// A request counts once more for each multiple of this size.
+const REQUEST_BYTES: usize = 128 << 10;
+
+/// The usual target latency is the request timeout divided by this number, so that a burst is
+/// rarely held back. A node is overloaded if requests wait longer than that to start.
+const TIMEOUT_PARTS: u64 = 8;
+
+/// The target latency of an overloaded node. Retransmissions and anti-entropy repeat the writes
+/// that stay in flight for long, which takes capacity from the others.
+const OVERLOADED_TARGET_MS: u64 = 50;
+
+/// With fewer pending and recent requests than this, a request measures the idle latency.
+const FEW_REQUESTS: usize = 16;
+
+/// The weight of one sample in the average latency is one part in this many.
+const LATENCY_SAMPLES: f64 = 64.0;
+
+/// The congestion window of a node's requests. All times are on the clock of `Now::elapsed_ms`.
+pub(super) struct Window {
+    timeout_ms: u64,
+    now_ms: u64,
+    /// The recent requests, in the order of their IDs.
+    started: VecDeque<Started>,
+    /// The total weight of `started`.
+    in_flight: usize,
+    /// The weight of the successful requests, which decays with the target latency.
+    completed: f64,
+    headroom: usize,
+    average_latency_ms: f64,
+    /// The latency without queueing.
+    idle_latency_ms: u64,
+    overloaded_until_ms: u64,
+    /// The request that measures `idle_latency_ms`, and its start.
+    probe: Option<(RequestId, u64)>,
+}
+
+struct Started {
+    id: RequestId,
+    at_ms: u64,
+    /// Zero once the request has ended.
+    weight: usize,
+}
+
+impl Window {
+    pub(super) const fn new(timeout_ms: u64) -> Self {
+        Self {
+            timeout_ms,
+            now_ms: 0,
+            started: VecDeque::new(),
+            in_flight: 0,
+            completed: 0.0,
+            headroom: MAX_HEADROOM,
+            average_latency_ms: 0.0,
+            idle_latency_ms: 0,
+            overloaded_until_ms: 0,
+            probe: None,
+        }
+    }
+
+    /// Returns whether a further request may start.
+    pub(super) const fn is_open(&self) -> bool {
+        self.in_flight < self.headroom + self.completed as usize
+    }
+
+    /// Returns how much time a request needs to be worth starting. The margin covers a call that
+    /// reads and then writes.
+    pub(super) fn needed_ms(&self) -> u64 {
+        (self.timeout_ms / 4).max(4 * self.average_latency_ms as u64)
+    }
+
+    /// Sets the time for the other methods.
+    pub(super) fn advance(&mut self, now_ms: u64) {
+        let target_ms = self.target_ms();
+        if now_ms > self.now_ms {
+            self.completed *= (-((now_ms - self.now_ms) as f64) / target_ms as f64).exp();
+            self.now_ms = now_ms;
+        }
+
+        // A request may wait for one silent replica, and must not hold up the others for long.
+        while let Some(oldest) = self.started.front()
+            && (oldest.weight == 0
+                || self.now_ms - oldest.at_ms > (2 * target_ms).max(self.timeout_ms / 4))
+        {
+            self.release(0);
+            self.started.pop_front();
+        }
+    }
+
+    /// Records how long a request has waited to start.
+    pub(super) const fn note_wait(&mut self, waited_ms: u64) {
+        if waited_ms > self.timeout_ms / TIMEOUT_PARTS {
+            self.overloaded_until_ms = self.now_ms + self.timeout_ms / 4;
+        }
+    }
+
+    /// Records the start of a request, while `pending` others have not ended.
+    pub(super) fn start(&mut self, id: RequestId, bytes: usize, pending: usize) {
+        let at_ms = self.now_ms;
+        let weight = 1 + bytes / REQUEST_BYTES;
+        self.in_flight += weight;
+        self.started.push_back(Started { id, at_ms, weight });
+        if pending.max(self.completed as usize) < FEW_REQUESTS && self.probe.is_none() {
+            self.probe = Some((id, at_ms));
+        }
+    }
+
+    /// Records the end of a request.
+    pub(super) fn end(&mut self, id: RequestId, is_success: bool) {
+        let index = self.started.binary_search_by_key(&id, |started| started.id);
+        if let Ok(index) = index {
+            if is_success {
+                self.completed += self.started[index].weight as f64;
+            }
+            self.release(index);
+        }
+
+        if let Some((_, at_ms)) = self.probe.take_if(|(probe, _)| *probe == id)
+            && is_success
+        {
+            self.idle_latency_ms = self.now_ms - at_ms;
+        }
+    }
+
+    /// Distant replicas and slow disks raise the target, because fewer requests would be no faster.
+    fn target_ms(&self) -> u64 {
+        let mut least_ms = self.timeout_ms.div_ceil(TIMEOUT_PARTS);
+        if self.now_ms < self.overloaded_until_ms {
+            least_ms = least_ms.min(OVERLOADED_TARGET_MS);
+        }
+        (2 * self.idle_latency_ms).clamp(least_ms, self.timeout_ms.div_ceil(2))
+    }
+
+    fn release(&mut self, index: usize) {
+        let request = &mut self.started[index];
+        let weight = std::mem::take(&mut request.weight);
+        if weight == 0 {
+            return;
+        }
+        self.in_flight -= weight;
+
+        let latency_ms = self.now_ms - request.at_ms;
+        self.average_latency_ms += (latency_ms as f64 - self.average_latency_ms) / LATENCY_SAMPLES;
+        self.headroom = if latency_ms > self.target_ms() {
+            self.headroom.saturating_sub(weight).max(MIN_HEADROOM)
+        } else {
+            (self.headroom + weight).min(MAX_HEADROOM)
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT_MS: u64 = 2_000;
+
+    /// Keeps the window full for 20 s, in front of a cluster that serves `per_ms` requests in each
+    /// millisecond. Returns the latencies of the last second.
+    fn latencies_ms(per_ms: usize, round_trip_ms: u64) -> Vec<u64> {
+        let mut window = Window::new(TIMEOUT_MS);
+        let mut ids = (0..).map(RequestId);
+        let mut pending = VecDeque::new();
+        let mut latencies = Vec::new();
+        for now_ms in 0..20_000 {
+            window.advance(now_ms);
+            window.note_wait(TIMEOUT_MS / 2);
+            while window.is_open() {
+                let id = ids.next().expect("an ID");
+                window.start(id, 0, pending.len());
+                pending.push_back((id, now_ms));
+            }
+            let arrived = pending.partition_point(|(_, at_ms)| at_ms + round_trip_ms <= now_ms);
+            for (id, at_ms) in pending.drain(..arrived.min(per_ms)) {
+                window.end(id, true);
+                latencies.extend((now_ms >= 19_000).then_some(now_ms - at_ms));
+            }
+        }
+        latencies
+    }
+
+    #[test]
+    fn full_window_uses_the_whole_capacity_and_keeps_latency_below_the_timeout() {
+        for (round_trip_ms, most_ms) in [(1, 80), (100, 300), (300, 700), (700, 1_100)] {
+            let latencies = latencies_ms(10, round_trip_ms);
+            assert_eq!(latencies.len(), 10_000, "round trip of {round_trip_ms} ms");
+            assert!(latencies.iter().all(|latency_ms| *latency_ms <= most_ms));
+        }
+    }
+
+    #[test]
+    fn large_request_without_a_reply_closes_the_window_for_a_quarter_of_the_timeout() {
+        let mut window = Window::new(TIMEOUT_MS);
+        window.start(RequestId(1), MAX_HEADROOM * REQUEST_BYTES, 0);
+        window.advance(TIMEOUT_MS / 4);
+        assert!(!window.is_open());
+        window.advance(TIMEOUT_MS / 4 + 1);
+        assert!(window.is_open());
+    }
+}
