@@ -399,6 +399,16 @@ impl Handler for Arrivals {
         }
     }
 
+    fn receiving(&self, from: NodeId) {
+        // Signals have no limit, and an actor takes none while its disk is stalled.
+        if let Some(host) = self.0.upgrade()
+            && let Some(control) = host.control()
+            && control.disk_stall().is_none()
+        {
+            control.send(Signal::Receiving(from));
+        }
+    }
+
     fn greeted(&self, peer: NodeId, versions: Versions) {
         if let Some(host) = self.0.upgrade() {
             host.service.greeted(peer, versions);

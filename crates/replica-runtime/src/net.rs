@@ -97,6 +97,15 @@ pub trait Handler: Send + Sync + 'static {
         let _ = from;
     }
 
+    /// Reports that bytes of a still incomplete frame from `from` have just arrived, so that the
+    /// node does not repeat a request whose large reply is on its way. The default does nothing.
+    ///
+    /// The report is an optional hint. The TCP transport makes it once a frame has been incomplete
+    /// for 20 ms, and at most every 50 ms for each connection.
+    fn receiving(&self, from: NodeId) {
+        let _ = from;
+    }
+
     /// Reports a completed handshake in which `peer` offered `versions`. The call precedes every
     /// frame of that connection. The default does nothing.
     fn greeted(&self, peer: NodeId, versions: tcp::Versions) {

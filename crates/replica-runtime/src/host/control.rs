@@ -42,6 +42,8 @@ pub enum Signal {
     Upgraded,
     /// Start or stop gossiping with a node. See [`replica::Node::handle_gossip_peer`].
     GossipPeer(NodeId, bool),
+    /// A peer's message is arriving slowly. See [`replica::Node::handle_receiving`].
+    Receiving(NodeId),
 }
 
 /// The lifecycle state of a node.

@@ -211,6 +211,7 @@ impl<P: Policy> Keyspace for Node<P> {
             Signal::Leave => self.handle_leave(),
             Signal::Upgraded => self.handle_upgraded(),
             Signal::GossipPeer(node, is_peer) => self.handle_gossip_peer(node, is_peer),
+            Signal::Receiving(from) => self.handle_receiving(from, now),
             Signal::Save | Signal::Stop => {}
         }
     }

@@ -18,11 +18,16 @@ const RECEIVER: NodeId = NodeId(2);
 struct Events {
     frames: AtomicUsize,
     outages: AtomicUsize,
+    slow_reads: AtomicUsize,
 }
 
 impl Handler for Events {
     fn message(&self, _: NodeId, _: Bytes) {
         self.frames.fetch_add(1, Relaxed);
+    }
+
+    fn receiving(&self, _: NodeId) {
+        self.slow_reads.fetch_add(1, Relaxed);
     }
 
     fn reachable(&self, _: NodeId, is_reachable: bool) {
@@ -62,6 +67,7 @@ async fn assert_connected_until_cut(frames: usize, frame_bytes: usize) {
         events.frames.load(Relaxed) * frame_bytes >= 1 << 20
     })
     .await;
+    assert!(events.slow_reads.load(Relaxed) > 0);
 
     link.cut();
     let (_, counters) = sender.peers().next().expect("a peer");

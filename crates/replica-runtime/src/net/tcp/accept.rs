@@ -350,8 +350,12 @@ impl Incoming {
         counters.frames_received.fetch_add(frames, Relaxed);
         counters.bytes_received.fetch_add(bytes as u64, Relaxed);
 
-        // On a slow link, the peer's heartbeats wait behind its data. So data gets replies too.
         let now = Instant::now();
+        if self.receiving.end_read(now) {
+            shared.handler.receiving(from);
+        }
+
+        // On a slow link, the peer's heartbeats wait behind its data. So data gets replies too.
         if is_asked || now - self.replied >= shared.options.timeouts.heartbeat {
             self.replied = now;
             // One reply covers any number of heartbeats. A peer that does not accept it is

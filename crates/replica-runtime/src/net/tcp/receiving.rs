@@ -9,6 +9,8 @@
 
 use bytes::{Bytes, BytesMut};
 use std::io;
+use std::time::Duration;
+use tokio::time::Instant;
 use tokio_util::codec::{Decoder as _, LengthDelimitedCodec};
 
 use super::protocol::Lane;
@@ -25,6 +27,11 @@ const CARRIED_BYTES: usize = 4 * 1024;
 /// The size of the length prefix.
 const LENGTH_BYTES: usize = 4;
 
+/// How long a frame must have been incomplete before its progress is reported.
+const SLOW_FRAME: Duration = Duration::from_millis(20);
+/// The minimum interval between two reports of progress.
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The receive buffer and frame decoder of a connection.
 pub(super) struct Receiving {
     buffer: BytesMut,
@@ -33,6 +40,9 @@ pub(super) struct Receiving {
     is_inside: bool,
     /// The read size between frames.
     read_bytes: usize,
+    /// When a read first left the current frame incomplete.
+    incomplete_since: Option<Instant>,
+    reported: Option<Instant>,
 }
 
 impl Receiving {
@@ -43,6 +53,8 @@ impl Receiving {
             buffer,
             codec: codec(max_frame_bytes),
             is_inside: false,
+            incomplete_since: None,
+            reported: None,
             read_bytes: match lane {
                 Lane::Small => READ_BYTES,
                 Lane::Large => CARRIED_BYTES,
@@ -80,7 +92,27 @@ impl Receiving {
             // soon.
             self.buffer = later;
         }
+        if frame.is_some() {
+            self.incomplete_since = None;
+        }
         Ok(frame.map(BytesMut::freeze))
+    }
+
+    /// Records a read whose complete frames have been taken. Returns whether to report that a
+    /// frame is arriving slowly.
+    pub(super) fn end_read(&mut self, now: Instant) -> bool {
+        if !self.is_inside && self.buffer.is_empty() {
+            return false;
+        }
+        let since = *self.incomplete_since.get_or_insert(now);
+        let is_due = now - since >= SLOW_FRAME
+            && self
+                .reported
+                .is_none_or(|last| now - last >= REPORT_INTERVAL);
+        if is_due {
+            self.reported = Some(now);
+        }
+        is_due
     }
 
     /// Returns the length of the next frame, if decoding has not begun and it needs its own buffer.
@@ -209,6 +241,27 @@ mod tests {
                 assert_eq!(large, 12);
             }
         }
+    }
+
+    #[test]
+    fn only_frames_that_stay_incomplete_are_reported_and_at_a_limited_rate() {
+        // Seven bytes arrive every 10 ms.
+        let reports_ms = |lengths: &[usize]| {
+            let start = Instant::now();
+            let mut receiving = Receiving::new(BytesMut::new(), Lane::Small, MAX_FRAME);
+            let mut reports_ms = Vec::new();
+            for (at_ms, bytes) in (0..).step_by(10).zip(stream(lengths).chunks(7)) {
+                receiving.room().extend_from_slice(bytes);
+                while receiving.next().expect("a valid length").is_some() {}
+                if receiving.end_read(start + Duration::from_millis(at_ms)) {
+                    reports_ms.push(at_ms);
+                }
+            }
+            reports_ms
+        };
+        assert!(reports_ms(&[6; 100]).is_empty());
+        assert_eq!(reports_ms(&[100]), [20, 70, 120]);
+        assert_eq!(reports_ms(&[24, 50]), [20, 70]);
     }
 
     #[test]
