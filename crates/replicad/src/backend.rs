@@ -213,6 +213,11 @@ pub trait Backend: Send + Sync + 'static {
         0
     }
 
+    /// Returns the status of the node's partitions in both keyspaces. The default has none.
+    fn partition_statuses(&self) -> Vec<replica::protocol::Status> {
+        Vec::new()
+    }
+
     /// Returns the node's data for the `INFO` command, even if the node has failed.
     fn info(&self) -> NodeInfo;
 

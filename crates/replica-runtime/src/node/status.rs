@@ -1,5 +1,6 @@
 //! The state of a node as plain data.
 
+use replica::protocol::Counters;
 use replica::{NodeId, Policy};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -32,6 +33,13 @@ pub struct Status {
     pub tombstones: usize,
     /// The number of requests in flight that this node coordinates.
     pub pending_requests: usize,
+    /// Whether the node is fetching data that it lacks, before it serves or while it serves.
+    pub is_catching_up: bool,
+    /// The bytes of entries that the node lacked and has fetched since it started. The writes that
+    /// coordinators send unasked do not count.
+    pub fetched_new_bytes: u64,
+    /// The bytes of fetched entries that the node already had when they arrived.
+    pub fetched_duplicate_bytes: u64,
     /// Whether the node rejects writes because its disk is nearly full.
     pub is_disk_full: bool,
     /// Whether requests time out because the disk does not respond.
@@ -110,6 +118,8 @@ impl Status {
                 trouble: mismatch.or_else(|| host.trouble(node)),
             }
         };
+        let counters = partitions.iter().map(|partition| partition.counters);
+        let counters = counters.fold(Counters::default(), Counters::plus);
         let sync = SyncStatus::of(engine);
         Self {
             node: host.node(),
@@ -125,6 +135,9 @@ impl Status {
                 .map(|partition| partition.tombstones)
                 .sum(),
             pending_requests: partitions.iter().map(|partition| partition.pending).sum(),
+            is_catching_up: partitions.iter().any(|partition| partition.is_catching_up),
+            fetched_new_bytes: counters.fetched_new_bytes,
+            fetched_duplicate_bytes: counters.fetched_duplicate_bytes,
             is_disk_full: host.control().is_some_and(Control::is_disk_full),
             is_disk_stalled: host.control().and_then(Control::disk_stall).is_some(),
             is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),

@@ -1,6 +1,7 @@
 //! The node as a server: INFO, COMMAND, CONFIG, TIME.
 
 use bytes::Bytes;
+use replica::protocol::Counters;
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
@@ -86,6 +87,11 @@ fn sections(session: &Session, mut section: impl FnMut(&str, &[(&str, &dyn Displ
     let expires = backend.expiring_count();
     let cluster = backend.cluster().map(|id| id.to_string());
     let layout_version = backend.layout().map_or(0, |layout| layout.version());
+    let partitions = backend.partition_statuses();
+    let is_catching_up = partitions.iter().any(|partition| partition.is_catching_up);
+    let counters = partitions.iter().map(|partition| partition.counters);
+    let counters = counters.fold(Counters::default(), Counters::plus);
+
     section("Server", &[
         ("redis_version", &REDIS_VERSION),
         ("redis_mode", &"standalone"),
@@ -137,6 +143,9 @@ fn sections(session: &Session, mut section: impl FnMut(&str, &[(&str, &dyn Displ
         ("max_key_bytes", &limits.max_key_bytes),
         ("max_value_bytes", &limits.max_value_bytes),
         ("max_collection_bytes", &backend.max_collection_bytes()),
+        ("catching_up", &u8::from(is_catching_up)),
+        ("fetched_new_bytes", &counters.fetched_new_bytes),
+        ("fetched_duplicate_bytes", &counters.fetched_duplicate_bytes),
     ]);
     section("Keyspace", &[("db0", &format!("keys={},expires={expires},avg_ttl=0", info.keys))]);
 }

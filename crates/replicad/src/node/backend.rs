@@ -4,6 +4,7 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use replica::api::Placement;
 use replica::layout::{Change, Layout, LayoutStatus, Plan};
+use replica::protocol::Status;
 use replica::{Config, Level, NodeId, RequestError};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{SnapshotReport, StoreReader};
@@ -309,6 +310,12 @@ impl Backend for NodeBackend {
 
     fn expiring_count(&self) -> usize {
         self.inbox().map_or(0, |inbox| inbox.expiring_count())
+    }
+
+    fn partition_statuses(&self) -> Vec<Status> {
+        self.inbox()
+            .map(|inbox| inbox.partition_statuses())
+            .unwrap_or_default()
     }
 
     fn info(&self) -> NodeInfo {

@@ -1,6 +1,7 @@
 //! A running node without its policy, so that the code above it is compiled once.
 
 use bytes::Bytes;
+use replica::protocol::Status;
 use replica::{NodeId, RequestError};
 use replica_runtime::host::{self, Control, Mailbox};
 use replica_runtime::net::BoxFuture;
@@ -35,6 +36,9 @@ pub(super) trait Inbox: Send + Sync {
 
     /// Returns how many keys of the local replica have a deadline.
     fn expiring_count(&self) -> usize;
+
+    /// Returns the status of the partitions of both keyspaces, without waiting for the disk.
+    fn partition_statuses(&self) -> Vec<Status>;
 
     fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()>;
 }
@@ -87,14 +91,14 @@ impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
 
     fn submit(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
         let (client, answer) = Client::of_operation(&mut request);
-        let bytes = value_bytes(&request.operation);
+        let bytes = request.key.len() + value_bytes(&request.operation);
         self.submit(Job::Operation(request, probe), client, bytes)
             .map_or_else(rejected, |()| answer)
     }
 
     fn submit_steps(&self, mut request: StepRequest, node: NodeId) -> PendingSteps {
         let (client, answer) = Client::of_steps(&mut request, node);
-        let bytes = request.steps.value_bytes();
+        let bytes = request.key.len() + request.steps.value_bytes();
         self.submit(Job::Steps(request), client, bytes)
             .map_or_else(rejected_steps, |()| answer)
     }
@@ -118,6 +122,14 @@ impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
             .iter()
             .map(|it| it.expiring_count())
             .sum()
+    }
+
+    fn partition_statuses(&self) -> Vec<Status> {
+        let spaces = self.read().view().summary().spaces;
+        spaces
+            .into_iter()
+            .flat_map(|space| space.partitions)
+            .collect()
     }
 
     fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()> {

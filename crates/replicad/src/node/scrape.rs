@@ -155,6 +155,14 @@ fn show_summary(figures: &mut Figures, summary: &Summary) {
         "Requests in flight on this node",
         total(|it| it.pending),
     );
+    figures.gauge(
+        "catching_up",
+        "1 while the node is fetching data that it lacks",
+        summary
+            .partitions()
+            .any(|status| status.is_catching_up)
+            .into(),
+    );
     let lacks = summary.lacks().into_iter();
     figures.gauges(
         "lacks_events",

@@ -11,7 +11,7 @@ macro_rules! exported {
     };
 }
 
-pub(super) const PROTOCOL: [ProtocolCounter; 33] = exported! {
+pub(super) const PROTOCOL: [ProtocolCounter; 35] = exported! {
     writes_minted_again: "Writes reissued with a higher timestamp after losing to another write",
     superseded_answers: "Writes reported as superseded by a later write",
     read_repairs: "Replicas updated by read repair",
@@ -64,4 +64,6 @@ pub(super) const PROTOCOL: [ProtocolCounter; 33] = exported! {
     deltas_refused: "Deltas that this replica could not merge because it lacked an earlier write",
     keys_expired: "Expired keys that this node removed",
     remains_forgotten: "Deleted counters, sets and hashes whose metadata this node removed",
+    fetched_new_bytes: "Bytes of entries that this node lacked and fetched from its peers",
+    fetched_duplicate_bytes: "Bytes of fetched entries that this node already had",
 };
