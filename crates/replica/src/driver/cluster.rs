@@ -106,9 +106,10 @@ pub enum RecoverError {
     /// acknowledged write.
     #[error(
         "cannot recover {node}: it needs {needed} other replicas that are up and caught up, but \
-         there are {reconciled}; if the others have lost their data too, call \
-         `Cluster::recover_accepting_loss`, which gives up the writes that only failed nodes \
-         stored. For an outage that keeps a node's data, use `Cluster::stop` instead of `fail`"
+         there are {reconciled}; restart any stopped replicas first, and let recovering ones \
+         finish. If too many have lost their data, call `Cluster::recover_accepting_loss`, which \
+         gives up the writes that only failed nodes stored. For an outage that keeps a node's \
+         data, use `Cluster::stop` instead of `fail`"
     )]
     TooFewSources {
         /// The node that was to be recovered.
@@ -221,7 +222,7 @@ impl<P: Policy> Cluster<P> {
 
     /// Restarts a node that is down. The node catches up in the background.
     ///
-    /// After [`stop`](Self::stop), the node has its data and serves at once. After
+    /// After [`stop`](Self::stop), the node has its data and goes on as before. After
     /// [`fail`](Self::fail), it is empty, and serves requests once it has all the writes of
     /// [enough other replicas](Config::sources_needed). Use [`wait_until_up`](Self::wait_until_up)
     /// to wait for that.

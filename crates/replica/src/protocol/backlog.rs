@@ -11,8 +11,9 @@ const SLOW_BYTES_PER_MS: usize = 250;
 /// The approximate size of a request's message without its value.
 const HEADER_BYTES: usize = 128;
 
-/// A request is slow if it takes more than this part of the request timeout. Under five times its
-/// capacity, a cluster has queued a third of the timeout before that has lasted as long again.
+/// A request is slow if it has been queued for more than this part of the request timeout. A node
+/// must react early, because under five times its capacity the newest request waits five times as
+/// long as the one that has just completed.
 const SLOW_DIVISOR: u64 = 25;
 
 /// Returns how long `bytes` bytes take on a slow link.
@@ -24,6 +25,7 @@ pub(crate) const fn transit_ms(bytes: usize) -> u64 {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Resending {
     pub(crate) started_ms: u64,
+    timeout_ms: u64,
     /// The number of requests that were pending at the start.
     ahead: usize,
     pub(crate) due_ms: u64,
@@ -33,9 +35,10 @@ pub(crate) struct Resending {
 }
 
 impl Resending {
-    pub(crate) const fn new(now_ms: u64, interval_ms: u64) -> Self {
+    pub(crate) const fn new(now_ms: u64, timeout_ms: u64, interval_ms: u64) -> Self {
         Self {
             started_ms: now_ms,
+            timeout_ms,
             ahead: 0,
             due_ms: now_ms.saturating_add(interval_ms),
             interval_ms,
@@ -44,9 +47,9 @@ impl Resending {
     }
 
     /// Records that the request writes `bytes` bytes, and starts behind `ahead` others.
-    pub(crate) fn with_load(mut self, config: &Config, bytes: usize, ahead: usize) -> Self {
+    pub(crate) fn with_load(mut self, bytes: usize, ahead: usize) -> Self {
         // The cap leaves time for two retransmissions on a network that loses messages.
-        self.transit_ms = transit_ms(bytes).min(config.request_timeout_ms / 3);
+        self.transit_ms = transit_ms(bytes).min(self.timeout_ms / 3);
         self.due_ms = self.due_ms.saturating_add(self.transit_ms);
         self.ahead = ahead;
         self
@@ -59,7 +62,9 @@ impl Resending {
         }
 
         // While only older requests complete, this one is probably queued behind them.
-        let queued_until_ms = backlog.completed_ms.saturating_add(backlog.pause_ms);
+        let queued_until_ms = backlog
+            .completed_ms
+            .saturating_add(backlog.pause_ms.min(self.timeout_ms / 4));
         if backlog.started_ms <= self.started_ms && now_ms < queued_until_ms {
             self.due_ms = queued_until_ms;
             return false;
@@ -75,7 +80,7 @@ impl Resending {
     /// Postpones the retransmission of a read, because its reply may be arriving. It is never
     /// postponed beyond half of the request timeout.
     pub(crate) fn await_reply(&mut self, config: &Config, now_ms: u64) {
-        let latest_ms = self.started_ms + config.request_timeout_ms / 2;
+        let latest_ms = self.started_ms + self.timeout_ms / 2;
         self.due_ms = self.due_ms.max(latest_ms.min(now_ms + config.resend_ms));
     }
 }
@@ -91,6 +96,8 @@ pub(crate) struct Backlog {
     completed_ms: u64,
     /// How long the next completion may take before the queue counts as empty.
     pause_ms: u64,
+    /// The shortest time of a request since the latest one that started alone.
+    unqueued_ms: Option<u64>,
     /// Since when all requests have been slow.
     slow_since_ms: Option<u64>,
     /// The number of requests that can complete in time, once the queue has persisted.
@@ -116,13 +123,17 @@ impl Backlog {
         let timeout_ms = config.request_timeout_ms;
         let slow_ms = timeout_ms / SLOW_DIVISOR;
         let elapsed_ms = now_ms.saturating_sub(request.started_ms);
-        let is_queued = request.ahead > 0 && elapsed_ms > slow_ms;
+        let earlier_ms = self.unqueued_ms.filter(|_| request.ahead > 0);
+        let unqueued_ms = earlier_ms.map_or(elapsed_ms, |ms| ms.min(elapsed_ms));
+        self.unqueued_ms = Some(unqueued_ms);
+
+        let is_queued = elapsed_ms - unqueued_ms > slow_ms;
         if !is_queued || now_ms > self.completed_ms + timeout_ms {
             self.slow_since_ms = None;
         }
         self.started_ms = request.started_ms;
         self.completed_ms = now_ms;
-        self.pause_ms = (2 * elapsed_ms).min(timeout_ms / 4);
+        self.pause_ms = 2 * elapsed_ms;
         self.limit = None;
         if !is_queued {
             return;
@@ -156,7 +167,7 @@ impl Backlog {
             return Ok(());
         };
 
-        // Distant peers and slow disks also delay requests, but serve many at once. So a node
+        // A disk that has become slow also delays requests, but serves many at once. So a node
         // always accepts what a slow link carries in half the timeout.
         let half_ms = usize::try_from(config.request_timeout_ms / 2).unwrap_or(usize::MAX);
         let carried = half_ms.saturating_mul(SLOW_BYTES_PER_MS);
@@ -182,7 +193,7 @@ mod tests {
     const CONFIG: Config = Config::new(NodeId(1), 3);
 
     fn request(started_ms: u64, ahead: usize) -> Resending {
-        Resending::new(started_ms, 200).with_load(&CONFIG, 0, ahead)
+        Resending::new(started_ms, 5_000, 200).with_load(0, ahead)
     }
 
     #[test]
@@ -191,7 +202,8 @@ mod tests {
             backlog.admit(&CONFIG, pending, 10_000, now_ms).is_ok()
         };
         let mut backlog = Backlog::default();
-        for ahead in 0..100 {
+        backlog.record(&CONFIG, &request(0, 0), 1);
+        for ahead in 1..100 {
             backlog.record(&CONFIG, &request(0, ahead), 4_000);
         }
         assert!(admits(backlog, 1_000, 4_000));
@@ -204,6 +216,22 @@ mod tests {
 
         backlog.record(&CONFIG, &request(5_000, 10), 5_100);
         assert!(admits(backlog, 1_000, 5_100));
+    }
+
+    #[test]
+    fn distant_peers_set_no_limit() {
+        let mut backlog = Backlog::default();
+        for started_ms in (0..5_000).step_by(100) {
+            backlog.record(&CONFIG, &request(started_ms, 2), started_ms + 300);
+        }
+        assert!(backlog.admit(&CONFIG, 1_000, 1 << 20, 5_200).is_ok());
+    }
+
+    #[test]
+    fn large_write_is_retransmitted_within_its_own_short_timeout() {
+        let mut write = Resending::new(0, 1_000, 200).with_load(1 << 20, 0);
+        assert!(!write.take_due(&Backlog::default(), 200));
+        assert!(write.take_due(&Backlog::default(), 600));
     }
 
     #[test]

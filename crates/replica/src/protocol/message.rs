@@ -419,7 +419,8 @@ pub enum Extent {
     /// The reply contains the first part of the missing data. Another request fetches more.
     Part,
     /// The requester needs a full state transfer. The sender's event log no longer covers all the
-    /// missing writes, or they would exceed [`Config::max_exceptions`](crate::Config::max_exceptions).
+    /// missing writes, or they would exceed
+    /// [`Config::max_exceptions`](crate::Config::max_exceptions).
     Truncated,
     /// The reply contains no entries, because the request asked only for the causal context.
     KnowledgeOnly,

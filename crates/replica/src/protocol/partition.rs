@@ -166,11 +166,24 @@ impl<P: Policy> Partition<P> {
 
     /// Sends the bulk request that the node's window has admitted.
     pub(super) fn send_bulk_request(&mut self, timeout: Timeout, now: Now) {
-        // Some inputs advance a partition's time without advancing the node's.
+        self.advance_time(now);
+        self.cx.send_bulk_request(timeout);
+    }
+
+    /// Chooses another source for a waiting bulk request to `node`, which another partition has
+    /// found silent.
+    pub(super) fn avoid_source(&mut self, node: NodeId, now: Now) {
+        if self.cx.fetcher.avoid(node, now.elapsed_ms) {
+            self.advance_time(now);
+            self.replace_source();
+        }
+    }
+
+    /// Adopts the node's time, unless an input has given this partition a later one.
+    const fn advance_time(&mut self, now: Now) {
         if now.elapsed_ms > self.cx.now.elapsed_ms {
             self.cx.now = now;
         }
-        self.cx.send_bulk_request(timeout);
     }
 
     /// Takes the pending state changes and outputs. The driver must make the changes durable before

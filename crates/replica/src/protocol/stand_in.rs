@@ -195,8 +195,12 @@ impl<P: Policy> StandIn<P> {
         let Some(keys) = self.owed.get_mut(&from) else {
             return;
         };
-        if !is_current || !keys.remove(key) {
+        if !keys.remove(key) {
             return;
+        }
+        if !is_current {
+            // The key has a newer hint, which waits for its turn.
+            return keys.insert(key.clone());
         }
         if keys.is_empty() {
             self.owed.remove(&from);

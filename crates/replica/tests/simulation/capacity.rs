@@ -95,6 +95,13 @@ fn isolate<P: Simulated>(simulation: &mut Simulation<P>, node: NodeId) {
     simulation.network.partition(&[node], &others);
 }
 
+fn entries_of(simulation: &Simulation, node: NodeId) -> usize {
+    let partitions = simulation.node(node).expect("it runs").partitions();
+    partitions
+        .map(|(_, partition)| partition.status().entries)
+        .sum()
+}
+
 fn wipe(simulation: &mut Simulation) {
     simulation.run_for(3_000);
     simulation.fail(BEHIND);
@@ -238,7 +245,7 @@ fn sibling_node_is_sent_one_copy_after_a_long_partition() {
     for config in [majority(1), gossip()] {
         let mut simulation = start::<MultiValue>(config);
         isolate(&mut simulation, BEHIND);
-        for number in 0..300 {
+        for number in 0..450 {
             let put = SiblingWrite::Put(vec![number as u8; VALUE_BYTES].into());
             let write = Command::write(key(number % 150), put);
             execute(&mut simulation, NodeId(1), write, Level::One);
@@ -300,21 +307,35 @@ fn value_that_was_overwritten_many_times_is_sent_once() {
 }
 
 #[test]
-fn recovering_node_of_many_partitions_bounds_its_bytes_in_flight() {
-    let mut simulation = start(majority(64));
-    fill(&mut simulation, 0..256, MIB / 4);
-    wipe(&mut simulation);
-    simulation.capacity = Some(Capacity::new(2 * MBIT));
-    let before = simulation.bytes();
-    simulation.run_for(10_000);
-    let carried = 2 * 10 * 2 * MBIT;
-    let in_flight = (simulation.bytes() - before).saturating_sub(carried);
-    assert!(in_flight < 5 * MIB as u64, "{in_flight} bytes");
+fn node_of_many_partitions_bounds_its_bytes_in_flight() {
+    for keeps_disk in [false, true] {
+        let mut config = majority(64);
+        config.durable = keeps_disk;
+        let mut simulation = start(config);
+        simulation.fail(BEHIND);
+        fill(&mut simulation, 0..256, MIB / 8);
+        simulation.capacity = Some(Capacity::new(2 * MBIT));
+        let before = simulation.bytes();
+        simulation.restart(BEHIND);
+        simulation.run_for(15_000);
+
+        let arrived = (entries_of(&simulation, BEHIND) * MIB / 8) as u64;
+        let in_flight = simulation.bytes() - before - arrived;
+        assert!(arrived > 2 * MIB as u64, "{arrived} bytes");
+        assert!(
+            in_flight < 5 * MIB as u64,
+            "{in_flight} bytes; disk: {keeps_disk}"
+        );
+    }
 }
 
 #[test]
 fn node_leaves_a_source_that_falls_silent_for_another() {
-    for config in [Config::new(NodeId(1), 5), gossip()] {
+    let five = |partitions| Config {
+        partitions,
+        ..Config::new(NodeId(1), 5)
+    };
+    for config in [five(1), five(16), gossip()] {
         // One of these nodes is the source.
         for silent in (1..=config.nodes).map(NodeId).filter(|id| *id != BEHIND) {
             let mut simulation = start(config.clone());
@@ -326,8 +347,7 @@ fn node_leaves_a_source_that_falls_silent_for_another() {
 
             // The start and the change of source may take three seconds together.
             simulation.run_for(copy * 1_000 / (2 * MBIT) + 3_000 - 6_000);
-            let status = simulation.partition(BEHIND).expect("it runs").status();
-            assert_eq!(status.entries, 128, "{silent} is silent");
+            assert_eq!(entries_of(&simulation, BEHIND), 128, "{silent} is silent");
         }
     }
 }
@@ -376,7 +396,7 @@ fn hinted_writes_reach_their_replicas_at_a_bounded_cost() {
     assert!(simulation.settle(60_000));
     // Each of the two replicas gets a value from the third replica and from the stand-in. If it
     // gets the hint first, it issues a write, which the two other replicas get.
-    let copies = (simulation.bytes() - before) / (100 * VALUE_BYTES as u64);
+    let copies = (simulation.bytes() - before).div_ceil(100 * VALUE_BYTES as u64);
     assert!(copies <= 2 * (2 + 2), "{copies} copies");
     for number in 0..100 {
         for (node, cell) in simulation.held(&key(number)) {

@@ -258,7 +258,10 @@ fn run_request_timers<P: Policy>(engine: &Engine<P>) -> VecDeque<&NodeCell<P>> {
         if !is_due(Partition::deadline) {
             continue;
         }
-        if is_due(Partition::request_deadline) {
+        // Clients also wait for a partition that enters an epoch.
+        if is_due(Partition::request_deadline)
+            || is_due(|partition| partition.deadline().filter(|_| partition.awaits_entry()))
+        {
             guard(|| engine.tick(cell));
         } else {
             periodic.push_back(cell);

@@ -169,7 +169,12 @@ impl<P: Policy> Engine<P> {
                 && !delivery.has_travelled
             {
                 let arrives_at = Moment::now().plus(latency.draw());
-                let bytes = delivery.bytes::<P>();
+                // A request's value is shared with its node, and stays only for the latency.
+                let bytes = if is_bulk(&delivery.envelope.message) {
+                    delivery.bytes::<P>()
+                } else {
+                    size_of_val(&delivery)
+                };
                 delivery.has_travelled = true;
                 self.background.push(delivery, bytes, Some(arrives_at));
                 continue;

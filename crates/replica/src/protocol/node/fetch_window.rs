@@ -9,8 +9,8 @@ use crate::protocol::{Now, State};
 const MIN_REQUESTS: usize = 2;
 const MAX_REQUESTS: usize = 16;
 
-/// The number of *bulk requests* that a node may have in flight: requests for a chunk, or for the
-/// rest of a partial reply.
+/// The number of *bulk requests* that a node may have in flight: requests for a chunk, for the
+/// rest of a partial reply, or for the writes during an absence.
 ///
 /// The window grows while replies are quick. On a slow link, more requests would only lengthen the
 /// queue in which the clients' messages wait.
@@ -78,26 +78,47 @@ impl<P: Policy> Node<P> {
         }
 
         for (source, ending) in endings {
-            self.window.record(&self.config, ending);
-            // Other replies of that source may have been queued behind this one.
-            if let Ending::Replied {
-                bytes: LARGE_BYTES..,
-                ..
-            } = ending
-            {
-                let timeout_ms = self.window.timeout.after_progress_ms(&self.config);
-                self.note_progress(source, Progress::Reply { timeout_ms });
-            }
+            self.share_ending(source, ending);
         }
 
         waiting.sort_unstable();
         for (_, id) in waiting {
             // Clients wait for a partition that enters an epoch.
             if let Some(partition) = self.partitions.get_mut(&id)
+                && partition
+                    .fetcher_in_window()
+                    .bulk_waits_since_ms()
+                    .is_some()
                 && (in_flight < self.window.requests || partition.state() == State::Entering)
             {
                 partition.send_bulk_request(self.window.timeout, self.now);
                 in_flight += 1;
+            }
+        }
+    }
+
+    /// Lets all partitions learn from the end of one partition's request to `source`.
+    fn share_ending(&mut self, source: NodeId, ending: Ending) {
+        self.window.record(&self.config, ending);
+        match ending {
+            // Other replies of that source may have been queued behind this one.
+            Ending::Replied {
+                bytes: LARGE_BYTES..,
+                total_ms,
+                ..
+            } => {
+                let progress = Progress::Reply {
+                    sent_ms: self.now.elapsed_ms.saturating_sub(total_ms),
+                    timeout_ms: self.window.timeout.after_progress_ms(&self.config),
+                };
+                self.note_progress(source, progress);
+            }
+            Ending::Replied { .. } => {}
+            // Otherwise each partition would occupy the window for a timeout of its own.
+            Ending::TimedOut => {
+                for partition in self.partitions.values_mut() {
+                    partition.avoid_source(source, self.now);
+                }
             }
         }
     }

@@ -222,7 +222,7 @@ impl<P: Policy> Forwards<P> {
         let number = self.next;
         self.next = self.next.wrapping_add(1);
         let epoch = self.epochs.get(&owners[asked]).copied();
-        let resending = Resending::new(now.elapsed_ms, config.resend_ms);
+        let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
         let pending = Pending {
             request,
             epoch,
@@ -234,7 +234,7 @@ impl<P: Policy> Forwards<P> {
             is_doubtful: false,
             has_moved: false,
             deadline_ms: now.elapsed_ms + timeout_ms,
-            resending: resending.with_load(config, bytes, self.pending.len()),
+            resending: resending.with_load(bytes, self.pending.len()),
         };
         let next = pending.send(number, self.boot_id, now);
         let due_ms = pending.due_ms();

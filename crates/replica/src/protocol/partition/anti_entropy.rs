@@ -22,7 +22,7 @@ use std::sync::Arc;
 use super::context::Context;
 use crate::api::{Config, NodeId, Policy, node_of};
 use crate::protocol::Now;
-use crate::protocol::message::{Extent, Message, StoreListing};
+use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
 use audit::Audits;
 pub(super) use audit::Corrupt;
 
@@ -81,7 +81,12 @@ impl AntiEntropy {
     pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
         if cx.is_gossip() {
             let digest = cx.local.digest();
-            for peer in cx.broadcast_targets() {
+            let peers = cx.broadcast_targets();
+            // A peer with an equal digest stays silent, so only a request shows that nothing is missing.
+            if let Some(peer) = peers.first().filter(|_| cx.fetcher.is_behind()) {
+                cx.request_entries_if_idle(*peer);
+            }
+            for peer in peers {
                 cx.send(peer, Message::Probe { digest });
             }
         } else {
@@ -115,13 +120,13 @@ impl AntiEntropy {
         &mut self,
         cx: &Context<P>,
         from: NodeId,
-        extent: Extent,
+        answer: &SyncAnswer<P::Cell>,
     ) -> bool {
-        if extent == Extent::Part {
+        if answer.extent == Extent::Part && !answer.listings.is_empty() {
             // This peer's log may still close the gap.
             self.truncations.clear();
         }
-        if extent != Extent::Truncated {
+        if answer.extent != Extent::Truncated {
             self.truncations.remove(&from);
             return false;
         }
@@ -145,8 +150,11 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
         return cx.fetcher.set_behind(false);
     }
     cx.counters.probes_differed += 1;
-    if !cx.request_entries_if_idle(from) && !cx.fetcher.is_behind() {
-        // The peer can still fetch what it lacks. It may know no other node.
+    let was_awaited = cx.fetcher.awaits(from);
+    cx.request_entries_if_idle(from);
+    let is_asked = cx.fetcher.awaits(from) && !was_awaited;
+    if !is_asked && !cx.fetcher.is_behind() {
+        // The peer need not wait for this node's turn to fetch what it lacks.
         cx.request_knowledge(from);
     }
 }
@@ -163,11 +171,13 @@ pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base:
 /// Returns the entries that a peer with the causal context `remote` lacks, as far as they fit into
 /// one message. A large value is sent as a delta if its history reaches back far enough.
 ///
-/// The `queued` events are on their way to the peer, and are not sent a second time.
+/// The `queued` events are on their way to the peer, and are not sent a second time. If the peer
+/// `keeps_data` for as long as it accepts this reply, neither are the values that it has.
 pub(super) fn missing_entries<P: Policy>(
     cx: &mut Context<P>,
     remote: &Knowledge<Bytes>,
     queued: &CausalContext,
+    keeps_data: bool,
 ) -> (Vec<StoreListing<P::Cell>>, Extent) {
     let mut listings = Vec::new();
     let mut covered = queued.difference(remote.base());
@@ -188,10 +198,12 @@ pub(super) fn missing_entries<P: Policy>(
     } else {
         Cow::Owned(remote.with_events(&covered))
     };
+    let nothing = CausalContext::default();
+    let kept = if keeps_data { remote.base() } else { &nothing };
     let weigh = |key: &Bytes, cell: &P::Cell| {
         // A key with additional context may be sent in a key range, which leaves no value out.
         let may_be_in_range = cx.local.knowledge().of_key(key).beyond().is_some();
-        if !may_be_in_range && is_left_out::<P>(cell, remote.base()) {
+        if !may_be_in_range && is_left_out::<P>(cell, kept) {
             key.len()
         } else {
             weight::<P>(key, cell)
@@ -200,7 +212,7 @@ pub(super) fn missing_entries<P: Policy>(
     match cx.local.replica().delta_since(&assumed, budget, weigh) {
         Ok(delta) => {
             let whole = delta.listings.into_iter();
-            listings.extend(whole.map(|listing| without_known_value::<P>(listing, remote.base())));
+            listings.extend(whole.map(|listing| without_known_value::<P>(listing, kept)));
             cx.counters.cut_answers += u64::from(!delta.complete);
             if delta.complete && !omits_events {
                 (listings, Extent::Complete)

@@ -100,7 +100,12 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
             && clock.next_refresh_ms <= now_ms
         {
             clock.next_refresh_ms = next_ms;
-            cx.request_entries(node);
+            // A request for entries would wait until this node has caught up.
+            if cx.fetcher.is_behind() {
+                cx.request_knowledge(node);
+            } else {
+                cx.request_entries(node);
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::api::{ClockKind, Config, NodeId, Outcome, Policy, RequestError, Reque
 use crate::layout::Assignment;
 use crate::protocol::Now;
 use crate::protocol::backlog::Backlog;
-use crate::protocol::message::{Envelope, Message};
+use crate::protocol::message::{Envelope, Message, SyncAnswer};
 
 /// Capacity of the output buffer that is kept when the driver takes the outputs.
 const KEPT_OUTPUTS: usize = 256;
@@ -67,6 +67,16 @@ impl<P: Policy> Context<P> {
 
     pub(super) const fn boot_id(&self) -> u64 {
         self.boot_id
+    }
+
+    /// Invalidates the replies in flight, whose deltas may build on data that the node discards.
+    pub(super) fn renew_boot_id(&mut self) {
+        self.boot_id = self.random_number();
+    }
+
+    /// Returns whether `answer` replies to this incarnation and this start of the node.
+    pub(super) fn is_addressee(&self, answer: &SyncAnswer<P::Cell>) -> bool {
+        answer.to == self.local.id() && answer.life == self.boot_id
     }
 
     /// Returns a seed for hashing keys. Does not advance the random number generator.

@@ -178,7 +178,7 @@ impl<P: Policy> Coordinator<P> {
         let mut timer = Timer::new(cx, timeout_ms);
         timer.resending = timer
             .resending
-            .with_load(&cx.config, bytes, cx.backlog.pending(pending));
+            .with_load(bytes, cx.backlog.pending(pending));
         match command {
             Command::Get { key } => {
                 let reader = Reader {

@@ -270,7 +270,7 @@ impl<P: Policy> Partition<P> {
         if self.lifecycle.recovery().is_some() {
             self.advance_recovery();
         } else if self.lifecycle.is_ready() {
-            self.cx.request_entries(node);
+            self.cx.request_many_entries(node);
         }
     }
 

@@ -1,17 +1,17 @@
 //! Fetching missing entries at the receiver's pace.
 //!
 //! Gossip, anti-entropy, recovery and layout changes decide which sources to ask. This module
-//! decides when. A partition waits for **one reply with entries at a time**, and builds each request
-//! from what it has by then. No two sources therefore send it the same entry, unless a request
-//! times out.
+//! decides when. A partition waits for **one reply with entries at a time**, and builds each
+//! request from what it has by then. No two sources therefore send it the same entry, unless a
+//! request times out or a gossip node lacks only a few bytes.
 //!
-//! Only the timing of requests depends on this module. Any reply may be joined at any time.
+//! This module never decides whether a reply is joined, or what it proves.
 
 mod in_flight;
 mod timeout;
 
 use bytes::Bytes;
-use crdt::store::Cut;
+use crdt::store::{Cut, Knowledge};
 use std::collections::{BTreeMap, VecDeque};
 
 use super::backoff::Backoff;
@@ -29,11 +29,18 @@ const PARTS_PER_TURN: u32 = 16;
 /// The most sync intervals for which busy links suspend the periodic requests.
 const MAX_SUSPENDED_INTERVALS: u64 = 20;
 
+/// The largest expected reply that a gossip node requests out of turn.
+const OUT_OF_TURN_BYTES: u64 = 512;
+
+/// The expected size of an entry, unless recent ones were larger.
+const MIN_ENTRY_BYTES: usize = 128;
+
 /// The size of the entries in a reply, by whether this node had them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Received {
     new_bytes: usize,
     duplicate_bytes: usize,
+    largest_entry_bytes: usize,
     /// Whether the reply has added to the causal context.
     pub(super) has_grown: bool,
 }
@@ -43,7 +50,8 @@ impl Received {
         self.new_bytes + self.duplicate_bytes
     }
 
-    pub(super) const fn add(&mut self, bytes: usize, is_new: bool) {
+    pub(super) fn add(&mut self, bytes: usize, is_new: bool) {
+        self.largest_entry_bytes = self.largest_entry_bytes.max(bytes);
         if is_new {
             self.new_bytes += bytes;
         } else {
@@ -60,7 +68,7 @@ pub(crate) struct Fetcher {
     transfer: Option<Cut<Bytes>>,
     /// The source of that chunk. Without one, the transfer pauses and other requests go ahead.
     transfer_source: Option<NodeId>,
-    /// The source of a partial reply, which is asked for the rest.
+    /// The source that has sent a partial reply, or that this node has been away from.
     unfinished: Option<NodeId>,
     parts: u32,
     /// The other sources to ask, each once.
@@ -71,15 +79,21 @@ pub(crate) struct Fetcher {
     /// Until when large messages count as arriving at this node.
     busy_until_ms: u64,
     expects_large_reply: bool,
+    /// The size of the largest recent entry. Each reply with smaller ones takes off an eighth.
+    entry_bytes: usize,
     /// Whether the latest reply left entries out, or no peer has been compared with yet.
     is_behind: bool,
-    /// Whether a bulk request waits for a place in the node's window.
+    /// Whether the partition belongs to a [`Node`](crate::Node), which admits its bulk requests.
     pub(super) has_window: bool,
 }
 
 impl Fetcher {
     pub(super) fn due_ms(&self) -> Option<u64> {
         self.in_flight.due_ms()
+    }
+
+    pub(super) fn awaits(&self, node: NodeId) -> bool {
+        self.in_flight.source() == Some(node)
     }
 
     pub(super) const fn is_behind(&self) -> bool {
@@ -128,6 +142,11 @@ impl Fetcher {
     pub(super) const fn set_behind(&mut self, is_behind: bool) {
         self.is_behind = is_behind;
         self.expects_large_reply = is_behind;
+    }
+
+    /// Records that a source has reported events that are missing here, which may be few.
+    pub(super) const fn note_lag(&mut self) {
+        self.is_behind = true;
     }
 
     /// Starts a full state transfer that has no source yet, unless one is unfinished.
@@ -186,6 +205,16 @@ impl Fetcher {
         true
     }
 
+    /// Leaves `node` if a bulk request to it waits for the window. Returns whether one did.
+    pub(super) fn avoid(&mut self, node: NodeId, now_ms: u64) -> bool {
+        let is_waiting = self.bulk_waits_since_ms().is_some() && self.bulk_source() == Some(node);
+        if is_waiting {
+            self.asked.entry(node).or_default().note_request(now_ms);
+            self.leave(node);
+        }
+        is_waiting
+    }
+
     fn leave(&mut self, node: NodeId) {
         self.transfer_source.take_if(|source| *source == node);
         self.unfinished.take_if(|source| *source == node);
@@ -214,20 +243,47 @@ impl<P: Policy> Context<P> {
     ///
     /// Otherwise two nodes that both lack entries would ask each other faster and faster.
     pub(super) fn request_entries_unless_pending(&mut self, node: NodeId) {
-        let fetcher = &self.fetcher;
-        let interval_ms = request_interval_ms(&self.config);
-        let asked = fetcher.asked.get(&node);
-        let is_recent =
-            asked.is_some_and(|asked| asked.is_pending(self.now.elapsed_ms, interval_ms));
-        if !is_recent && fetcher.in_flight.source() != Some(node) {
+        if !self.was_just_asked(node) && !self.fetcher.awaits(node) {
             self.request_entries(node);
         }
     }
 
-    /// Requests entries from `node` as periodic work. Returns `false` if this node is too busy.
+    /// Requests entries from `node` after an absence, when every partition may lack many.
+    pub(super) fn request_many_entries(&mut self, node: NodeId) {
+        match self.fetcher.bulk_source() {
+            None => self.fetcher.unfinished = Some(node),
+            Some(_) => self.fetcher.enqueue(node),
+        }
+        self.send_next_request();
+    }
+
+    /// Requests entries from `node`, whose causal context `remote` has events that are missing here.
+    ///
+    /// A gossip node that lacks only a few bytes asks out of turn. Otherwise each lost message
+    /// would delay the spread of a write by a timeout.
+    pub(super) fn request_entries_of(&mut self, node: NodeId, remote: &Knowledge<Bytes>) {
+        let now_ms = self.now.elapsed_ms;
+        let lacks_little = || {
+            let events = self.local.replica().lacking(remote.base()).event_count();
+            let bytes = events.saturating_mul(self.fetcher.entry_bytes.max(MIN_ENTRY_BYTES) as u64);
+            bytes <= OUT_OF_TURN_BYTES && remote.exception_count() == 0
+        };
+        if !self.is_gossip() || self.fetcher.is_busy(now_ms) || !lacks_little() {
+            self.request_entries_if_idle(node);
+        } else if !self.was_just_asked(node) {
+            self.fetcher
+                .asked
+                .entry(node)
+                .or_default()
+                .note_request(now_ms);
+            self.send_sync_request(node, true);
+        }
+    }
+
+    /// Requests entries from `node` as periodic work, unless this node is too busy.
     ///
     /// On a busy link, the missing entries are mostly writes that are already on their way.
-    pub(super) fn request_entries_if_idle(&mut self, node: NodeId) -> bool {
+    pub(super) fn request_entries_if_idle(&mut self, node: NodeId) {
         let fetcher = &self.fetcher;
         let now_ms = self.now.elapsed_ms;
         let overdue_ms =
@@ -235,10 +291,9 @@ impl<P: Policy> Context<P> {
         let gossip = self.config.gossip.as_ref();
         let is_full = gossip.is_some_and(|gossip| fetcher.waiting.len() >= gossip.fanout as usize);
         if is_full || (fetcher.is_busy(now_ms) && now_ms < overdue_ms) {
-            return false;
+            return;
         }
         self.request_entries_unless_pending(node);
-        true
     }
 
     /// Starts a full state transfer from one of `sources`, or resumes one that pauses.
@@ -387,6 +442,12 @@ impl<P: Policy> Context<P> {
             .start(&self.config, ask, of_node.is_some(), now_ms, timeout_ms);
     }
 
+    fn was_just_asked(&self, node: NodeId) -> bool {
+        let interval_ms = request_interval_ms(&self.config);
+        let asked = self.fetcher.asked.get(&node);
+        asked.is_some_and(|asked| asked.is_pending(self.now.elapsed_ms, interval_ms))
+    }
+
     fn note_reply(&mut self, ask: &Ask, received: Received, is_repeated: bool) {
         self.counters.fetched_new_bytes += received.new_bytes as u64;
         self.counters.fetched_duplicate_bytes += received.duplicate_bytes as u64;
@@ -394,6 +455,11 @@ impl<P: Policy> Context<P> {
         let fetcher = &mut self.fetcher;
         let bytes = received.bytes();
         fetcher.expects_large_reply = bytes >= LARGE_BYTES;
+        if bytes > 0 {
+            fetcher.entry_bytes = received
+                .largest_entry_bytes
+                .max(fetcher.entry_bytes / 8 * 7);
+        }
         fetcher
             .in_flight
             .note_reply(&self.config, ask, bytes, is_repeated, self.now.elapsed_ms);

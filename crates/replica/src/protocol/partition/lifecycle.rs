@@ -325,7 +325,8 @@ impl Lifecycle {
         };
         cx.local.incarnation()?;
         let was_entering = recovery.is_entering();
-        match (recovery.is_returning(), recovery.has_caught_up(cx)) {
+        let has_caught_up = recovery.has_caught_up(cx);
+        match (recovery.is_returning(), has_caught_up) {
             (false, true) if recovery.has_stale_copy(cx) => return Some(Transition::StaleCopy),
             (false, true) => {
                 recovery.inherit_retired(cx);
@@ -344,7 +345,12 @@ impl Lifecycle {
         if self.is_confirmed {
             self.loss_accepted_ms = None;
         }
+        // A node whose timeout has passed goes on with its requests, instead of repeating them.
+        let unfinished = (!has_caught_up).then(|| std::mem::take(&mut cx.fetcher));
         self.enter(self.phase_of_whole(cx), cx);
+        if let Some(fetcher) = unfinished {
+            cx.fetcher = fetcher;
+        }
         self.replace_copied_id(cx);
         if !self.is_ready() {
             return Some(Transition::Sealed);

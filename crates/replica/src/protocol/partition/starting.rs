@@ -175,6 +175,7 @@ impl<P: Policy> Partition<P> {
         self.lifecycle.forget_accepted_loss();
         if self.lifecycle.has_copy() && !self.lifecycle.is_returning() {
             self.cx.local.set_id(id);
+            self.cx.renew_boot_id();
             return self.lifecycle.copy_again(&mut self.cx);
         }
         self.start_over();

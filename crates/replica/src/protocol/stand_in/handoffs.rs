@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use crate::protocol::backlog::transit_ms;
 
@@ -17,6 +18,9 @@ pub(super) struct Handoffs {
     sent: BTreeMap<Bytes, usize>,
     /// When the first hint in flight was sent, or the replica last confirmed one.
     progress_ms: u64,
+    /// The key that was sent last. Keys take turns, because the replica may be unable to confirm
+    /// the hints of some partitions.
+    last: Bytes,
 }
 
 impl Handoffs {
@@ -29,7 +33,7 @@ impl Handoffs {
     }
 
     /// Adds a key whose hint is new. An earlier hint of the key keeps its place in the window, and
-    /// the new one is sent when that times out.
+    /// the new one is sent when that is confirmed or times out.
     pub(super) fn insert(&mut self, key: Bytes) {
         if !self.sent.contains_key(&key) {
             self.unsent.insert(key);
@@ -65,7 +69,7 @@ impl Handoffs {
         let mut due = Vec::new();
         while self.sent.len() < WINDOW_HINTS
             && bytes < WINDOW_BYTES
-            && let Some(key) = self.unsent.pop_first()
+            && let Some(key) = self.next_unsent()
         {
             let size = size_of(&key);
             bytes += size;
@@ -73,5 +77,30 @@ impl Handoffs {
             due.push(key);
         }
         due
+    }
+
+    fn next_unsent(&mut self) -> Option<Bytes> {
+        let mut later = self
+            .unsent
+            .range::<Bytes, _>((Excluded(&self.last), Unbounded));
+        self.last = later.next().or(self.unsent.first())?.clone();
+        self.unsent.take(&self.last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_hint_that_is_never_confirmed_blocks_no_other() {
+        let mut handoffs = Handoffs::default();
+        handoffs.insert("a".into());
+        handoffs.insert("b".into());
+        let mut due = |now_ms| handoffs.take_due(|_| WINDOW_BYTES, 500, now_ms);
+        assert_eq!(due(0), ["a"]);
+        assert!(due(500).is_empty());
+        assert_eq!(due(2_000), ["b"]);
+        assert_eq!(due(4_000), ["a"]);
     }
 }

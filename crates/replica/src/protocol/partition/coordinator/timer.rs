@@ -16,10 +16,11 @@ impl Timer {
     pub(super) fn new<P: Policy>(cx: &Context<P>, timeout_ms: Option<u64>) -> Self {
         let now_ms = cx.now.elapsed_ms;
         let limit_ms = cx.config.request_timeout_ms;
+        let timeout_ms = timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
         let resend_after_ms = cx.response_time.resend_after_ms(&cx.config);
         Self {
-            deadline_ms: now_ms.saturating_add(timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms))),
-            resending: Resending::new(now_ms, resend_after_ms),
+            deadline_ms: now_ms.saturating_add(timeout_ms),
+            resending: Resending::new(now_ms, timeout_ms, resend_after_ms),
         }
     }
 

@@ -39,7 +39,7 @@ impl<P: Policy> Partition<P> {
         let from = node_of(sender);
         let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
         let (listings, extent) = if want_entries {
-            self.entries_for(remote, is_learner)
+            self.entries_for(sender, remote, is_learner)
         } else {
             (Vec::new(), Extent::KnowledgeOnly)
         };
@@ -82,25 +82,30 @@ impl<P: Policy> Partition<P> {
         cx.send(from, message);
         let is_exchange = want_entries || cx.is_gossip();
         if is_ready && is_exchange && !is_learner && !cx.local.knowledge().includes(remote) {
-            cx.request_entries_if_idle(from);
+            cx.request_entries_of(from, remote);
         }
     }
 
     /// Returns the entries of the reply to a peer with the causal context `remote`.
     fn entries_for(
         &mut self,
+        sender: ReplicaId,
         remote: &Knowledge<Bytes>,
         is_learner: bool,
     ) -> (Vec<StoreListing<P::Cell>>, Extent) {
         self.add_fenced_events_to_base();
         let cx = &mut self.cx;
-        // A learner is sent no writes, and would fall further behind in another rate-limited transfer.
+        // A learner is sent no writes, and would fall further behind in another transfer.
         if is_learner {
-            return anti_entropy::missing_entries(cx, remote, &CausalContext::default());
+            return anti_entropy::missing_entries(cx, remote, &CausalContext::default(), false);
         }
 
+        // A former learner may discard its copy until it has served. Versions up to 0.1.3 still join
+        // the replies to their earlier requests then.
+        let keeps_data =
+            cx.members.epoch() == 0 || cx.peers().has_completed(node_of(sender), sender);
         let queued = self.coordinator.queued_events(cx);
-        let (listings, extent) = anti_entropy::missing_entries(cx, remote, &queued);
+        let (listings, extent) = anti_entropy::missing_entries(cx, remote, &queued, keeps_data);
         if extent == Extent::Part
             && anti_entropy::would_fragment::<P>(&cx.config, remote, &listings)
         {
@@ -164,7 +169,7 @@ impl<P: Policy> Partition<P> {
         let sender = origin.sender;
         let cx = &mut self.cx;
         let from = node_of(sender);
-        if answer.to != cx.local.id() || answer.life != cx.boot_id() {
+        if !cx.is_addressee(answer) {
             return;
         }
         if let Some(clock) = cx.clock_of(from) {
@@ -183,15 +188,15 @@ impl<P: Policy> Partition<P> {
             let peers = &mut self.cx.members.peers;
             peers.note_retired(from, sender, &answer.retired);
         }
-        let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer.extent);
+        let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer);
         // The reply may contain deltas that build on data that this node has just discarded.
-        if answer.to != self.cx.local.id() {
+        if !self.cx.is_addressee(answer) {
             return;
         }
         let received = self.join_fetched(&answer.listings);
         // The reply may have revealed that this node has lost events of its own. A reply to the old
         // replica ID proves nothing for the next one.
-        if answer.to == self.cx.local.id() {
+        if self.cx.is_addressee(answer) {
             let has_more = answer.extent != Extent::KnowledgeOnly
                 && self.cx.note_entries(from, answer.extent, received);
             self.note_merged(origin, answer);

@@ -45,8 +45,8 @@ impl Request {
 pub(crate) enum Progress {
     /// Bytes of an incomplete message have arrived.
     Bytes,
-    /// A large reply to another request has arrived. The next one may take `timeout_ms`.
-    Reply { timeout_ms: u64 },
+    /// A large reply to a request of `sent_ms` has arrived. The next one may take `timeout_ms`.
+    Reply { sent_ms: u64, timeout_ms: u64 },
 }
 
 /// The awaited request, and the recent ones that have timed out.
@@ -142,7 +142,16 @@ impl InFlight {
             return;
         };
         let mut wait_ms = self.timeout.after_progress_ms(config);
-        if let Progress::Reply { timeout_ms } = progress {
+        if let Progress::Reply {
+            sent_ms,
+            timeout_ms,
+        } = progress
+        {
+            // A source replies in order, so a request that a much later one overtakes is lost.
+            if request.sent_ms + Timeout::shortest_ms(config) < sent_ms {
+                request.limit_ms = request.due_ms;
+                return;
+            }
             wait_ms = wait_ms.max(timeout_ms);
             request.limit_ms = now_ms + wait_ms.max(self.timeout.longest_ms(config));
         }

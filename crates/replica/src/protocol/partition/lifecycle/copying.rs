@@ -9,7 +9,7 @@ use crate::protocol::partition::context::Context;
 /// The progress of a learner.
 #[derive(Debug, Default)]
 pub(crate) struct Copying {
-    /// Whether the copy starts with a full state transfer, whose first chunk is still to be requested.
+    /// Whether the first chunk of the first full state transfer is still to be requested.
     starts_with_transfer: bool,
     /// The replica that sent the latest chunk. Chunks of one replica leave the fewest gaps.
     source: Option<NodeId>,

@@ -54,7 +54,10 @@ impl Sources {
             (Extent::Complete, Some(target)) => {
                 cx.local.replica().lacking(target.base()).is_empty()
             }
-            (Extent::KnowledgeOnly, Some(_)) => return cx.request_entries(from),
+            (Extent::KnowledgeOnly, Some(_)) => {
+                cx.fetcher.note_lag();
+                return cx.request_many_entries(from);
+            }
             _ => false,
         };
         if needs_transfer && may_transfer {
