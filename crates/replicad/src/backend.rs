@@ -213,6 +213,12 @@ pub trait Backend: Send + Sync + 'static {
         0
     }
 
+    /// Returns whether more requests wait than the node can start soon. The server then stops
+    /// reading from connections with many commands in flight. The default is `false`.
+    fn is_overloaded(&self) -> bool {
+        false
+    }
+
     /// Returns the status of the node's partitions in both keyspaces. The default has none.
     fn partition_statuses(&self) -> Vec<replica::protocol::Status> {
         Vec::new()

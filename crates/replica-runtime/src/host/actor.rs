@@ -27,7 +27,7 @@ use super::mailbox::{Input, Inspection, Shared, URGENT_MESSAGES, Weighed};
 use super::plans::Plans;
 use super::saving::Saving;
 use super::watch::Watch;
-use super::watchdog::{Clients, Watchdog};
+use super::watchdog::{Clients, Watchdog, timed_out};
 use super::window::Window;
 use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
@@ -265,6 +265,8 @@ impl<M: Machine> Actor<M> {
         }
         self.publish_impairments();
         self.take_inputs(first);
+        let overload = self.inbox.check_overload(&self.window);
+        self.health.set_overload(overload);
         match self.commit().and_then(|()| self.upgrade_disk()) {
             Ok(()) => self.shared.set_durable(true),
             Err(error) => self.fail(&error),
@@ -348,6 +350,9 @@ impl<M: Machine> Actor<M> {
                 self.window.note_wait(waited_ms);
                 let admission = admission.after_waiting(waited_ms, self.window.needed_ms());
                 if let Err(error) = machine.handle_request(id, request, admission) {
+                    if error == timed_out(false) {
+                        self.inbox.note_rejection();
+                    }
                     M::reply(client, self.node, id, Err(error));
                 } else {
                     self.window.start(id, bytes, self.clients.len());

@@ -7,13 +7,14 @@ use replica::storage::StorageError;
 use replica::{NodeId, RequestError};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
 use super::machine::{Keyspace, leader, worst};
 use super::{LayoutError, Machine};
+use crate::system::lock;
 
 /// How often a leaving node repeats its announcement while peers still wait for its replies.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(20);
@@ -100,9 +101,26 @@ pub(super) struct Health {
     pub(super) is_disk_full: AtomicBool,
     pub(super) is_disk_stalled: AtomicBool,
     pub(super) is_clock_ahead: AtomicBool,
+    /// Whether `overload` has a value. It spares each call the lock.
+    is_overloaded: AtomicBool,
+    overload: Mutex<Option<Overload>>,
+}
+
+/// A backlog with more requests than the node can start soon.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Overload {
+    pub(super) pending: usize,
+    pub(super) limit: usize,
+    /// Whether requests have failed in this backlog. Until then, it may be a burst that completes.
+    pub(super) is_shedding: bool,
 }
 
 impl Health {
+    pub(super) fn set_overload(&self, overload: Option<Overload>) {
+        *lock(&self.overload) = overload;
+        self.is_overloaded.store(overload.is_some(), Relaxed);
+    }
+
     /// Publishes the state of `machine`. After a failed commit its layout may not be durable, and a
     /// node without partitions would look healthy.
     pub(super) fn publish(&self, machine: &impl Machine, has_failed: bool) {
@@ -257,6 +275,25 @@ impl Control {
     pub fn disk_stall(&self) -> Option<RequestError> {
         let is_stalled = self.health.is_disk_stalled.load(Relaxed);
         is_stalled.then(|| super::watchdog::timed_out(false))
+    }
+
+    /// Returns whether more requests wait than the node can start soon. A server should then stop
+    /// reading pipelined requests, because rejecting them also takes CPU time.
+    pub fn is_overloaded(&self) -> bool {
+        self.health.is_overloaded.load(Relaxed)
+    }
+
+    /// Returns the error for a new call, if the node is overloaded and already rejects requests.
+    pub(crate) fn rejection(&self) -> Option<RequestError> {
+        if !self.is_overloaded() {
+            return None;
+        }
+        let Overload {
+            pending,
+            limit,
+            is_shedding,
+        } = (*lock(&self.health.overload))?;
+        is_shedding.then_some(RequestError::Overloaded { pending, limit })
     }
 
     /// Returns whether the node rejects writes because its clock is ahead of most other nodes.

@@ -10,7 +10,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
+use super::control::Overload;
 use super::mailbox::{Input, Stage, Weighed};
+use super::window::Window;
 use super::{InboxLimits, Machine};
 
 /// The inputs that wait for an actor.
@@ -19,6 +21,8 @@ pub(super) struct Inbox<M: Machine> {
     /// The requests that have yet to start, and the inspections that must follow them.
     backlog: VecDeque<Weighed<M>>,
     backlog_bytes: usize,
+    /// Whether a request has failed in the backlog during the current overload.
+    is_shedding: bool,
     limits: InboxLimits,
 }
 
@@ -28,6 +32,7 @@ impl<M: Machine> Inbox<M> {
             arrivals,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
+            is_shedding: false,
             limits,
         }
     }
@@ -51,11 +56,33 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
+    /// Describes the waiting inputs if `window` cannot start them soon, or if they fill more than
+    /// half of the backlog.
+    pub(super) fn check_overload(&mut self, window: &Window) -> Option<Overload> {
+        if !self.has_backlog() {
+            self.is_shedding &= window.is_overloaded();
+            return None;
+        }
+        let pending = self.backlog.len() + self.arrivals.len();
+        let limit = window.backlog_limit().min(self.limits.inputs / 2);
+        (pending > limit).then_some(Overload {
+            pending,
+            limit,
+            is_shedding: self.is_shedding,
+        })
+    }
+
+    /// Records that a request has waited in vain.
+    pub(super) fn note_rejection(&mut self) {
+        self.is_shedding |= self.has_backlog();
+    }
+
     /// Appends an input to the backlog of `node`, or rejects a request that does not fit.
     pub(super) fn defer(&mut self, node: NodeId, (input, bytes): Weighed<M>) {
         if let Err(error) = self.check_capacity(bytes)
             && let Input::Request { client, .. } = *input
         {
+            self.note_rejection();
             M::reply(client, node, RequestId(0), Err(error));
         } else {
             self.backlog_bytes += bytes;

@@ -80,10 +80,21 @@ impl Window {
         self.in_flight < self.headroom + self.completed as usize
     }
 
+    /// Returns whether a request has recently waited long to start.
+    pub(super) const fn is_overloaded(&self) -> bool {
+        self.now_ms < self.overloaded_until_ms
+    }
+
     /// Returns how much time a request needs to be worth starting. The margin covers a call that
     /// reads and then writes.
     pub(super) fn needed_ms(&self) -> u64 {
         (self.timeout_ms / 4).max(4 * self.average_latency_ms as u64)
+    }
+
+    /// Returns about how many requests can start within a quarter of the timeout.
+    pub(super) fn backlog_limit(&self) -> usize {
+        let per_ms = self.completed / self.target_ms() as f64;
+        MAX_HEADROOM.max((per_ms * (self.timeout_ms / 4) as f64) as usize)
     }
 
     /// Sets the time for the other methods.
@@ -136,13 +147,14 @@ impl Window {
             && is_success
         {
             self.idle_latency_ms = self.now_ms - at_ms;
+            self.average_latency_ms = self.average_latency_ms.max(self.idle_latency_ms as f64);
         }
     }
 
     /// Distant replicas and slow disks raise the target, because fewer requests would be no faster.
     fn target_ms(&self) -> u64 {
         let mut least_ms = self.timeout_ms.div_ceil(TIMEOUT_PARTS);
-        if self.now_ms < self.overloaded_until_ms {
+        if self.is_overloaded() {
             least_ms = least_ms.min(OVERLOADED_TARGET_MS);
         }
         (2 * self.idle_latency_ms).clamp(least_ms, self.timeout_ms.div_ceil(2))
@@ -158,6 +170,10 @@ impl Window {
 
         let latency_ms = self.now_ms - request.at_ms;
         self.average_latency_ms += (latency_ms as f64 - self.average_latency_ms) / LATENCY_SAMPLES;
+        // A probe may have waited behind the requests of other nodes.
+        if self.is_overloaded() {
+            self.idle_latency_ms = self.idle_latency_ms.min(self.average_latency_ms as u64);
+        }
         self.headroom = if latency_ms > self.target_ms() {
             self.headroom.saturating_sub(weight).max(MIN_HEADROOM)
         } else {

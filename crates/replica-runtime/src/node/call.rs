@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{self, Instant};
 
 use super::{Engine, Error};
-use crate::host::Stage;
+use crate::host::{Control, Stage};
 use crate::net::BoxFuture;
 use crate::system::random;
 
@@ -118,7 +118,15 @@ impl<'a, T: 'a> Call<'a, T> {
             idempotency_key: None,
         };
         let engine = Arc::clone(engine);
-        let run: Run<'a, T> = Box::new(|options, deadline| {
+        let run: Run<'a, T> = Box::new(move |options, deadline| {
+            // A call that waits in vain takes memory and CPU time from the others. A read at level
+            // `One` rarely needs the event loop.
+            if (is_write || options.level != Level::One)
+                && let Some(error) = engine.host.control().and_then(Control::rejection)
+            {
+                return Box::pin(async { Err(error.into()) });
+            }
+
             let service = Arc::clone(&engine.service);
             let result = run(Context {
                 engine,

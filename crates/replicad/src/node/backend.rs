@@ -312,6 +312,11 @@ impl Backend for NodeBackend {
         self.inbox().map_or(0, |inbox| inbox.expiring_count())
     }
 
+    fn is_overloaded(&self) -> bool {
+        self.inbox()
+            .is_ok_and(|inbox| inbox.control().is_overloaded())
+    }
+
     fn partition_statuses(&self) -> Vec<Status> {
         self.inbox()
             .map(|inbox| inbox.partition_statuses())

@@ -322,7 +322,7 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
         lock(&log.sent).pop(),
         Some(NodeMessage::Life { .. })
     ));
-    assert!(actor.inbox.has_backlog());
+    assert!(log.mailbox().control().rejection().is_some());
 }
 
 #[test]

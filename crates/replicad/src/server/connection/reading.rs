@@ -32,6 +32,11 @@ const ENCODED_BYTES: usize = 16 * 1024;
 /// The most consecutive commands on one key that are examined together.
 const MAX_RUN: usize = 32;
 
+/// The number of commands in flight from which an overloaded node stops reading a connection.
+const OVERLOADED_PIPELINE: usize = 16;
+/// How often such a connection checks whether it may continue.
+const OVERLOADED_PAUSE: Duration = Duration::from_millis(10);
+
 /// The half that reads commands and starts them.
 pub(super) struct Reading<R> {
     reader: R,
@@ -105,6 +110,13 @@ impl<R: AsyncRead + Unpin> Reading<R> {
     pub(super) async fn run(mut self) -> io::Result<R> {
         let mut buffer = BytesMut::new();
         while self.start_admitted(&mut buffer).await {
+            // Commands cost nothing while they wait in the socket, and cannot time out there.
+            while self.unanswered.load(Ordering::Relaxed) >= OVERLOADED_PIPELINE
+                && self.shared.backend.is_overloaded()
+            {
+                time::sleep(OVERLOADED_PAUSE).await;
+            }
+
             let missing = self.admitter.missing(&buffer);
             // As the buffer doubles: a few times for a value, in however small pieces it comes.
             if buffer.len() >= LONG_BYTES && is_short_of_room(&buffer, missing) {
