@@ -57,11 +57,11 @@ impl<F: FnMut(usize)> Load<F> {
     /// # Panics
     /// Panics unless 80 % of the executed requests complete, and the cluster then recovers.
     pub fn assert_little_is_wasted(mut self, capacity: usize, duration: Duration) {
-        self.open_loop(5 * capacity, duration);
+        let rate = self.open_loop(5 * capacity, duration);
+        assert!(rate < 2 * capacity, "the cluster was not overloaded");
         self.drain();
         let results = &self.results;
         println!("{results:?}");
-        assert!(results.failed() > 0, "the cluster was not overloaded");
         assert!(results.completed.load(Relaxed) > 4 * results.wasted.load(Relaxed));
         self.closed_loop(STEP);
     }

@@ -2,6 +2,8 @@
 
 mod failures;
 mod limits;
+mod overload;
+mod slow_links;
 
 use crate::common::cluster::{ProcessCluster, Setup, local_status};
 use crate::common::running::{PATIENCE, all_nodes_agree};
