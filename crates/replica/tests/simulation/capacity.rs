@@ -95,7 +95,7 @@ fn isolate<P: Simulated>(simulation: &mut Simulation<P>, node: NodeId) {
     simulation.network.partition(&[node], &others);
 }
 
-fn entries_of(simulation: &Simulation, node: NodeId) -> usize {
+fn entries_of<P: Simulated>(simulation: &Simulation<P>, node: NodeId) -> usize {
     let partitions = simulation.node(node).expect("it runs").partitions();
     partitions
         .map(|(_, partition)| partition.status().entries)
@@ -272,14 +272,13 @@ fn sibling_node_that_lacks_many_keys_keeps_few_contexts_for_single_keys() {
             let write = Command::write(key(number), SiblingWrite::Put("v".into()));
             execute(&mut simulation, NodeId(1), write, Level::One);
         }
-        assert!(simulation.settle(10_000));
-        let status = simulation.partition(BEHIND).expect("it runs").status();
-        assert_eq!(status.entries, 600);
-        assert!(
-            status.counters.exceptions_left <= 50,
-            "{:?}",
-            status.counters
-        );
+        simulation.network.heal();
+        for _ in 0..3_000 {
+            let status = simulation.partition(BEHIND).expect("it runs").status();
+            assert!(status.exceptions <= 50, "{} contexts", status.exceptions);
+            simulation.run_for(1);
+        }
+        assert_eq!(entries_of(&simulation, BEHIND), 600);
     }
 }
 
@@ -293,6 +292,22 @@ fn node_that_the_logs_no_longer_cover_is_sent_one_copy() {
         simulation.run_for(30_000);
         assert_catches_up(&mut simulation, 2 * MBIT, copy);
     }
+}
+
+#[test]
+fn node_is_sent_one_copy_if_the_logs_cover_only_the_first_writer() {
+    let mut config = majority(1);
+    config.max_log_events = 260;
+    let mut simulation = start(config);
+    isolate(&mut simulation, BEHIND);
+    for (writer, keys, bytes) in [(1, 0..128, VALUE_BYTES), (2, 128..400, 1)] {
+        for number in keys {
+            let put = put(&simulation, number, bytes);
+            execute(&mut simulation, NodeId(writer), put, Level::One);
+        }
+    }
+    simulation.run_for(5_000);
+    assert_catches_up(&mut simulation, 2 * MBIT, 128 * VALUE_BYTES as u64);
 }
 
 #[test]

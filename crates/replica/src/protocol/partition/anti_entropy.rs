@@ -12,7 +12,7 @@
 mod audit;
 
 use bytes::Bytes;
-use crdt::causal::{CausalContext, Cell as _, DotStore as _};
+use crdt::causal::{CausalContext, Cell as _, Dot, DotStore as _};
 use crdt::store::{Budget, Claim, Cut, KeyListing, Knowledge, Listing};
 use crdt::{Lattice as _, ReplicaId};
 use std::borrow::Cow;
@@ -210,7 +210,8 @@ pub(super) fn missing_entries<P: Policy>(
         }
     };
     match cx.local.replica().delta_since(&assumed, budget, weigh) {
-        Ok(delta) => {
+        // A transfer would repeat the parts, so the peer had better start with it.
+        Ok(delta) if delta.complete || log_reaches_back(cx, assumed.base()) => {
             let whole = delta.listings.into_iter();
             listings.extend(whole.map(|listing| without_known_value::<P>(listing, kept)));
             cx.counters.cut_answers += u64::from(!delta.complete);
@@ -220,11 +221,22 @@ pub(super) fn missing_entries<P: Policy>(
                 (listings, Extent::Part)
             }
         }
-        Err(crdt::store::Truncated) => {
+        Ok(_) | Err(crdt::store::Truncated) => {
             cx.counters.truncated_answers += 1;
             (Vec::new(), Extent::Truncated)
         }
     }
+}
+
+/// Returns whether the event log has the start of each range of events that `remote` lacks.
+fn log_reaches_back<P: Policy>(cx: &Context<P>, remote: &CausalContext) -> bool {
+    let replica = cx.local.replica();
+    let missing = replica.knowledge().base().difference(remote);
+    let existing = missing.difference(&replica.closed().lost_of(&missing));
+    let mut starts = existing
+        .ranges()
+        .map(|range| Dot::new(range.replica, range.first));
+    starts.all(|dot| replica.log().key(dot).is_some())
 }
 
 /// Returns whether a partial reply with `listings` would leave a peer with too many exceptions.

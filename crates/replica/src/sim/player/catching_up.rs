@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use rand::RngExt as _;
+use std::collections::BTreeMap;
 
 use super::Player;
 use crate::api::{Level, NodeId};
@@ -26,9 +27,9 @@ impl<P: Simulated> Player<P> {
             self.simulation.network.partition(&[node], &others);
         }
         let missing_bytes = self.write_around(node);
-        if loses_disk {
-            self.simulation.run_rounds(self.schedule.settle_ms);
-        }
+        self.run_until(self.schedule.settle_ms, |player| {
+            player.agree_apart_from(node)
+        });
 
         self.simulation.capacity = Some(capacity);
         self.simulation.network.heal();
@@ -51,6 +52,15 @@ impl<P: Simulated> Player<P> {
                 "{node} lacked {missing_bytes} bytes and was sent {sent}; the limit is {limit}"
             ));
         }
+    }
+
+    /// Returns whether the other replicas of each partition of `node` have seen the same writes.
+    fn agree_apart_from(&self, node: NodeId) -> bool {
+        let mut first = BTreeMap::new();
+        self.others(node).all(|(id, partition)| {
+            let knowledge = partition.replica().knowledge();
+            *first.entry(id).or_insert(knowledge) == knowledge
+        })
     }
 
     /// Writes large values to keys of `node` through their other replicas. Returns their size.

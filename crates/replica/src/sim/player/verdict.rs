@@ -13,6 +13,10 @@ impl<P: Simulated> Player<P> {
     /// retry yields to the delayed queries of another retry of the same write.
     fn ask_for_what_is_open(&mut self) {
         let nodes: Vec<NodeId> = self.simulation.node_ids().collect();
+        // All retries start at once, which limited links could not carry in time.
+        let capacity = self.simulation.capacity.take();
+        let backlog_ms = self.simulation.queues.backlog_ms(self.simulation.now_ms());
+        self.simulation.run_for(backlog_ms);
         for attempt in 0..MAX_ATTEMPTS as u32 {
             for name in self.open_names() {
                 let node = nodes[(name + attempt) as usize % nodes.len()];
@@ -20,6 +24,7 @@ impl<P: Simulated> Player<P> {
             }
             self.wait_for_answers();
         }
+        self.simulation.capacity = capacity;
     }
 
     /// Returns the violations of named writes. Each must have succeeded by now, unless a node has
