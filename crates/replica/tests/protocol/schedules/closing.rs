@@ -208,6 +208,28 @@ fn recovering_node_learns_of_a_closed_writer_only_with_its_entries() {
     }
 }
 
+#[test]
+fn empty_node_fetches_one_copy_although_only_its_second_source_has_closed_a_writer() {
+    let mut bench = Bench::new(3, |_| ());
+    bench.put(C, "k", "v");
+    bench.run(|_| true);
+    let writer = bench.node(C).incarnation().expect("it has one");
+    bench.lose_data(C);
+    bench.run(|_| true);
+    for node in [A, C, B] {
+        bench.collect_promises(node);
+    }
+    assert!(has_closed(&bench, B, writer) && !has_closed(&bench, A, writer));
+
+    bench.lose_data(C);
+    bench.run(|f| f.kind().starts_with("hello"));
+    bench.run(|f| f.among(&[A, C]));
+    bench.run(|f| f.among(&[B, C]));
+    assert!(bench.is_up(C));
+    assert_eq!(bench.shows(C, "k"), Some("v"));
+    assert_eq!(bench.node(C).counters().fetched_duplicate_bytes, 0);
+}
+
 /// What an owner lacks of a closed writer it still gets: all that is left counts, though all that could
 /// have been written counts as known.
 #[test]

@@ -240,7 +240,11 @@ impl<P: Policy> Partition<P> {
 
     /// Records what a merged reply proves.
     fn note_merged(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
-        if matches!(self.state(), State::Copying | State::Entering) {
+        let is_rebuilt = self
+            .lifecycle
+            .recovery()
+            .is_some_and(|recovery| recovery.has_only_fetched_data(&self.cx));
+        if is_rebuilt || matches!(self.state(), State::Copying | State::Entering) {
             self.close_writers_that_others_closed();
         }
         let cx = &mut self.cx;

@@ -88,6 +88,11 @@ impl Recovery {
         matches!(self.goal, Goal::Enter(_))
     }
 
+    /// Returns whether the node has started empty, and has finished its full state transfer.
+    pub(crate) const fn has_only_fetched_data<P: Policy>(&self, cx: &Context<P>) -> bool {
+        matches!(self.goal, Goal::Rebuild) && !self.has_old_data && !self.sources.needs_chunks(cx)
+    }
+
     /// Returns whether the node has old data and some of its sources have not replied yet.
     ///
     /// If an operator has accepted loss, the old data may be the last copy. The node then keeps the
