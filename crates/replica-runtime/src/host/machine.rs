@@ -244,7 +244,9 @@ impl<P: Policy> Keyspace for Node<P> {
     }
 
     fn counters(&self) -> Counters {
-        let counters = self.partitions().map(|(_, partition)| partition.counters());
+        let counters = self
+            .all_partitions()
+            .map(|(_, partition)| partition.counters());
         counters.fold(Counters::default(), Counters::plus)
     }
 

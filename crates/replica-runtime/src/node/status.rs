@@ -101,9 +101,18 @@ impl Status {
         let host = &engine.host;
         let service = &engine.service;
         let mut partitions = Vec::new();
+        let mut is_catching_up = false;
+        let mut counters = Counters::default();
         if let Some(mailbox) = service.mailbox() {
-            for (_, partition) in mailbox.read().node.partitions() {
-                partitions.push(partition.status());
+            let node = &mailbox.read().node;
+            for (id, partition) in node.all_partitions() {
+                let status = partition.status();
+                is_catching_up |= status.is_catching_up;
+                counters = counters.plus(status.counters);
+                // The other fields omit the partitions that the node only copies or leaves.
+                if node.partition(id).is_some() {
+                    partitions.push(status);
+                }
             }
         }
         let peer = |&node: &NodeId| {
@@ -118,8 +127,6 @@ impl Status {
                 trouble: mismatch.or_else(|| host.trouble(node)),
             }
         };
-        let counters = partitions.iter().map(|partition| partition.counters);
-        let counters = counters.fold(Counters::default(), Counters::plus);
         let sync = SyncStatus::of(engine);
         Self {
             node: host.node(),
@@ -135,7 +142,7 @@ impl Status {
                 .map(|partition| partition.tombstones)
                 .sum(),
             pending_requests: partitions.iter().map(|partition| partition.pending).sum(),
-            is_catching_up: partitions.iter().any(|partition| partition.is_catching_up),
+            is_catching_up,
             fetched_new_bytes: counters.fetched_new_bytes,
             fetched_duplicate_bytes: counters.fetched_duplicate_bytes,
             is_disk_full: host.control().is_some_and(Control::is_disk_full),

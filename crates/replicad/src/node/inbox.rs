@@ -125,11 +125,8 @@ impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
     }
 
     fn partition_statuses(&self) -> Vec<Status> {
-        let spaces = self.read().view().summary().spaces;
-        spaces
-            .into_iter()
-            .flat_map(|space| space.partitions)
-            .collect()
+        let summary = self.read().view().summary();
+        summary.all_partitions().cloned().collect()
     }
 
     fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()> {

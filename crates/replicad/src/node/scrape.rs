@@ -159,7 +159,7 @@ fn show_summary(figures: &mut Figures, summary: &Summary) {
         "catching_up",
         "1 while the node is fetching data that it lacks",
         summary
-            .partitions()
+            .all_partitions()
             .any(|status| status.is_catching_up)
             .into(),
     );

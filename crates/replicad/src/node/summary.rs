@@ -23,6 +23,8 @@ pub(super) struct Summary {
 pub(super) struct SpaceSummary {
     pub(super) space: Space,
     pub(super) partitions: Vec<Status>,
+    /// The partitions that the node only copies or leaves.
+    pub(super) moving: Vec<Status>,
     /// The keys that have a deadline.
     pub(super) expiring: usize,
     pub(super) forwards_sent_again: u64,
@@ -33,6 +35,12 @@ impl Summary {
     /// Iterates over the partitions of both keyspaces.
     pub(super) fn partitions(&self) -> impl Iterator<Item = &Status> {
         self.spaces.iter().flat_map(|space| &space.partitions)
+    }
+
+    /// Iterates over the partitions of both keyspaces, including those in a layout change.
+    pub(super) fn all_partitions(&self) -> impl Iterator<Item = &Status> {
+        self.partitions()
+            .chain(self.spaces.iter().flat_map(|space| &space.moving))
     }
 
     /// Returns, for each peer, the number of writes that the peer has reported and this node lacks.

@@ -277,9 +277,13 @@ impl<P: StorePolicy> SpaceView for Node<P> {
     }
 
     fn summary(&self) -> SpaceSummary {
+        let moving = self
+            .all_partitions()
+            .filter(|(id, _)| self.partition(*id).is_none());
         SpaceSummary {
             space: P::SPACE,
             partitions: self.partitions().map(|(_, it)| it.status()).collect(),
+            moving: moving.map(|(_, partition)| partition.status()).collect(),
             expiring: SpaceView::expiring_count(self),
             forwards_sent_again: self.forwards_sent_again(),
             counters: Keyspace::counters(self),

@@ -94,6 +94,35 @@ impl Load {
 }
 
 #[tokio::test]
+async fn status_of_a_new_node_shows_the_partitions_that_it_copies() -> TestResult {
+    let network = Network::default();
+    let seed = on_bus(1, &network).start::<PnCounter>().await?;
+    seed.ready().await?;
+    for key in 0..KEYS * 4 {
+        seed.update_as(format!("{key:020000}"), |counter, me| {
+            counter.increment(me, 1)
+        })
+        .await??;
+    }
+    let builder = on_bus(2, &network).invitation(seed.invite(2)?);
+    let new = builder.start::<PnCounter>().await?;
+
+    // At this rate, three of the four partitions wait for minutes.
+    let change = Change::new()
+        .add(2)
+        .replication_factor(2)
+        .copy_bytes_per_second(1_024);
+    seed.apply_plan(seed.plan(change).await?).await?;
+    until(async || new.status().keys > 0 && new.status().state == NodeState::Up).await;
+    let status = new.status();
+    assert!(
+        status.is_catching_up && status.fetched_new_bytes > 0,
+        "{status:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
 async fn cluster_goes_from_1_to_3_to_5_to_4_nodes_with_no_failed_or_lost_write() -> TestResult {
     let network = Network::default();
     let mut load = Load::default();

@@ -148,9 +148,9 @@ impl<P: Policy> Node<P> {
         results
     }
 
-    /// Iterates over the partitions of keys, including those that the node copies or leaves.
-    #[cfg(feature = "sim")]
-    pub(crate) fn all_partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition<P>)> {
+    /// Iterates over the [partitions](Self::partitions) that this node replicates, and those that
+    /// it copies or leaves in a layout change.
+    pub fn all_partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition<P>)> {
         self.partitions.iter().map(|(id, held)| (*id, held))
     }
 
