@@ -1,4 +1,4 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|ageing|store|server|counts|sync|plots`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|ageing|store|server|counts|scale|sync|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
@@ -9,7 +9,7 @@
 mod ageing;
 #[cfg(any(feature = "documents", feature = "peers"))]
 mod alloc;
-#[cfg(feature = "peers")]
+#[cfg(any(feature = "peers", feature = "scale"))]
 mod data;
 #[cfg(feature = "documents")]
 mod json;
@@ -21,6 +21,8 @@ mod report;
 mod row;
 #[cfg(feature = "peers")]
 mod rows;
+#[cfg(feature = "scale")]
+mod scale;
 mod server;
 #[cfg(feature = "peers")]
 mod store;
@@ -40,7 +42,7 @@ type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 const USAGE: &str = "\
 Runs the data types or the store beside the crates of others, in this process; or our server beside others.
 
-usage: cargo bench-peers types|store|server|counts|sync [--quick] [--json] [--only <part of a row's name>]
+usage: cargo bench-peers types|store|server|counts|scale|sync [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers ageing [--quick] [--json] [--only <part of a row's name>] [--out <folder>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
@@ -51,13 +53,17 @@ writes ageing.svg and updates points.csv.
 redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
 `counts` runs three nodes under valgrind and reports their work per request. It keeps the profiles
 for callgrind_annotate as callgrind/<set|get>/node-<1|2|3>.out in CARGO_TARGET_DIR, by default
-crates/bench/target. `server`, `counts` and `plots` build replicad unless REPLICAD_PROGRAM is set.
+crates/bench/target. `server`, `counts`, `scale` and `plots` build replicad unless REPLICAD_PROGRAM
+is set.
+`scale` measures large gossip stores, catching up on slow links, and overload. It needs
+redis-server, unshare, ip, tc, permission to create a user namespace, and 4 GB of memory.
 `sync` needs Node.js 22, `npm ci --prefix crates/bench/hocuspocus`, ss, and `ulimit -n 16384`.
 
   --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and
             friendsforever, each as <name>.json.gz, from https://github.com/josephg/editing-traces
   --quick   fewer repetitions, nothing of 1,000,000 elements, no automerge on long traces;
-            for `ageing`, a tenth of the sessions, pastes, formatted words, nodes and moves
+            for `ageing`, a tenth of the sessions, pastes, formatted words, nodes and moves;
+            for `scale`, a tenth of the keys in the gossip and catch-up rows
   --json    one object per row, and a last one with the number of rows
   --only    the rows or plots whose name has this part
   --out     the folder for the plots; the default is docs/benchmarks in the repository
@@ -82,6 +88,10 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
     #[cfg(feature = "sync")]
     if command.as_deref() == Some("sync-node") {
         return sync::run_node(arguments).map(|()| ExitCode::SUCCESS);
+    }
+    #[cfg(feature = "scale")]
+    if command.as_deref() == Some(scale::job::COMMAND) {
+        return Ok(scale::job::serve(&arguments.free_from_str::<String>()?));
     }
     let options = Options {
         quick: arguments.contains("--quick"),
@@ -113,7 +123,7 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
             )?;
             json::rows(&mut report);
         }
-        (Some("types" | "ageing" | "store" | "server" | "counts" | "sync"), Some(_)) => {
+        (Some("types" | "ageing" | "store" | "server" | "counts" | "scale" | "sync"), Some(_)) => {
             return Err("only `text` takes --traces".into());
         }
         (Some("types"), None) => {
@@ -133,6 +143,13 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         (Some("server"), None) => server::rows(&mut report),
         (Some("counts"), None) => {
             if let Err(error) = server::counts::rows(&mut report) {
+                eprintln!("{error}");
+                return Ok(ExitCode::FAILURE);
+            }
+        }
+        #[cfg(feature = "scale")]
+        (Some("scale"), None) => {
+            if let Err(error) = scale::rows(&mut report) {
                 eprintln!("{error}");
                 return Ok(ExitCode::FAILURE);
             }

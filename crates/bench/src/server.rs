@@ -5,24 +5,24 @@ mod commands;
 #[cfg(feature = "engines")]
 mod commits;
 mod contention;
-mod control;
+pub mod control;
 pub mod counts;
 mod large;
-mod load;
+pub mod load;
 mod memory;
 mod outage;
 #[cfg(feature = "partitions")]
 mod partitions;
 mod pipeline;
 pub mod plots;
-mod preload;
+pub mod preload;
 pub mod process;
 pub mod systems;
 mod threads;
-mod throughput;
+pub mod throughput;
 #[cfg(feature = "engines")]
 mod transport;
-mod wire;
+pub mod wire;
 
 use crate::report::Report;
 

@@ -149,9 +149,21 @@ pub fn fill(
     keys: std::ops::Range<u64>,
     value_bytes: usize,
 ) -> Result<(), String> {
+    let value = vec![b'v'; value_bytes];
+    fill_with(address, keys, |_| &value)
+}
+
+/// Writes every key once, with the value that `value_of` returns for the key's number.
+///
+/// # Errors
+/// As [`fill`].
+pub fn fill_with<V: AsRef<[u8]>>(
+    address: SocketAddr,
+    keys: std::ops::Range<u64>,
+    value_of: impl Fn(u64) -> V,
+) -> Result<(), String> {
     use std::io::{Read as _, Write as _};
     const TOGETHER: u64 = 256;
-    let value = vec![b'v'; value_bytes];
     let fail = |error: std::io::Error| format!("loading keys into {address}: {error}");
     let mut stream = std::net::TcpStream::connect(address).map_err(fail)?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(fail)?;
@@ -163,7 +175,7 @@ pub fn fill(
     while answered < keys.end {
         let mut out = Vec::new();
         while next < keys.end && next < answered + 8 * TOGETHER {
-            let _none = Wire::Resp.request(&mut out, true, &key(next), &value);
+            let _none = Wire::Resp.request(&mut out, true, &key(next), value_of(next).as_ref());
             next += 1;
         }
         stream.write_all(&out).map_err(fail)?;

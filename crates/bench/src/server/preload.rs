@@ -62,7 +62,7 @@ pub fn until_idle(system: &System) -> Result<Duration, String> {
 }
 
 /// Waits until the servers that clients use hold every replica of `keys` keys.
-fn until_replicated(system: &System, keys: u64) -> Result<(), String> {
+pub fn until_replicated(system: &System, keys: u64) -> Result<(), String> {
     let expected = keys * system.addresses.len().min(MAX_REPLICAS) as u64;
     let start = Instant::now();
     loop {

@@ -1,0 +1,67 @@
+//! Runs one measurement in a child process, which has its own peak memory, CPU time and network.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::process::{Command, ExitCode, Stdio};
+
+use super::{catch_up, chitchat, gossip};
+use crate::Fallible;
+
+/// The internal command that runs a job.
+pub const COMMAND: &str = "scale-job";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Job {
+    Gossip { size: gossip::Size, fanout: u32 },
+    Chitchat(gossip::Size),
+    CatchUp(catch_up::Store, catch_up::Case),
+}
+
+impl Job {
+    /// Runs this job in a child process, and returns its result.
+    pub fn run<T: DeserializeOwned>(&self) -> Fallible<T> {
+        let program = std::env::current_exe()?;
+        let mut command = if matches!(self, Self::CatchUp(..)) {
+            let mut unshare = Command::new("unshare");
+            unshare.args(["--map-root-user", "--net"]).arg(program);
+            unshare
+        } else {
+            Command::new(program)
+        };
+        command.arg(COMMAND).arg(serde_json::to_string(self)?);
+        Ok(serde_json::from_slice(&output(&mut command)?)?)
+    }
+}
+
+/// Runs the job that `text` encodes in this process, and prints its result as JSON.
+pub fn serve(text: &str) -> ExitCode {
+    match measure(text) {
+        Ok(result) => {
+            println!("{result}");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn measure(text: &str) -> Fallible<Value> {
+    Ok(match serde_json::from_str(text)? {
+        Job::Gossip { size, fanout } => json!(gossip::converge(size, fanout)?),
+        Job::Chitchat(size) => json!(chitchat::converge(size)?),
+        Job::CatchUp(store, case) => json!(catch_up::measure(&store, case)?),
+    })
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+pub(super) fn output(command: &mut Command) -> Fallible<Vec<u8>> {
+    let output = command.stderr(Stdio::inherit()).output();
+    let output = output.map_err(|error| format!("cannot run {command:?}: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("{command:?} failed with {}", output.status).into());
+    }
+    Ok(output.stdout)
+}
