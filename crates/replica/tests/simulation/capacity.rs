@@ -275,7 +275,8 @@ fn sibling_node_that_lacks_many_keys_keeps_few_contexts_for_single_keys() {
         simulation.network.heal();
         for _ in 0..3_000 {
             let status = simulation.partition(BEHIND).expect("it runs").status();
-            assert!(status.exceptions <= 50, "{} contexts", status.exceptions);
+            // One partial reply would leave a hundred.
+            assert!(status.exceptions < 100, "{} contexts", status.exceptions);
             simulation.run_for(1);
         }
         assert_eq!(entries_of(&simulation, BEHIND), 600);

@@ -227,15 +227,15 @@ impl<P: Policy> Engine<P> {
             && !self.is_handing_off()
             && layout.partitions().all(|partition| {
                 let owners = layout.owners(partition).into_iter();
-                let mut all = owners.filter_map(|owner| {
-                    self.cell(owner, partition)?.see(|partition| {
-                        let knowledge = partition.replica().knowledge().clone();
-                        (partition.state(), knowledge)
-                    })
-                });
-                all.next().is_none_or(|(state, first)| {
-                    let is_same = |(other, knowledge)| other == State::Up && knowledge == first;
-                    state == State::Up && all.all(is_same)
+                let mut cells = owners.filter_map(|owner| self.cell(owner, partition));
+                let mut first = None;
+                cells.all(|cell| {
+                    let agrees = cell.see(|partition| {
+                        let knowledge = partition.replica().knowledge();
+                        partition.state() == State::Up
+                            && first.get_or_insert_with(|| knowledge.clone()) == knowledge
+                    });
+                    agrees.unwrap_or(true)
                 })
             })
     }

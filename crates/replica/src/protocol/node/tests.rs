@@ -179,7 +179,7 @@ fn the_next_timeout_is_the_earliest_of_any_part() {
     assert!(nodes[1].take_ready().outputs.is_empty());
     nodes[1].handle_timeout(at(250));
     assert!(!nodes[1].take_ready().outputs.is_empty());
-    assert_eq!(nodes[1].deadline(), Some(750));
+    assert_eq!(nodes[1].deadline(), Some(450), "for the sync request");
     let (_, other) = owned_and_not(&nodes[1]);
     let key = key_of(&nodes[1].placement(), other);
     let request = get(&key, Level::One).within(50);

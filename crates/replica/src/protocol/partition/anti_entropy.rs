@@ -150,10 +150,8 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
         return cx.fetcher.set_behind(false);
     }
     cx.counters.probes_differed += 1;
-    let was_awaited = cx.fetcher.awaits(from);
     cx.request_entries_if_idle(from);
-    let is_asked = cx.fetcher.awaits(from) && !was_awaited;
-    if !is_asked && !cx.fetcher.is_behind() {
+    if !cx.was_just_asked(from) && !cx.fetcher.is_behind() {
         // The peer need not wait for this node's turn to fetch what it lacks.
         cx.request_knowledge(from);
     }

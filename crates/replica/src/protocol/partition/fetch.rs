@@ -92,7 +92,7 @@ impl Fetcher {
         self.in_flight.due_ms()
     }
 
-    pub(super) fn awaits(&self, node: NodeId) -> bool {
+    fn awaits(&self, node: NodeId) -> bool {
         self.in_flight.source() == Some(node)
     }
 
@@ -217,7 +217,10 @@ impl Fetcher {
 
     fn leave(&mut self, node: NodeId) {
         self.transfer_source.take_if(|source| *source == node);
-        self.unfinished.take_if(|source| *source == node);
+        if self.unfinished == Some(node) {
+            // The next source may have as much to send.
+            self.unfinished = self.waiting.pop_front();
+        }
     }
 
     /// Returns the source of the next request, if its reply may fill a whole message.
@@ -346,8 +349,8 @@ impl<P: Policy> Context<P> {
         fetcher.parts = (fetcher.parts + 1) % PARTS_PER_TURN;
         if fetcher.parts == 0 && !fetcher.waiting.is_empty() {
             fetcher.enqueue(source);
-        } else {
-            fetcher.unfinished = Some(source);
+        } else if let Some(other) = fetcher.unfinished.replace(source) {
+            fetcher.enqueue(other);
         }
         true
     }
@@ -442,7 +445,7 @@ impl<P: Policy> Context<P> {
             .start(&self.config, ask, of_node.is_some(), now_ms, timeout_ms);
     }
 
-    fn was_just_asked(&self, node: NodeId) -> bool {
+    pub(super) fn was_just_asked(&self, node: NodeId) -> bool {
         let interval_ms = request_interval_ms(&self.config);
         let asked = self.fetcher.asked.get(&node);
         asked.is_some_and(|asked| asked.is_pending(self.now.elapsed_ms, interval_ms))

@@ -66,9 +66,10 @@ impl Timeout {
         (first_ms << self.doublings).max(SILENCE_FACTOR * self.silent_ms)
     }
 
-    /// Returns how long to wait for the next sign of a reply that has begun to arrive.
+    /// Returns how long to wait for the next sign of a reply that has begun to arrive. Such a reply
+    /// is rarely lost, but two lost packets can stall TCP for more than a second.
     pub(crate) fn after_progress_ms(self, config: &Config) -> u64 {
-        Self::shortest_large_ms(config).max(SILENCE_FACTOR * self.silent_ms)
+        (2 * Self::shortest_large_ms(config)).max(SILENCE_FACTOR * self.silent_ms)
     }
 
     /// Returns for how long arriving bytes can keep a request alive. They may all belong to other
