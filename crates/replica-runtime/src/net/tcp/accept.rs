@@ -327,7 +327,7 @@ impl Incoming {
     async fn read_some(&mut self) -> Result<(), LinkError> {
         let shared = &self.lane.shared;
         let from = self.lane.from;
-        let dead = shared.options.timeouts.dead;
+        let (_, dead) = shared.options.timeouts.of_lane(self.lane.lane);
         let bytes = unless_dead(dead, self.stream.read_buf(self.receiving.room())).await?;
         if bytes == 0 {
             return Err(LinkError::Closed);

@@ -262,8 +262,7 @@ impl Dialler {
     ) -> Result<End, LinkError> {
         let shared = Arc::clone(&self.shared);
         let peer = &shared.peers[&self.to];
-        let times = &shared.options.timeouts;
-        let dead = times.dead;
+        let (heartbeat, dead) = shared.options.timeouts.of_lane(self.lane);
         let mut writer = Writer {
             shared: &shared,
             to: self.to,
@@ -273,7 +272,7 @@ impl Dialler {
             batch: Batch::default(),
             frames: Vec::new(),
         };
-        let mut ticks = time::interval(times.heartbeat);
+        let mut ticks = time::interval(heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut echo = [0; REPLY_BYTES];
         loop {
@@ -346,7 +345,7 @@ impl Writer<'_> {
     /// Writes and flushes the batch. Fails if the peer neither replies nor accepts bytes for too
     /// long.
     async fn write_batch(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
-        let dead = self.shared.options.timeouts.dead;
+        let (_, dead) = self.shared.options.timeouts.of_lane(self.lane);
         let mut is_blocked = false;
         self.batch.seal();
         loop {

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use super::error::TransportError;
-use super::protocol::{VERSIONS, Versions};
+use super::protocol::{Lane, VERSIONS, Versions};
 use crate::cluster::{ClusterId, StoreTerms};
 use crate::net::tls::PeerTls;
 
@@ -82,7 +82,8 @@ pub struct TransportTimeouts {
     pub connect: Duration,
     /// The timeout for the handshake on an open connection, including TLS.
     pub handshake: Duration,
-    /// The interval between heartbeats.
+    /// The interval between heartbeats. The lane for large frames sends half as many if `dead` is at
+    /// least four times this long, and then allows one more interval of silence.
     pub heartbeat: Duration,
     /// How long a peer may be silent before its connection is closed.
     pub dead: Duration,
@@ -105,6 +106,20 @@ impl Default for TransportTimeouts {
             reconnect_min: Duration::from_millis(50),
             reconnect_max: Duration::from_secs(2),
             stop: Duration::from_secs(2),
+        }
+    }
+}
+
+impl TransportTimeouts {
+    /// Returns the heartbeat interval of a lane, and how long the lane may be silent.
+    ///
+    /// The small lane detects a dead peer. Six idle nodes would spend a fifth of a shared link of
+    /// 2 Mbit/s on heartbeats if the large lane sent as many.
+    pub(super) fn of_lane(&self, lane: Lane) -> (Duration, Duration) {
+        if lane == Lane::Large && self.dead / 4 >= self.heartbeat {
+            (2 * self.heartbeat, self.dead.saturating_add(self.heartbeat))
+        } else {
+            (self.heartbeat, self.dead)
         }
     }
 }
