@@ -62,6 +62,10 @@ impl<F: FnMut(usize)> Load<F> {
         self.drain();
         let results = &self.results;
         println!("{results:?}");
+        assert!(
+            results.completed.load(Relaxed) > CLIENTS,
+            "nearly all were rejected"
+        );
         assert!(results.completed.load(Relaxed) > 4 * results.wasted.load(Relaxed));
         self.closed_loop(STEP);
     }

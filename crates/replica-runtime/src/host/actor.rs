@@ -264,6 +264,7 @@ impl<M: Machine> Actor<M> {
             self.watch.check(&mut self.shared.read().keyspaces());
         }
         self.publish_impairments();
+        self.inbox.expire(self.node);
         self.take_inputs(first);
         let overload = self.inbox.check_overload(&self.window);
         self.health.set_overload(overload);
@@ -350,7 +351,7 @@ impl<M: Machine> Actor<M> {
                 self.window.note_wait(waited_ms);
                 let admission = admission.after_waiting(waited_ms, self.window.needed_ms());
                 if let Err(error) = machine.handle_request(id, request, admission) {
-                    if error == timed_out(false) {
+                    if error == timed_out(false) && self.window.is_overloaded() {
                         self.inbox.note_rejection();
                     }
                     M::reply(client, self.node, id, Err(error));

@@ -95,7 +95,8 @@ impl Admission {
         let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
         // A request with over half of its time left always starts, whatever the estimate says.
         let left_ms = allowed_ms.saturating_sub(self.waited_ms);
-        if left_ms <= self.needed_ms.min(self.waited_ms) {
+        let needed_ms = self.needed_ms.max(allowed_ms / 4);
+        if left_ms <= needed_ms.min(self.waited_ms) {
             return Err(timed_out(false));
         }
         request.timeout_ms = Some(left_ms);

@@ -7,13 +7,17 @@
 use replica::api::RequestId;
 use replica::{NodeId, RequestError};
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::control::Overload;
 use super::mailbox::{Input, Stage, Weighed};
+use super::watchdog::timed_out;
 use super::window::Window;
 use super::{InboxLimits, Machine};
+
+/// The shortest time between two searches of the backlog for expired requests.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The inputs that wait for an actor.
 pub(super) struct Inbox<M: Machine> {
@@ -21,6 +25,8 @@ pub(super) struct Inbox<M: Machine> {
     /// The requests that have yet to start, and the inspections that must follow them.
     backlog: VecDeque<Weighed<M>>,
     backlog_bytes: usize,
+    /// When to search the backlog for expired requests.
+    next_expiry: Option<Instant>,
     /// Whether a request has failed in the backlog during the current overload.
     is_shedding: bool,
     limits: InboxLimits,
@@ -32,6 +38,7 @@ impl<M: Machine> Inbox<M> {
             arrivals,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
+            next_expiry: None,
             is_shedding: false,
             limits,
         }
@@ -85,9 +92,40 @@ impl<M: Machine> Inbox<M> {
             self.note_rejection();
             M::reply(client, node, RequestId(0), Err(error));
         } else {
-            self.backlog_bytes += bytes;
-            self.backlog.push_back((input, bytes));
+            self.push((input, bytes));
         }
+    }
+
+    /// Fails the requests in the backlog of `node` whose own deadlines have passed.
+    pub(super) fn expire(&mut self, node: NodeId) {
+        let now = Instant::now();
+        if self.next_expiry.is_none_or(|due| now < due) {
+            return;
+        }
+
+        self.next_expiry = None;
+        self.backlog_bytes = 0;
+        for (input, bytes) in std::mem::take(&mut self.backlog) {
+            match *input {
+                Input::Request {
+                    client,
+                    deadline: Some(deadline),
+                    ..
+                } if deadline <= now => {
+                    M::reply(client, node, RequestId(0), Err(timed_out(false)));
+                }
+                _ => self.push((input, bytes)),
+            }
+        }
+        self.next_expiry = self.next_expiry.map(|due| due.max(now + EXPIRY_INTERVAL));
+    }
+
+    fn push(&mut self, (input, bytes): Weighed<M>) {
+        if let Input::Request { deadline, .. } = *input {
+            self.next_expiry = self.next_expiry.into_iter().chain(deadline).min();
+        }
+        self.backlog_bytes += bytes;
+        self.backlog.push_back((input, bytes));
     }
 
     /// Takes the oldest input of the backlog, unless it is a request that is younger than `age`.

@@ -58,6 +58,8 @@ pub(super) enum Input<M: Machine> {
         client: M::Client,
         /// The request's timeout starts here.
         arrived: Instant,
+        /// The end of the request's own timeout, if the caller has stated it.
+        deadline: Option<Instant>,
         stage: Stage,
     },
     Message(NodeId, M::Message),
@@ -133,13 +135,14 @@ impl<M: Machine> Mailbox<M> {
         client: M::Client,
         bytes: usize,
     ) -> Result<(), RequestError> {
-        self.submit_at(Stage::First, request, client, bytes)
+        self.submit_at(Stage::First, None, request, client, bytes)
     }
 
     /// Queues a request like [`submit`](Self::submit), at any stage of its call.
     pub(crate) fn submit_at(
         &self,
         stage: Stage,
+        deadline: Option<Instant>,
         request: M::Request,
         client: M::Client,
         bytes: usize,
@@ -148,6 +151,7 @@ impl<M: Machine> Mailbox<M> {
             request,
             client,
             arrived: Instant::now(),
+            deadline,
             stage,
         };
         self.push(input, bytes)

@@ -86,9 +86,11 @@ impl Window {
     }
 
     /// Returns how much time a request needs to be worth starting. The margin covers a call that
-    /// reads and then writes.
+    /// reads and then writes, and a queue that doubles meanwhile.
     pub(super) fn needed_ms(&self) -> u64 {
-        (self.timeout_ms / 4).max(4 * self.average_latency_ms as u64)
+        let latency_ms = self.average_latency_ms as u64;
+        let queued_ms = latency_ms.saturating_sub(self.idle_latency_ms);
+        2 * (latency_ms + queued_ms)
     }
 
     /// Returns about how many requests can start within a quarter of the timeout.
@@ -112,6 +114,9 @@ impl Window {
         {
             self.release(0);
             self.started.pop_front();
+        }
+        if self.started.is_empty() && self.completed < 1.0 && !self.is_overloaded() {
+            self.headroom = MAX_HEADROOM;
         }
     }
 
@@ -146,7 +151,8 @@ impl Window {
         if let Some((_, at_ms)) = self.probe.take_if(|(probe, _)| *probe == id)
             && is_success
         {
-            self.idle_latency_ms = self.now_ms - at_ms;
+            // A probe that needed no other replica must not erase the estimate.
+            self.idle_latency_ms = (self.now_ms - at_ms).max(self.idle_latency_ms * 7 / 8);
             self.average_latency_ms = self.average_latency_ms.max(self.idle_latency_ms as f64);
         }
     }

@@ -185,7 +185,8 @@ impl<P: Policy> Engine<P> {
         let bytes = request.command.key().len() + request.command.written().map_or(0, P::size);
         let (client, reply) = oneshot::channel();
         let timeout_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
-        mailbox.submit_at(stage, request.clone().within(timeout_ms), client, bytes)?;
+        let timed = request.clone().within(timeout_ms);
+        mailbox.submit_at(stage, Some(deadline.into_std()), timed, client, bytes)?;
         match reply.await {
             Ok(result) => Ok(result?),
             Err(_) if request.command.is_write() => {

@@ -35,8 +35,8 @@ pub struct Status {
     pub pending_requests: usize,
     /// Whether the node is fetching data that it lacks, before it serves or while it serves.
     pub is_catching_up: bool,
-    /// The bytes of entries that the node lacked and has fetched since it started. The writes that
-    /// coordinators send unasked do not count.
+    /// The bytes of entries that the node lacked and has fetched for its current partitions. The
+    /// writes that coordinators send unasked do not count.
     pub fetched_new_bytes: u64,
     /// The bytes of fetched entries that the node already had when they arrived.
     pub fetched_duplicate_bytes: u64,

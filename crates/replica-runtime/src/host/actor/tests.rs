@@ -276,6 +276,25 @@ fn request_is_rejected_only_if_it_has_used_half_of_its_time_and_needs_more_than_
 }
 
 #[test]
+fn request_in_the_backlog_fails_at_its_own_deadline() {
+    let (mut actor, log) = actor(InboxLimits::default(), |_| ());
+    let mut submit = |deadline| {
+        let (client, mut reply) = oneshot::channel();
+        let request = Request::new(put("a"), Level::Quorum);
+        log.mailbox()
+            .submit_at(Stage::First, deadline, request, client, 0)
+            .expect("the inbox is empty");
+        (0..3).for_each(|_| actor.step());
+        reply.try_recv().ok()
+    };
+    // No peer replies, so the last of these requests waits in the backlog.
+    for _ in 0..=MAX_HEADROOM {
+        assert_eq!(submit(None), None);
+    }
+    assert_eq!(submit(Some(Instant::now())), Some(Err(timed_out(false))));
+}
+
+#[test]
 fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
     let (mut actor, log) = actor(
         InboxLimits {
@@ -288,7 +307,7 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
         let (client, mut reply) = oneshot::channel();
         let request = Request::new(put("a"), level);
         log.mailbox()
-            .submit_at(stage, request, client, bytes)
+            .submit_at(stage, None, request, client, bytes)
             .expect("the inbox is empty");
         (0..3).for_each(|_| actor.step());
         reply.try_recv().ok()
