@@ -223,7 +223,10 @@ fn a5_recovery_from_too_few_is_refused_and_says_what_to_do() {
         needed: 3,
     };
     assert_eq!(refused, expected);
-    assert!(refused.to_string().contains("accept-loss"), "{refused}");
+    assert!(
+        refused.to_string().contains("recover_accepting_loss"),
+        "{refused}"
+    );
     assert_eq!(store.cluster().recover_accepting_loss(NodeId(4)), Ok(()));
     assert_eq!(store.wait_until_up(4, PATIENCE), Ok(()));
 }
