@@ -81,10 +81,14 @@ impl AntiEntropy {
     pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
         if cx.is_gossip() {
             let digest = cx.local.digest();
-            let peers = cx.broadcast_targets();
-            // A peer with an equal digest stays silent, so only a request shows that nothing is missing.
-            if let Some(peer) = peers.first().filter(|_| cx.fetcher.is_behind()) {
-                cx.request_entries_if_idle(*peer);
+            let mut peers = cx.broadcast_targets();
+            if cx.fetcher.is_behind() {
+                // Every peer's digest differs, and one exchange spreads this node's own writes.
+                peers.truncate(1);
+                // An equal digest gets no reply, so only a request shows that nothing is missing.
+                for peer in &peers {
+                    cx.request_entries_if_idle(*peer);
+                }
             }
             for peer in peers {
                 cx.send(peer, Message::Probe { digest });
@@ -150,7 +154,11 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
         return cx.fetcher.set_behind(false);
     }
     cx.counters.probes_differed += 1;
-    cx.request_entries_if_idle(from);
+
+    // A node that awaits a reply leaves its own request to a later probe.
+    if cx.fetcher.due_ms().is_none() {
+        cx.request_entries_if_idle(from);
+    }
     if !cx.was_just_asked(from) && !cx.fetcher.is_behind() {
         // The peer need not wait for this node's turn to fetch what it lacks.
         cx.request_knowledge(from);
