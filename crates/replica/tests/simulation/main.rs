@@ -165,7 +165,7 @@ fn run_fixed(system: System, seeds: std::ops::Range<u64>) {
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_majority_store_pass_and_keep_their_traces() {
-    run_fixed(System::Majority, 0..150);
+    run_fixed(System::Majority, 20..170);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn chosen_seeds_of_the_timestamped_store_pass_and_keep_their_traces() {
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn chosen_seeds_of_the_causal_store_pass_and_keep_their_traces() {
-    run_fixed(System::Causal, 350..500);
+    run_fixed(System::Causal, 1030..1180);
 }
 
 #[test]

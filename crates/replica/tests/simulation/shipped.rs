@@ -55,8 +55,8 @@ fn many_seeds_of_every_store_pass_and_take_its_paths() {
         let end = match system {
             // A gossip seed has many more nodes, and takes as long as eight others.
             System::Gossip => 20,
-            // Few of its seeds roll a disk back during a request.
-            System::Causal => 250,
+            // Few of their seeds lose or roll back a disk during a request.
+            System::Causal | System::Timestamped | System::Linearizable => 250,
             _ => 150,
         };
         let mut missing = run_seeds(system, 0..end).missing(system);

@@ -40,7 +40,7 @@ impl<P: Simulated> Simulation<P> {
                 None => self.deliver(from, to, *message),
             },
             Some(Queued::Receive { from, to, until_ms }) => {
-                self.report_progress(from, to, until_ms)
+                self.report_progress(from, to, until_ms);
             }
             // A paused node runs its timers when it resumes.
             Some(Queued::Wake(node)) if self.is_paused(node) => {}
