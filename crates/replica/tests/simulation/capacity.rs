@@ -220,6 +220,19 @@ fn status_shows_that_a_node_catches_up_and_what_it_has_fetched() {
 }
 
 #[test]
+fn node_on_a_fast_link_repeats_lost_requests_promptly() {
+    let mut config = majority(1);
+    config.chunk_bytes = VALUE_BYTES;
+    let mut simulation = start(config);
+    fill(&mut simulation, 0..100, VALUE_BYTES);
+    wipe(&mut simulation);
+    // Half of all exchanges fail.
+    simulation.network.loss = 0.3;
+    simulation.run_for(100_000);
+    assert_eq!(entries_of(&simulation, BEHIND), 100);
+}
+
+#[test]
 fn majority_node_is_sent_one_copy_after_a_long_partition() {
     assert_catches_up_after_a_partition(majority(1));
 }

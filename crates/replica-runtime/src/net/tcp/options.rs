@@ -82,8 +82,8 @@ pub struct TransportTimeouts {
     pub connect: Duration,
     /// The timeout for the handshake on an open connection, including TLS.
     pub handshake: Duration,
-    /// The interval between heartbeats. The lane for large frames sends half as many if `dead` is at
-    /// least four times this long, and then allows one more interval of silence.
+    /// The interval between heartbeats. The lane for large frames sends half as many if `dead` is
+    /// at least four times this long, and then allows one more interval of silence.
     pub heartbeat: Duration,
     /// How long a peer may be silent before its connection is closed.
     pub dead: Duration,

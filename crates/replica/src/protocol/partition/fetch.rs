@@ -260,7 +260,7 @@ impl<P: Policy> Context<P> {
         self.send_next_request();
     }
 
-    /// Requests entries from `node`, whose causal context `remote` has events that are missing here.
+    /// Requests entries from `node`, whose causal context `remote` has events missing here.
     ///
     /// A gossip node that lacks only a few bytes asks out of turn. Otherwise each lost message
     /// would delay the spread of a write by a timeout.

@@ -100,8 +100,8 @@ impl<P: Policy> Partition<P> {
             return anti_entropy::missing_entries(cx, remote, &CausalContext::default(), false);
         }
 
-        // A former learner may discard its copy until it has served. Versions up to 0.1.3 still join
-        // the replies to their earlier requests then.
+        // A former learner may discard its copy until it has served. Versions up to 0.1.3 still
+        // join the replies to their earlier requests then.
         let keeps_data =
             cx.members.epoch() == 0 || cx.peers().has_completed(node_of(sender), sender);
         let queued = self.coordinator.queued_events(cx);

@@ -43,6 +43,8 @@ pub(crate) struct Timeout {
     silent_ms: u64,
     total_ms: u64,
     doublings: u32,
+    /// Whether the latest large reply came as quickly as a small one. Silence then means a loss.
+    is_link_fast: bool,
 }
 
 impl Timeout {
@@ -58,7 +60,7 @@ impl Timeout {
 
     /// Returns how long to wait for the first sign of a reply.
     pub(super) fn after_request_ms(self, config: &Config, is_large: bool) -> u64 {
-        let first_ms = if is_large {
+        let first_ms = if is_large && !self.is_link_fast {
             Self::shortest_large_ms(config)
         } else {
             Self::shortest_ms(config)
@@ -103,8 +105,12 @@ impl Timeout {
         self.silent_ms = silent_ms.min(plausible_ms).max(self.silent_ms / 2);
         self.total_ms = total_ms.min(plausible_ms).max(self.total_ms / 2);
 
-        // The duplicates of a large reply may still occupy the link.
-        self.doublings = if bytes >= LARGE_BYTES {
+        if bytes >= LARGE_BYTES {
+            self.is_link_fast = total_ms < Self::shortest_ms(config) / 4;
+        }
+
+        // The duplicates of a large reply may still occupy a slow link.
+        self.doublings = if bytes >= LARGE_BYTES && !self.is_link_fast {
             self.doublings.saturating_sub(1)
         } else {
             0
