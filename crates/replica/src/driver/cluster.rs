@@ -100,7 +100,10 @@ pub enum RecoverError {
     #[error("{0} has not failed")]
     NotFailed(NodeId),
     /// The node is already recovering.
-    #[error("{0} is already recovering")]
+    #[error(
+        "{0} is already recovering; if too few other replicas still have their data, call \
+         `Cluster::recover_accepting_loss`"
+    )]
     Recovering(NodeId),
     /// Too few other replicas are up and caught up to guarantee that the node recovers every
     /// acknowledged write.
@@ -250,7 +253,8 @@ impl<P: Policy> Cluster<P> {
     /// every acknowledged write.
     ///
     /// If the node is already recovering, this lets it finish with the replicas that are left.
-    /// Writes that were stored only on failed nodes are lost.
+    /// Writes that were stored only on failed nodes are lost. Restart any [stopped](Self::stop)
+    /// replicas first: the node does not wait for them, and reads may miss their writes meanwhile.
     ///
     /// # Errors
     /// Fails if the node is neither failed nor recovering.

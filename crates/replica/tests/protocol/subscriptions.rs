@@ -45,6 +45,24 @@ fn a_change_is_told_at_every_node_that_it_reaches_once_it_can_be_read_there() {
 }
 
 #[test]
+fn node_that_stops_during_its_recovery_reports_the_keys_that_it_had_received() {
+    let cluster = Cluster::new(3).expect("a valid configuration");
+    let node = NodeId(3);
+    let mut subscription = cluster.node(node).subscribe("");
+    cluster.fail(node);
+    cluster.cut(NodeId(2), node);
+    cluster.recover(node).expect("it has failed");
+    put(&cluster.node(NodeId(1)), "k", "v", Level::Quorum);
+    cluster.stop(node);
+    while subscription.try_next().is_err() {}
+
+    cluster.heal();
+    cluster.recover(node).expect("it has stopped");
+    cluster.wait_until_settled(SOON).expect("it settles");
+    assert_eq!(taken(&mut subscription), ["k"]);
+}
+
+#[test]
 fn a_cut_node_tells_of_a_change_when_it_hears_of_it() {
     let cluster = Cluster::builder(3)
         .configure(|config| config.sync_interval_ms = 20)

@@ -90,6 +90,8 @@ pub(super) struct NodeState<P: Policy> {
     /// How often the state machine has been dropped. A dropped one replies to no request.
     pub(super) ends: u64,
     pub(super) subscribers: Subscribers,
+    /// Whether the subscribers have heard of a failure, and have yet to hear of the kept keys.
+    pub(super) owes_all_keys: bool,
 }
 
 impl<P: Policy> NodeState<P> {
@@ -113,6 +115,7 @@ impl<P: Policy> NodeState<P> {
     /// subscriber's read sees the change.
     pub(super) fn tell_subscribers(&mut self) {
         if self.subscribers.is_empty() {
+            self.owes_all_keys = false;
             return;
         }
         let Some(partition) = &mut self.partition else {
@@ -121,22 +124,16 @@ impl<P: Policy> NodeState<P> {
         if partition.state() != State::Up {
             return;
         }
-        let changed = partition.take_changed();
+        let mut changed = partition.take_changed();
+        if std::mem::take(&mut self.owes_all_keys) {
+            let visible = partition.replica().map().visible();
+            changed.extend(visible.map(|(key, _)| key.clone()));
+        }
         if !changed.is_empty() {
             self.subscribers.tell(&changed);
             if self.subscribers.is_empty() {
                 partition.watch_changes(false);
             }
-        }
-    }
-
-    /// Tells the subscribers of every key that the node shows, if it serves.
-    pub(super) fn tell_subscribers_of_all(&mut self) {
-        let serving = self.partition.as_ref();
-        if let Some(partition) = serving.filter(|partition| partition.state() == State::Up) {
-            let shown = partition.replica().map().visible();
-            let shown = shown.map(|(key, _)| key.clone()).collect();
-            self.subscribers.tell(&shown);
         }
     }
 }
@@ -157,6 +154,7 @@ impl<P: Policy> NodeCell<P> {
                 has_failed: false,
                 last_request: 0,
                 ends: 0,
+                owes_all_keys: false,
                 subscribers,
             }),
             inbox: Mutex::default(),

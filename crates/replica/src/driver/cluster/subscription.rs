@@ -70,8 +70,9 @@ pub enum SubscriptionError {
         /// The number of notifications that were discarded.
         missed: u64,
     },
-    /// The node has failed and lost its data. This error is reported at least once. After the node
-    /// has recovered, the subscription reports all of the node's matching keys.
+    /// The node has failed or stopped. This error is reported at least once. After the node has
+    /// recovered, the subscription reports all of the node's matching keys. It may omit keys that
+    /// were deleted meanwhile, so discard any copy of the data.
     #[error("{0} has failed; notifications resume after it has recovered")]
     NodeFailed(NodeId),
     /// The cluster has been dropped, so no more notifications will arrive.

@@ -109,7 +109,7 @@ impl<P: Policy> Engine<P> {
             let mut state = cell.enter();
             if let Some(kept) = state.stopped.take() {
                 state.start(*kept);
-                state.tell_subscribers_of_all();
+                state.owes_all_keys = true;
             } else if state.has_failed {
                 state.has_failed = false;
                 // After a layout change, `follow` starts the partition.
@@ -120,7 +120,7 @@ impl<P: Policy> Engine<P> {
                 }
             } else {
                 // A panic has spared this partition, but the subscribers have discarded its keys.
-                state.tell_subscribers_of_all();
+                state.owes_all_keys = true;
             }
             self.release_and_run(cell, state);
         }
