@@ -14,6 +14,7 @@ mod support;
 mod timestamped;
 
 use peak_alloc::PeakAlloc;
+use std::io;
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -36,7 +37,10 @@ fn main() -> ExitCode {
         [flag] if flag == "--help" || flag == "-h" => say!("{USAGE}"),
         _ => Err(format!("unexpected arguments {arguments:?}\n{USAGE}").into()),
     };
-    if let Err(error) = result {
+    // A reader such as `head` may close the output early.
+    if let Err(error) = result
+        && error.downcast_ref().map(io::Error::kind) != Some(io::ErrorKind::BrokenPipe)
+    {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
