@@ -15,7 +15,7 @@ use crate::api::NodeId;
 /// use replica::{Command, Config, NodeId};
 ///
 /// let mut simulation = Simulation::shipped(SimConfig::new(Config::new(NodeId(1), 3), 7));
-/// simulation.capacity = Some(Capacity::new(250_000)); // 2 Mbit/s
+/// simulation.set_capacity(Some(Capacity::new(250_000))); // 2 Mbit/s
 /// let put = simulation.request(NodeId(1), Command::put("key".into(), vec![0; 250_000].into()));
 /// assert!(simulation.wait(put).is_ok());
 /// assert!(simulation.now_ms() >= 1_000);

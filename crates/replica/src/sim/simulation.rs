@@ -91,8 +91,7 @@ pub struct Simulation<P: Simulated = Lww> {
     config: SimConfig,
     /// The simulated network. You may change its settings at any time.
     pub network: Network,
-    /// The limits of the links and nodes, or `None` for no limits. You may change them at any time.
-    pub capacity: Option<Capacity>,
+    pub(super) capacity: Option<Capacity>,
     pub(super) queues: Queues,
     nodes: BTreeMap<NodeId, SimNode<P>>,
     /// The replicas of each partition, in the latest layout.
@@ -295,6 +294,12 @@ impl<P: Simulated> Simulation<P> {
     /// Returns the configuration that all nodes share.
     pub const fn config(&self) -> &Config {
         &self.config.node
+    }
+
+    /// Limits the links and nodes for the messages sent from now on. `None` lifts the limits, and
+    /// is the default.
+    pub const fn set_capacity(&mut self, capacity: Option<Capacity>) {
+        self.capacity = capacity;
     }
 
     /// Returns the virtual time, in milliseconds since the start of the simulation.

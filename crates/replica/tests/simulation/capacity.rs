@@ -122,7 +122,7 @@ fn assert_catches_up_with<P: Simulated>(
     copy: u64,
 ) {
     let rate = capacity.link_bytes_per_second;
-    simulation.capacity = Some(capacity);
+    simulation.set_capacity(Some(capacity));
     let before = simulation.bytes();
     let has_settled = simulation.settle(2_000 + 1_500 * copy / rate);
     let copies = (simulation.bytes() - before) as f64 / copy as f64;
@@ -193,7 +193,7 @@ fn status_shows_that_a_node_catches_up_and_what_it_has_fetched() {
         let values = fill(&mut simulation, 0..128, VALUE_BYTES);
         let copy = values..values + 128 * 64;
         wipe(&mut simulation);
-        simulation.capacity = Some(Capacity::new(2 * MBIT));
+        simulation.set_capacity(Some(Capacity::new(2 * MBIT)));
         let status =
             |simulation: &Simulation, node| simulation.partition(node).expect("it runs").status();
         while status(&simulation, BEHIND).entries < 128 {
@@ -210,7 +210,7 @@ fn status_shows_that_a_node_catches_up_and_what_it_has_fetched() {
 
         // The network now delivers each reply twice.
         wipe(&mut simulation);
-        simulation.capacity = None;
+        simulation.set_capacity(None);
         simulation.network.duplication = 1.0;
         simulation.run_for(3_000);
         let counters = status(&simulation, BEHIND).counters;
@@ -343,7 +343,7 @@ fn node_of_many_partitions_bounds_its_bytes_in_flight() {
         let mut simulation = start(config);
         simulation.fail(BEHIND);
         fill(&mut simulation, 0..256, MIB / 8);
-        simulation.capacity = Some(Capacity::new(2 * MBIT));
+        simulation.set_capacity(Some(Capacity::new(2 * MBIT)));
         let before = simulation.bytes();
         simulation.restart(BEHIND);
         simulation.run_for(15_000);
@@ -370,7 +370,7 @@ fn node_leaves_a_source_that_falls_silent_for_another() {
             let mut simulation = start(config.clone());
             let copy = fill(&mut simulation, 0..128, VALUE_BYTES);
             wipe(&mut simulation);
-            simulation.capacity = Some(Capacity::new(2 * MBIT));
+            simulation.set_capacity(Some(Capacity::new(2 * MBIT)));
             simulation.run_for(6_000);
             isolate(&mut simulation, silent);
 
@@ -386,7 +386,7 @@ fn requests_through_the_other_nodes_succeed_while_a_node_catches_up() {
     let mut simulation = start(majority(16));
     let copy = fill(&mut simulation, 0..256, VALUE_BYTES);
     wipe(&mut simulation);
-    simulation.capacity = Some(Capacity::new(2 * MBIT));
+    simulation.set_capacity(Some(Capacity::new(2 * MBIT)));
     let before = simulation.bytes();
     for number in 0..400 {
         let put = put(&simulation, 1_000 + number, 64);
@@ -420,7 +420,7 @@ fn hinted_writes_reach_their_replicas_at_a_bounded_cost() {
     }
     simulation.run_for(5_000);
 
-    simulation.capacity = Some(Capacity::new(2 * MBIT));
+    simulation.set_capacity(Some(Capacity::new(2 * MBIT)));
     let before = simulation.bytes();
     assert!(simulation.settle(60_000));
     // Each of the two replicas gets a value from the third replica and from the stand-in. If it
@@ -441,7 +441,7 @@ fn hinted_writes_reach_their_replicas_at_a_bounded_cost() {
 #[test]
 fn largest_value_crosses_each_slow_link_once() {
     let mut simulation = start(sharded(ClockKind::Lamport));
-    simulation.capacity = Some(Capacity::new(10 * MBIT));
+    simulation.set_capacity(Some(Capacity::new(10 * MBIT)));
     for number in 0..10 {
         let replicas = owners(&simulation, number);
         let outsider = simulation.node_ids().find(|id| !replicas.contains(id));
@@ -479,7 +479,7 @@ fn cluster_under_five_times_its_capacity_keeps_completing_requests_and_recovers(
     for partitions in [1, 16] {
         // A link carries 50 writes per second, and little more.
         let mut simulation = start(majority(partitions));
-        simulation.capacity = Some(Capacity::new(220_000));
+        simulation.set_capacity(Some(Capacity::new(220_000)));
         assert!(offer(&mut simulation, 20, 4) >= 4 * 45);
 
         let completed = offer(&mut simulation, 4, 40);
