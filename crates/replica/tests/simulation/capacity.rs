@@ -488,7 +488,8 @@ fn cluster_under_five_times_its_capacity_keeps_completing_requests_and_recovers(
             "{completed} with {partitions} partitions"
         );
 
-        assert!(simulation.settle(10_000));
+        // The queue takes three seconds, and a busy replica suspends its anti-entropy for ten.
+        assert!(simulation.settle(15_000));
         assert_eq!(offer(&mut simulation, 100, 4), 40);
     }
 }
