@@ -1,6 +1,7 @@
 //! Directed tests of the protocol and its policies. They share one binary so that generic code is
 //! compiled once.
 
+mod busy_links;
 mod collections;
 mod forwarding;
 mod growing;

@@ -22,6 +22,10 @@ impl Backoff {
             .is_some_and(|at| now_ms < at.saturating_add(timeout_ms))
     }
 
+    pub(super) const fn last_ms(&self) -> Option<u64> {
+        self.last_ms
+    }
+
     pub(super) const fn unanswered(&self) -> u32 {
         self.unanswered
     }

@@ -289,9 +289,18 @@ impl<P: Policy> Context<P> {
     pub(super) fn request_entries_if_idle(&mut self, node: NodeId) {
         let fetcher = &self.fetcher;
         let now_ms = self.now.elapsed_ms;
-        let overdue_ms =
-            fetcher.last_request_ms + MAX_SUSPENDED_INTERVALS * self.config.sync_interval_ms;
         let gossip = self.config.gossip.as_ref();
+
+        // Each replica must be heard from, even one whose turn always falls on a busy moment.
+        let last_ms = match gossip {
+            Some(_) => fetcher.last_request_ms,
+            None => fetcher
+                .asked
+                .get(&node)
+                .and_then(Backoff::last_ms)
+                .unwrap_or(0),
+        };
+        let overdue_ms = last_ms + MAX_SUSPENDED_INTERVALS * self.config.sync_interval_ms;
         let is_full = gossip.is_some_and(|gossip| fetcher.waiting.len() >= gossip.fanout as usize);
         if is_full || (fetcher.is_busy(now_ms) && now_ms < overdue_ms) {
             return;
