@@ -38,7 +38,8 @@ impl Handler for Events {
 /// Starts a sender, and a receiver behind `link`.
 async fn pair(link: &Link) -> ([TcpTransport; 2], Arc<Events>) {
     let bind = async || TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let (first, second) = (bind().await, bind().await);
+    let first = bind().await;
+    let second = bind().await;
     let to_first = first.local_addr().expect("an address");
     let to_second = link.to(second.local_addr().expect("an address"));
 
