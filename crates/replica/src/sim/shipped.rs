@@ -1,12 +1,16 @@
 //! Random runs of nodes as they are deployed.
 
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt as _, SeedableRng as _};
+
 use super::campaign::{self, Campaign};
+use super::capacity::Capacity;
 use super::feature::Feature;
 use super::layouts;
 use super::report::Report;
 use super::run::{Steps, run};
 use super::schedule::Schedule;
-use super::swarm::{draw, draw_capacity};
+use super::swarm::{draw, pick};
 
 /// A series of random simulation runs whose nodes use the same protocol options as deployed nodes
 /// of `replica-runtime` and `replicad`. [`Simulation::shipped`](super::Simulation::shipped) lists
@@ -74,4 +78,27 @@ impl Shipped {
         let (report, schedule) = run(schedule, Steps::Random(faults, campaign.actions));
         (report, Some(schedule))
     }
+}
+
+/// Limits the capacity of a run, if `is_limited` says so or else for one seed in four.
+fn draw_capacity(schedule: &mut Schedule, is_limited: Option<bool>) {
+    /// Small enough that a node which catches up needs several chunks.
+    const CHUNK_BYTES: u64 = 32 << 10;
+
+    // A stream of its own leaves the seed's other settings as they are.
+    let rng = &mut ChaCha8Rng::seed_from_u64(schedule.seed);
+    rng.set_stream(1);
+    let is_drawn = rng.random_ratio(1, 4);
+    if !is_limited.unwrap_or(is_drawn) {
+        return;
+    }
+
+    // A chunk takes up to eight sync intervals. The lowest rate still lets a small request
+    // complete within the shortest timeout.
+    let chunk_ms = schedule.node.sync_interval_ms * pick(rng, &[1, 4, 16]) / 2;
+    let mut capacity = Capacity::new((CHUNK_BYTES * 1_000 / chunk_ms).max(16_000));
+    capacity.node_bytes_per_second = capacity.link_bytes_per_second * pick(rng, &[4, 100]);
+    capacity.queue_bytes = CHUNK_BYTES * pick(rng, &[2, 1_000]);
+    schedule.node.chunk_bytes = CHUNK_BYTES as usize;
+    schedule.capacity = Some(capacity);
 }

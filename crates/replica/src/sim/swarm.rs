@@ -1,12 +1,11 @@
 //! Draws a cluster, its faults and its actions from a seed.
 
 use bytes::Bytes;
+use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom as _;
-use rand::{RngExt as _, SeedableRng as _};
 
 use super::campaign::{Campaign, GOSSIPING};
-use super::capacity::Capacity;
 use super::network::Network;
 use super::oracle::Simulated;
 use super::player::{self, Player};
@@ -114,29 +113,6 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
     schedule.network = network;
     schedule.settle_ms = campaign.settle_ms;
     (schedule, faults)
-}
-
-/// Limits the capacity of a run, if `is_limited` says so or else for one seed in four.
-pub(super) fn draw_capacity(schedule: &mut Schedule, is_limited: Option<bool>) {
-    /// Small enough that a node which catches up needs several chunks.
-    const CHUNK_BYTES: u64 = 32 << 10;
-
-    // A stream of its own leaves the seed's other settings as they are.
-    let rng = &mut ChaCha8Rng::seed_from_u64(schedule.seed);
-    rng.set_stream(1);
-    let is_drawn = rng.random_ratio(1, 4);
-    if !is_limited.unwrap_or(is_drawn) {
-        return;
-    }
-
-    // A chunk takes up to eight sync intervals. The lowest rate still lets a small request
-    // complete within the shortest timeout.
-    let chunk_ms = schedule.node.sync_interval_ms * pick(rng, &[1, 4, 16]) / 2;
-    let mut capacity = Capacity::new((CHUNK_BYTES * 1_000 / chunk_ms).max(16_000));
-    capacity.node_bytes_per_second = capacity.link_bytes_per_second * pick(rng, &[4, 100]);
-    capacity.queue_bytes = CHUNK_BYTES * pick(rng, &[2, 1_000]);
-    schedule.node.chunk_bytes = CHUNK_BYTES as usize;
-    schedule.capacity = Some(capacity);
 }
 
 /// Adapts the drawn configuration to the campaign's store.
