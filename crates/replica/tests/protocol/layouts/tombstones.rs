@@ -5,10 +5,11 @@
 
 use replica::layout::Change;
 use replica::policies::register::RegisterWrite;
+use replica::protocol::Counters;
 use replica::{Command, Guarantees, Level, Request, Session};
 
 use crate::layouts::world::{
-    ALL, DATA, EVERYONE, KEY, REPORTS, SYNC, World, put, to_abd, value_of,
+    ALL, DATA, EVERYONE, KEY, REPORTS, SYNC, World, id, put, to_abd, value_of,
 };
 
 /// Leaves C alone with a value from before a deletion that A and B have acknowledged.
@@ -62,22 +63,55 @@ fn node_that_was_declared_dead_cannot_bring_back_a_deleted_value() {
     assert_eq!(world.rows('C', DATA), 0);
 }
 
-// copy_is_trusted
-#[test]
-fn copy_with_a_lost_value_is_discarded() {
-    let mut world = World::new(3);
-    world.prepare(EVERYONE, &to_abd());
-    strand_a_value_at_c(&mut world);
+/// Leaves the learner D with a deleted value that all replicas have lost, and purges its tombstone.
+fn strand_a_lost_value_at_d(world: &mut World) {
+    strand_a_value_at_c(world);
     world.pass(2_000, "CD", SYNC);
     world.wipe('C');
     world.run_until(&[("ABC", "ABC", ALL & !REPORTS)], |w| {
         w.tombstones('A') == 0
     });
+}
+
+fn counters_of_d(world: &World) -> Counters {
+    let mut partitions = world.node('D').all_partitions();
+    let (_, partition) = partitions.next().expect("D has a copy");
+    partition.counters()
+}
+
+// copy_is_trusted
+#[test]
+fn copy_with_a_lost_value_is_discarded() {
+    let mut world = World::new(3);
+    world.prepare(EVERYONE, &to_abd());
+    strand_a_lost_value_at_d(&mut world);
     world.switch("AB");
     world.heal(&[]);
     world.assert_holds(None);
-    let newcomer = world.node('D').partition(DATA).expect("D is an owner");
-    assert_eq!(newcomer.counters().old_disks_given_up, 1);
+    assert_eq!(counters_of_d(&world).old_disks_given_up, 1);
+}
+
+#[test]
+fn learner_that_discards_its_copy_ignores_the_replies_that_build_on_it() {
+    let mut world = World::new(3);
+    world.prepare(EVERYONE, &to_abd());
+    world.put('A', "early", Level::One);
+    world.step_until(&[("D", "A", SYNC)], |world| {
+        format!("{:?}", world.syncs_to('D')).contains("early")
+    });
+    let late = world.syncs_to('D');
+
+    strand_a_lost_value_at_d(&mut world);
+    world.step_until(&[("AD", "AD", SYNC)], |world| {
+        counters_of_d(world).old_disks_given_up == 1
+    });
+    let before = counters_of_d(&world);
+    for (from, to, message) in late {
+        world.input(to, |node, now| node.handle_message(id(from), message, now));
+    }
+    assert_eq!(counters_of_d(&world), before, "no entry was joined");
+    world.heal(&[]);
+    world.assert_holds(None);
 }
 
 // token_without_epoch

@@ -326,6 +326,18 @@ impl World {
         );
     }
 
+    /// Runs until `is_done`, which is asked after each hop, while the replies are still in flight.
+    pub(crate) fn step_until(&mut self, rules: &Rules<'_>, is_done: impl Fn(&Self) -> bool) {
+        for _ in 0..4_000 {
+            self.deliver(rules);
+            if is_done(self) {
+                return;
+            }
+            self.advance();
+        }
+        panic!("no progress under {rules:?}");
+    }
+
     /// Lets the change end among `group`, and waits until all its owners serve.
     pub(crate) fn finish(&mut self, group: &str) {
         self.run_until(&[(group, group, ALL)], |w| w.is_at_rest(group));
@@ -394,6 +406,12 @@ impl World {
 
     pub(crate) fn in_flight(&self) -> impl Iterator<Item = &MessageOf<Register>> {
         self.wire.iter().map(|(_, _, message)| message)
+    }
+
+    /// Returns copies of the anti-entropy messages that are on their way to `name`.
+    pub(crate) fn syncs_to(&self, name: char) -> Vec<Sent> {
+        let is_wanted = |(_, to, message): &&Sent| *to == name && kind_of(message) == SYNC;
+        self.wire.iter().filter(is_wanted).cloned().collect()
     }
 
     fn flow(&mut self, rules: &Rules<'_>) {
