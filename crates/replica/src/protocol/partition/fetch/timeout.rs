@@ -43,7 +43,7 @@ pub(crate) struct Timeout {
     silent_ms: u64,
     total_ms: u64,
     doublings: u32,
-    /// Whether the latest large reply came as quickly as a small one. Silence then means a loss.
+    /// Whether a whole chunk would come as quickly as a small reply. Silence then means a loss.
     is_link_fast: bool,
 }
 
@@ -106,7 +106,9 @@ impl Timeout {
         self.total_ms = total_ms.min(plausible_ms).max(self.total_ms / 2);
 
         if bytes >= LARGE_BYTES {
-            self.is_link_fast = total_ms < Self::shortest_ms(config) / 4;
+            let chunk_ms = total_ms.saturating_mul(config.chunk_bytes as u64) / bytes as u64;
+            let shortest_ms = Self::shortest_ms(config);
+            self.is_link_fast = total_ms < shortest_ms / 4 && chunk_ms < shortest_ms;
         }
 
         // The duplicates of a large reply may still occupy a slow link.
@@ -115,5 +117,25 @@ impl Timeout {
         } else {
             0
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::NodeId;
+
+    #[test]
+    fn quick_small_reply_leaves_a_whole_chunk_its_time_on_a_link_of_10_mbits() {
+        let config = Config::new(NodeId(1), 3);
+        let transit_ms = |bytes: usize| (bytes / 1_250) as u64;
+        let mut timeout = Timeout::default();
+        let ending = Ending::Replied {
+            bytes: LARGE_BYTES,
+            total_ms: transit_ms(LARGE_BYTES),
+            silent_ms: transit_ms(LARGE_BYTES),
+        };
+        timeout.record(&config, ending);
+        assert!(timeout.after_request_ms(&config, true) > transit_ms(config.chunk_bytes));
     }
 }
