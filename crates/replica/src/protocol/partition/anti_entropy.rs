@@ -86,7 +86,10 @@ impl AntiEntropy {
                 // Every peer's digest differs, and one exchange spreads this node's own writes.
                 peers.truncate(1);
                 // An equal digest gets no reply, so only a request shows that nothing is missing.
-                for peer in &peers {
+                // The queue is kept for the peers that probe this node, and so are known to run.
+                if let Some(peer) = peers.first()
+                    && !cx.awaits_reachable_source()
+                {
                     cx.request_entries_if_idle(*peer);
                 }
             }
@@ -155,8 +158,9 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
     }
     cx.counters.probes_differed += 1;
 
-    // A node that awaits a reply leaves its own request to a later probe.
-    if cx.fetcher.due_ms().is_none() {
+    // A node that awaits a reply leaves its own request to a later probe. But a node that is behind
+    // always awaits one, possibly from a dead peer.
+    if cx.fetcher.due_ms().is_none() || cx.fetcher.is_behind() {
         cx.request_entries_if_idle(from);
     }
     if !cx.was_just_asked(from) && !cx.fetcher.is_behind() {

@@ -219,6 +219,7 @@ impl Fetcher {
         self.transfer_source.take_if(|source| *source == node);
         if self.unfinished == Some(node) {
             // The next source may have as much to send.
+            self.waiting.retain(|source| *source != node);
             self.unfinished = self.waiting.pop_front();
         }
     }
@@ -398,11 +399,7 @@ impl<P: Policy> Context<P> {
         }
 
         // A source that is reported as unreachable is still asked, but holds up no other.
-        while self
-            .fetcher
-            .in_flight
-            .source()
-            .is_none_or(|source| self.peers().is_unreachable(source))
+        while !self.awaits_reachable_source()
             && let Some(source) = self.fetcher.waiting.pop_front()
         {
             self.send_request(
@@ -454,6 +451,11 @@ impl<P: Policy> Context<P> {
             .start(&self.config, ask, of_node.is_some(), now_ms, timeout_ms);
     }
 
+    pub(super) fn awaits_reachable_source(&self) -> bool {
+        let source = self.fetcher.in_flight.source();
+        source.is_some_and(|source| !self.peers().is_unreachable(source))
+    }
+
     pub(super) fn was_just_asked(&self, node: NodeId) -> bool {
         let interval_ms = request_interval_ms(&self.config);
         let asked = self.fetcher.asked.get(&node);
@@ -484,4 +486,21 @@ impl<P: Policy> Context<P> {
 /// Returns the shortest time between two periodic requests to one source.
 fn request_interval_ms(config: &Config) -> u64 {
     config.sync_interval_ms.min(config.resend_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silent_source_that_also_waits_for_its_turn_does_not_succeed_itself() {
+        let [silent, other] = [1, 2].map(NodeId);
+        let mut fetcher = Fetcher {
+            unfinished: Some(silent),
+            waiting: [silent, other].into(),
+            ..Fetcher::default()
+        };
+        assert!(fetcher.avoid(silent, 0));
+        assert_eq!(fetcher.bulk_source(), Some(other));
+    }
 }

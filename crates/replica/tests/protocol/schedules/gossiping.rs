@@ -4,7 +4,7 @@ use replica::NodeId;
 use replica::api::{Gossip, incarnation};
 use replica::protocol::{Envelope, Message};
 
-use crate::schedules::{A, B};
+use crate::schedules::{A, B, C};
 use crate::support::{Bench, Flight};
 
 const K: &str = "k";
@@ -145,4 +145,26 @@ fn a_node_that_is_in_no_list_is_asked_for_what_its_log_names_no_more() {
         ["a", "b", "c"].map(|key| bench.shows(A, key)),
         [Some("v"); 3]
     );
+}
+
+#[test]
+fn empty_node_whose_own_peers_are_down_fetches_from_a_node_that_probes_it() {
+    const D: u32 = 4;
+    let mut bench = Bench::new(4, |config| {
+        let fanout = 3;
+        let peers = [A, B, C].map(NodeId).into();
+        config.gossip = Some(Gossip { fanout, peers });
+    });
+    bench.write_one(D, K, Some("v"));
+    bench.lose_all();
+    bench.lose_data(C);
+
+    for _ in 0..20 {
+        for node in [C, D] {
+            bench.tick(node);
+            bench.run(|flight| flight.among(&[C, D]));
+            bench.lose_all();
+        }
+    }
+    assert_eq!(bench.shows(C, K), Some("v"));
 }
