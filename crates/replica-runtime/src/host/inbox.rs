@@ -25,8 +25,9 @@ pub(super) struct Inbox<M: Machine> {
     /// The requests that have yet to start, and the inspections that must follow them.
     backlog: VecDeque<Weighed<M>>,
     backlog_bytes: usize,
-    /// When to search the backlog for expired requests.
+    /// The earliest deadline in the backlog, and the time of the latest search for expired ones.
     next_expiry: Option<Instant>,
+    last_search: Option<Instant>,
     /// Whether a request has failed in the backlog during the current overload.
     is_shedding: bool,
     limits: InboxLimits,
@@ -39,6 +40,7 @@ impl<M: Machine> Inbox<M> {
             backlog: VecDeque::new(),
             backlog_bytes: 0,
             next_expiry: None,
+            last_search: None,
             is_shedding: false,
             limits,
         }
@@ -99,10 +101,14 @@ impl<M: Machine> Inbox<M> {
     /// Fails the requests in the backlog of `node` whose own deadlines have passed.
     pub(super) fn expire(&mut self, node: NodeId) {
         let now = Instant::now();
-        if self.next_expiry.is_none_or(|due| now < due) {
+        let is_too_soon = self
+            .last_search
+            .is_some_and(|last| now < last + EXPIRY_INTERVAL);
+        if is_too_soon || self.next_expiry.is_none_or(|due| now < due) {
             return;
         }
 
+        self.last_search = Some(now);
         self.next_expiry = None;
         self.backlog_bytes = 0;
         for (input, bytes) in std::mem::take(&mut self.backlog) {
@@ -117,7 +123,6 @@ impl<M: Machine> Inbox<M> {
                 _ => self.push((input, bytes)),
             }
         }
-        self.next_expiry = self.next_expiry.map(|due| due.max(now + EXPIRY_INTERVAL));
     }
 
     fn push(&mut self, (input, bytes): Weighed<M>) {
