@@ -2,12 +2,12 @@
 
 use replica::api::TokenTooLarge;
 use replica::{ConfigError, NodeId, RequestError};
-use std::{fmt, io};
+use std::io;
 
 use super::Mismatch;
 use crate::cluster::JoinError;
 use crate::disk::NodeDirError;
-use crate::host::{BeginError, timed_out};
+use crate::host::BeginError;
 use crate::net::tcp::TransportError;
 use crate::net::tls::TlsError;
 
@@ -21,7 +21,7 @@ pub enum Error {
     /// out. If a request times out while it is still waiting for this node, or for the node that it
     /// was forwarded to, the error is [`RequestError::Deadline`] with `answered: 0` and
     /// `needed: 1`, whatever the quorum is.
-    #[error(fmt = describe_request)]
+    #[error("{0}")]
     Request(RequestError),
     /// The node has not joined a cluster. A new cluster forms once all of its nodes are connected.
     #[error(
@@ -129,19 +129,6 @@ impl From<RequestError> for Error {
     fn from(error: RequestError) -> Self {
         Self::Request(error)
     }
-}
-
-/// Leaves out the counts of a timeout that has no real ones, because the request was still waiting
-/// for this node or for the node that it was forwarded to.
-fn describe_request(error: &RequestError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    if *error != timed_out(error.may_take_effect()) {
-        return fmt::Display::fmt(error, f);
-    }
-    f.write_str("the deadline has passed: the request did not complete in time")?;
-    if error.may_take_effect() {
-        f.write_str("; the write may still take effect")?;
-    }
-    Ok(())
 }
 
 /// The reason why a node could not start. Its stored data is unchanged.

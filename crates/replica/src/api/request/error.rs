@@ -282,7 +282,8 @@ pub enum RequestError {
     /// take effect, as with [`NoMajority`](Self::NoMajority).
     #[doc(alias = "timeout")]
     #[error(
-        "the deadline has passed: {answered} of the {needed} needed nodes answered{}",
+        "the deadline has passed: {}{}",
+        describe_replies(*.answered, *.needed),
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     Deadline {
@@ -453,5 +454,14 @@ impl RequestError {
             _ => {}
         }
         self
+    }
+}
+
+/// Leaves out the counts of a timeout that has no real ones, because the request was still waiting
+/// for its own node or for the node that it was forwarded to.
+fn describe_replies(answered: usize, needed: usize) -> String {
+    match (answered, needed) {
+        (0, 1) => "the request did not complete in time".to_owned(),
+        _ => format!("{answered} of the {needed} needed nodes answered"),
     }
 }
