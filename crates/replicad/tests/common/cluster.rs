@@ -20,8 +20,13 @@ pub(crate) trait Setup: Sized {
     /// Requests the status of the cluster from a node. Returns `None` if that fails.
     fn status(cluster: &ProcessCluster<Self>, node: Self::Node) -> Option<Json>;
 
-    /// Runs after the last process has ended, and before the directory is removed.
-    fn clean_up(_cluster: &ProcessCluster<Self>) {}
+    /// Runs after the last process has ended, and before the directory is removed. By default, it
+    /// prints the log files of a failed test.
+    fn clean_up(cluster: &ProcessCluster<Self>) {
+        if std::thread::panicking() {
+            cluster.print_log_files();
+        }
+    }
 }
 
 /// Server processes and their temporary directory. Dropping the cluster kills the processes.
@@ -111,7 +116,7 @@ impl<S: Setup> ProcessCluster<S> {
 
     /// Starts a node with the given command.
     pub(crate) fn launch(&mut self, node: S::Node, command: &mut Command) {
-        let previous = self.children.insert(node, Running::start(command));
+        let previous = self.children.insert(node, Running::start_server(command));
         assert!(previous.is_none(), "node {node} was started twice");
     }
 
@@ -127,16 +132,32 @@ impl<S: Setup> ProcessCluster<S> {
 
     /// Returns the exit status of a started node, or `None` while the node runs.
     pub(crate) fn exit_status(&mut self, node: S::Node) -> Option<ExitStatus> {
-        let child = self.children.get_mut(&node).expect("the node was started");
-        child.0.try_wait().expect("the process can be queried")
+        let server = self.children.get_mut(&node).expect("the node was started");
+        server.child.try_wait().expect("the process can be queried")
     }
 
     /// Waits until a node has ended by itself with status 1.
     pub(crate) fn until_failed(&mut self, node: S::Node) {
         let what = format!("node {node} ends");
         until(&what, || self.exit_status(node).is_some());
-        let status = self.remove(node).0.wait().expect("the process has ended");
+        let status = self
+            .remove(node)
+            .child
+            .wait()
+            .expect("the process has ended");
         assert_eq!(status.code(), Some(1));
+    }
+
+    fn print_log_files(&self) {
+        let Ok(entries) = std::fs::read_dir(self.directory.path()) else {
+            return;
+        };
+        for entry in entries.flatten() {
+            if entry.file_name().to_string_lossy().starts_with("log-") {
+                let log = std::fs::read_to_string(entry.path()).unwrap_or_default();
+                eprintln!("-- {}:\n{log}", entry.path().display());
+            }
+        }
     }
 
     fn remove(&mut self, node: S::Node) -> Running {

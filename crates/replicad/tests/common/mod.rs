@@ -18,7 +18,7 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 
 /// One process that runs a cluster of three nodes.
 pub(crate) struct Process {
-    child: Running,
+    server: Running,
     pub(crate) port: u16,
 }
 
@@ -28,6 +28,8 @@ pub(crate) fn replicad(arguments: &[&str]) -> Command {
     let mut command =
         Command::new(program.unwrap_or_else(|| env!("CARGO_BIN_EXE_replicad").into()));
     command.args(arguments).stdin(Stdio::null());
+    // An inherited standard error would bypass the capture of the test harness.
+    command.stderr(Stdio::piped());
     command
 }
 
@@ -55,9 +57,9 @@ impl Process {
     pub(crate) fn start_with(data_dir: &Path, port: u16, output: Stdio) -> Self {
         let directory = data_dir.to_str().expect("a path in UTF-8");
         let mut command = replicad(&["--data-dir", directory, "--port", &port.to_string()]);
-        let mut child = Running::start(command.stdout(output));
-        drop(child.0.stdout.take());
-        let process = Self { child, port };
+        let mut server = Running::start_server(command.stdout(output));
+        drop(server.child.stdout.take());
+        let process = Self { server, port };
         for node in 1..=3 {
             running::within(START_PATIENCE, "the node is up", || process.is_up(node));
         }
@@ -80,12 +82,12 @@ impl Process {
 
     /// Kills the process as `kill -9` does.
     pub(crate) fn kill(self) {
-        self.child.kill();
+        self.server.kill();
     }
 
     /// Asks the process to stop and waits until it has.
     pub(crate) fn stop(self) {
-        self.child.stop();
+        self.server.stop();
     }
 }
 

@@ -1,7 +1,9 @@
 //! Starts, watches and ends the processes of every test cluster.
 
 use serde_json::Value as Json;
+use std::io::Read as _;
 use std::process::{Child, Command};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// How long any step may take. It is far more than a step needs.
@@ -10,15 +12,33 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 /// A process that is killed when this value is dropped. A struct must declare it before the
 /// temporary directory that the process uses.
 #[derive(Debug)]
-pub(crate) struct Running(pub(crate) Child);
+pub(crate) struct Running {
+    pub(crate) child: Child,
+    /// Reads a server's standard error until the process ends.
+    log: Option<JoinHandle<Vec<u8>>>,
+}
 
 impl Running {
     pub(crate) fn start(command: &mut Command) -> Self {
-        Self(command.spawn().expect("the program starts"))
+        let child = command.spawn().expect("the program starts");
+        Self { child, log: None }
+    }
+
+    /// Starts a server. If its standard error is a new pipe, only a failed test shows the log.
+    pub(crate) fn start_server(command: &mut Command) -> Self {
+        let mut server = Self::start(command);
+        if let Some(mut pipe) = server.child.stderr.take() {
+            server.log = Some(thread::spawn(move || {
+                let mut log = Vec::new();
+                pipe.read_to_end(&mut log).expect("the pipe is readable");
+                log
+            }));
+        }
+        server
     }
 
     pub(crate) fn id(&self) -> u32 {
-        self.0.id()
+        self.child.id()
     }
 
     /// Sends the signal with this name, such as `HUP`.
@@ -31,21 +51,31 @@ impl Running {
     /// Sends SIGTERM, and checks that the process exits successfully.
     pub(crate) fn stop(mut self) {
         self.signal("TERM");
-        assert!(self.0.wait().expect("the process ends").success());
+        assert!(self.child.wait().expect("the process ends").success());
     }
 
     /// Kills the process as `kill -9` does.
     pub(crate) fn kill(mut self) {
-        self.0.kill().expect("the process is killed");
-        self.0.wait().expect("the process ends");
+        self.child.kill().expect("the process is killed");
+        self.child.wait().expect("the process ends");
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         // The process may have ended already.
-        let _ended = self.0.kill();
-        let _ended = self.0.wait();
+        let _ended = self.child.kill();
+        let _ended = self.child.wait();
+        let Some(Ok(log)) = self.log.take().map(JoinHandle::join) else {
+            return;
+        };
+        // A test can still fail after it has stopped a server. libtest holds the output back until
+        // then, but the other test programs use libtest-mimic, which captures nothing.
+        let is_captured = env!("CARGO_CRATE_NAME") == "server";
+        if is_captured || thread::panicking() {
+            let log = String::from_utf8_lossy(&log);
+            eprintln!("-- log of process {}:\n{log}", self.id());
+        }
     }
 }
 
@@ -59,7 +89,7 @@ pub(crate) fn within(limit: Duration, what: &str, mut is_true: impl FnMut() -> b
     let start = Instant::now();
     while !is_true() {
         assert!(start.elapsed() < limit, "not within {limit:?}: {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        thread::sleep(Duration::from_millis(20));
     }
 }
 

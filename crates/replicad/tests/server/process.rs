@@ -21,6 +21,7 @@ use crate::common::{self, Process, Running, complaint, free_ports, run};
 use replicad::client::{Client, Value};
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
 fn text(value: &str) -> Value {
     Value::Bytes(bytes::Bytes::copy_from_slice(value.as_bytes()))
@@ -178,7 +179,8 @@ fn a_failed_node_stays_failed_over_a_restart_and_comes_back_as_another() {
     );
     process.kill();
     let mut command = common::replicad(&["--data-dir", utf8(directory.path())]);
-    let child = Running::start(command.args(["--port", &port.to_string()]));
+    command.args(["--port", &port.to_string()]);
+    let child = Running::start_server(command.stdout(Stdio::null()));
     let started = std::time::Instant::now();
     let answered = loop {
         let recovered = run(&["node", "recover", "2", "--port", &port.to_string()]);

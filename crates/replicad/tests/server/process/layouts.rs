@@ -97,7 +97,7 @@ fn change_with_faults(cluster: &mut Cluster, load: &Load, change: &str, [asked, 
     let mut apply = cluster.command_at(asked, &format!("layout apply slow.json {WAIT}"));
     let mut apply = Running::start(apply.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut first_word = [0; 6];
-    let output = apply.0.stdout.as_mut().expect("a pipe");
+    let output = apply.child.stdout.as_mut().expect("a pipe");
     output.read_exact(&mut first_word).expect("an agreement");
     let is_copying = |cluster: &Cluster| cluster.json(asked, "layout status")["copying"] != 0;
 
@@ -117,9 +117,12 @@ fn change_with_faults(cluster: &mut Cluster, load: &Load, change: &str, [asked, 
     cluster.apply(asked, "--copy-rate 1MiB", "");
 
     let mut notes = String::new();
-    let errors = apply.0.stderr.as_mut().expect("a pipe");
+    let errors = apply.child.stderr.as_mut().expect("a pipe");
     errors.read_to_string(&mut notes).expect("UTF-8");
-    assert!(apply.0.wait().expect("an exit status").success(), "{notes}");
+    assert!(
+        apply.child.wait().expect("an exit status").success(),
+        "{notes}"
+    );
     assert!(notes.contains("waiting for the node to return"), "{notes}");
     assert!(!notes.contains(['\x1b', '\r']), "a progress bar: {notes:?}");
     cluster.until_serving(wiped);

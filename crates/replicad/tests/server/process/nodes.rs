@@ -145,7 +145,7 @@ impl Cluster {
         let program = env!("CARGO_BIN_EXE_replicad");
         let mut command = Command::new("sh");
         command.args(["-c", script, program]).arg(self.config(i));
-        self.launch(i, command.stdout(Stdio::null()));
+        self.launch(i, command.stdout(Stdio::null()).stderr(Stdio::piped()));
     }
 
     pub(crate) fn ask(&self, i: usize, words: &[&[u8]]) -> Option<Value> {

@@ -98,9 +98,9 @@ fn change_that_waits_for_an_absent_node_names_it_and_can_be_cancelled() {
     cluster.ok(3, &format!("layout cancel {WAIT}"));
 
     let mut error = String::new();
-    let errors = apply.0.stderr.as_mut().expect("a pipe");
+    let errors = apply.child.stderr.as_mut().expect("a pipe");
     errors.read_to_string(&mut error).expect("UTF-8");
-    assert_eq!(apply.0.wait().expect("an exit status").code(), Some(1));
+    assert_eq!(apply.child.wait().expect("an exit status").code(), Some(1));
     assert!(error.contains("the change was cancelled"), "{error}");
     let after = cluster.json(3, "layout show");
     assert_eq!(after["partitions"], before["partitions"]);
