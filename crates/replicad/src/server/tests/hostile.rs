@@ -193,6 +193,7 @@ async fn stalled_client_over_the_unread_limit_is_disconnected_early_and_blocks_n
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs all of 127.0.0.0/8")]
 async fn one_address_has_a_limit_of_its_own() {
     let limits = Limits {
         max_connections_per_address: 1,

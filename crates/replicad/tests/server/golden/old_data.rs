@@ -119,6 +119,7 @@ fn make() -> String {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "stops the server with SIGTERM")]
 fn the_data_of_earlier_versions_is_opened_with_the_same_contents() {
     let golden = path("data-1.txt");
     if is_updating() && !golden.exists() {

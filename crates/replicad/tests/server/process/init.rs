@@ -116,6 +116,7 @@ impl Cluster {
 const RELOADED: &str = "reloaded the certificates";
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs all of 127.0.0.0/8")]
 fn init_and_one_command_per_node_give_a_cluster_with_tls_and_a_password() {
     let cluster = Cluster::init();
     let written = runtime().block_on(async {
@@ -189,6 +190,7 @@ fn init_with_a_wrong_host_leaves_nothing_behind() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs all of 127.0.0.0/8")]
 fn sighup_locks_out_a_revoked_node_and_admits_it_with_a_new_certificate() {
     let cluster = Cluster::init();
     cluster.done("cert revoke --ca replicad-cluster/ca replicad-cluster/node-3/node-3.pem");
@@ -223,6 +225,7 @@ fn sighup_locks_out_a_revoked_node_and_admits_it_with_a_new_certificate() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs all of 127.0.0.0/8")]
 fn sighup_disconnects_only_the_clients_whose_certificate_is_revoked() {
     let cluster = Cluster::init();
     for name in ["app", "stolen"] {
@@ -253,6 +256,7 @@ fn sighup_disconnects_only_the_clients_whose_certificate_is_revoked() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs all of 127.0.0.0/8")]
 fn sighup_refuses_a_revocation_list_that_is_older_than_the_one_in_use() {
     let cluster = Cluster::init();
     cluster.copy("node-1/revoked.pem", "older.pem");

@@ -111,7 +111,7 @@ fn measure(command: &str, size: usize) -> Cost {
 }
 
 #[test]
-#[ignore = "takes minutes, and needs a release build in REPLICAD_TEST_PROGRAM"]
+#[ignore = "takes minutes, and needs Linux and a release build in REPLICAD_TEST_PROGRAM"]
 fn a_write_into_100_000_members_costs_at_most_twice_a_write_into_100() {
     let measured = ["SADD", "HSET"].map(|it| (it, measure(it, 100), measure(it, 100_000)));
     println!("| Per write, all nodes | 100 members | 100,000 members | Ratio |\n|---|---|---|---|");
