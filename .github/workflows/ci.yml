@@ -1,0 +1,39 @@
+name: CI
+
+on:
+  push:
+  pull_request:
+  workflow_dispatch:
+    inputs:
+      parts:
+        description: Parts of .ci/full, separated by spaces
+        required: true
+        default: features msrv dependencies
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    # The scripts install their tools only as root on Debian.
+    container:
+      # The version is fixed because the lints and rustdoc's JSON format change with it.
+      image: rust:1.95-trixie
+      # The fault tests create network namespaces and mount file systems.
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      # The checkout belongs to the runner's user, so git would refuse it as root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - if: github.event_name != 'workflow_dispatch'
+        run: .ci/run
+      - if: github.event_name == 'workflow_dispatch'
+        shell: bash
+        env:
+          PARTS: ${{ inputs.parts }}
+        run: read -ra parts <<<"$PARTS" && .ci/full "${parts[@]}"
