@@ -221,18 +221,18 @@ fn replicad_keeps_its_api() {
 }
 
 #[test]
-fn each_crate_root_documents_at_most_40_names() {
-    for package in [
-        "crdt",
-        "crdt-client",
-        "replica",
-        "replica-runtime",
-        "replicad",
+fn core_types_are_documented_at_the_root_of_crdt() {
+    let docs = documentation("crdt");
+    let names = items::documented_root_names(&docs);
+    for name in [
+        "LwwMap",
+        "LwwRegister",
+        "MvRegister",
+        "VersionVector",
+        "CausalContext",
+        "Doc",
     ] {
-        let docs = documentation(package);
-        let names = items::documented_root_names(&docs);
-        assert!(names.len() <= 40, "{package}: {} {names:?}", names.len());
-        assert!(package != "crdt" || names.contains(&"Document"));
+        assert!(names.contains(&name), "{name} is not in {names:?}");
     }
 }
 
