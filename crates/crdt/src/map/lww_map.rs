@@ -1,6 +1,7 @@
 //! A map whose entries are last-writer-wins registers, with tombstones that can be purged.
 
 mod ops;
+pub(super) mod replica;
 #[cfg(feature = "serde")]
 mod wire;
 
@@ -56,10 +57,10 @@ use crate::store::Horizon;
 /// assert_eq!(left.get("colour"), Some(&"blue"));
 /// ```
 ///
-/// **Not for** keys where no concurrent write may be lost. Also avoid it for maps with many
-/// removals whose replicas exchange only the deltas of writes, because `p` propagates only with
-/// full states and differences. [`CausalMap`](crate::CausalMap) can discard tombstones without
-/// sending its full state.
+/// **Purging.** Keep the map in an [`LwwReplica`](crate::map::LwwReplica), which works out when a
+/// tombstone can go.
+///
+/// **Not for** keys where no concurrent write may be lost.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.1, applied to each key. Purging is specific to this crate.

@@ -33,7 +33,7 @@ where
         self.write(key, LwwWrite { timestamp, value })
     }
 
-    fn write(&mut self, key: K, write: LwwWrite<V>) -> Self {
+    pub(super) fn write(&mut self, key: K, write: LwwWrite<V>) -> Self {
         let held = self.entries.get(&key);
         if self.is_past(write.timestamp) || held.is_some_and(|held| *held >= write) {
             return Self::default();
@@ -147,6 +147,8 @@ where
     }
 
     /// Discards the tombstones at or below `horizon`, and returns how many there were. Takes O(n).
+    ///
+    /// Prefer [`LwwReplica::purge`](crate::map::LwwReplica::purge), which computes the horizon.
     ///
     /// A purge has no delta. Other replicas learn of it from the full state or from a
     /// [`difference`](crate::Difference::difference).

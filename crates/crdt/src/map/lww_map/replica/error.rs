@@ -1,0 +1,72 @@
+//! The errors of an `LwwReplica`.
+
+use alloc::vec::Vec;
+
+use crate::clock::{ClockError, HybridClock};
+
+/// The reason why a call of an [`LwwReplica`](super::LwwReplica) failed.
+///
+/// The map is unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LwwReplicaError {
+    /// A member's ID does not fit into a timestamp.
+    #[error("the member ID {0} is too large; use IDs from 0 to {max}", max = HybridClock::MAX_SLOT)]
+    IdTooLarge(u16),
+    /// The ID is not in the set of members.
+    #[error("replica {id} is not one of the members {members:?}")]
+    NotAMember {
+        /// The unknown ID.
+        id: u16,
+        /// The members of this replica's set.
+        members: Vec<u16>,
+    },
+    /// The sender of a message was created with another set of members.
+    #[error("the sender has the members {theirs:?}, but this replica has {ours:?}")]
+    DifferentMembers {
+        /// The members of this replica's set.
+        ours: Vec<u16>,
+        /// The members of the sender's set.
+        theirs: Vec<u16>,
+    },
+    /// The message was made for another member, so it may omit entries that this one lacks.
+    #[error("the message is for replica {to}, but this is replica {id}")]
+    WrongRecipient {
+        /// The member that the message was made for.
+        to: u16,
+        /// The ID of this replica.
+        id: u16,
+    },
+    /// This replica has sent a message from a newer state than it has now. It refuses writes and
+    /// messages until it starts to [`recover`](super::LwwReplica::recover).
+    #[error(
+        "this replica has restarted without its latest state, or shares its ID with another; \
+         call `recover`, and repeat the writes since the restart"
+    )]
+    StateLost,
+    /// An earlier recovery of this member had the same nonce.
+    #[error("an earlier recovery has used the nonce {0}; pass a random number")]
+    NonceReused(u64),
+    /// A recovering replica cannot write yet.
+    #[error("this replica cannot write until it has recovered from the members {waiting_for:?}")]
+    Recovering {
+        /// The members whose writes have yet to arrive.
+        waiting_for: Vec<u16>,
+    },
+    /// The two replicas disagree about a member's writes.
+    ///
+    /// This is reported once. The replicas then exchange their whole maps, and purge nothing until
+    /// they agree.
+    #[error(
+        "this replica differs from replica {peer}, because a member restarted without its latest \
+         state and did not call `recover`; further messages repair the difference, but cannot \
+         restore writes that a purge has dropped meanwhile"
+    )]
+    Diverged {
+        /// The sender of the message.
+        peer: u16,
+    },
+    /// The time is after the year 2159, probably because it is not in milliseconds.
+    #[error("{0}; pass the time in milliseconds since 1970")]
+    Clock(ClockError),
+}
