@@ -59,6 +59,12 @@ fn the_corpus_of_upkeep_finds_nothing() {
     replay("upkeep", crdt_model::upkeep);
 }
 
+/// Replicas of an `LwwMap` drop no write and bring back no removed key.
+#[test]
+fn the_corpus_of_purging_finds_nothing() {
+    replay("purging", |bytes| _ = crdt_model::purging(bytes));
+}
+
 /// Text, lists, JSON and derived structs obey the laws, and damaged bytes cause no panic.
 #[test]
 fn the_corpus_of_application_finds_nothing() {

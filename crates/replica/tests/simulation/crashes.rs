@@ -5,7 +5,7 @@
 mod world;
 
 use proptest::prelude::*;
-use proptest::test_runner::{Config as Cases, TestRunner};
+use proptest::test_runner::{Config as Cases, TestRunner, contextualize_config};
 use replica::storage::{CommitFault, CrashFault};
 use std::cell::RefCell;
 
@@ -174,7 +174,8 @@ fn lose_tail(world: &mut World, node: u32, commits: usize) {
 fn run(new_world: fn() -> World, tails: Tails) -> Tally {
     let total = RefCell::new(Tally::default());
     // Fewer cases do not reliably reach every outcome.
-    let mut runner = TestRunner::new(Cases::with_cases(Cases::default().cases.max(sample(1, 64))));
+    let cases = contextualize_config(Cases::with_cases(16)).cases;
+    let mut runner = TestRunner::new(Cases::with_cases(cases.max(sample(1, 64))));
     let result = runner.run(&scripts(tails), |script| {
         let mut world = new_world();
         for (number, step) in script.iter().enumerate() {

@@ -16,7 +16,7 @@ use std::collections::btree_map::Entry;
 use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-/// Scripts for each type and each framework, where proptest runs the 256 cases that are its default.
+/// Scripts for each type under quickcheck and with hostile bytes, in the long checks.
 const SCRIPTS: u32 = 64;
 /// Scripts of which the encodings are compared, likewise.
 const ENCODED_SCRIPTS: u32 = 24;
@@ -29,7 +29,7 @@ fn run<T: Debug>(
     check: &dyn Fn(T) -> Result<(), LawViolation>,
 ) {
     let config = Config {
-        cases: crate::cases(cases),
+        cases,
         failure_persistence: None,
         ..Config::default()
     };
@@ -40,9 +40,11 @@ fn run<T: Debug>(
 }
 
 pub(crate) fn by_proptest<S: Subject>() {
-    run(SCRIPTS, &Script::strategy(0..=STEPS), &|script| {
-        check_script::<S>(&script)
-    });
+    run(
+        crate::law_config().cases,
+        &Script::strategy(0..=STEPS),
+        &|script| check_script::<S>(&script),
+    );
 }
 
 pub(crate) fn by_quickcheck<S: Subject + 'static>() {
@@ -168,15 +170,19 @@ pub(crate) fn canonical<S: Subject>()
 where
     S::State: Serialize + DeserializeOwned,
 {
-    run(ENCODED_SCRIPTS, &Script::strategy(0..=STEPS), &|script| {
-        let states = reached_states::<S>(&script)?;
-        for pair in states.windows(2) {
-            let [a, b] = pair else { unreachable!() };
-            check_canonical(a, b, postcard, |bytes| postcard::from_bytes(bytes).ok())?;
-            check_canonical(a, b, json, |bytes| serde_json::from_slice(bytes).ok())?;
-        }
-        Ok(())
-    });
+    run(
+        crate::cases(ENCODED_SCRIPTS),
+        &Script::strategy(0..=STEPS),
+        &|script| {
+            let states = reached_states::<S>(&script)?;
+            for pair in states.windows(2) {
+                let [a, b] = pair else { unreachable!() };
+                check_canonical(a, b, postcard, |bytes| postcard::from_bytes(bytes).ok())?;
+                check_canonical(a, b, json, |bytes| serde_json::from_slice(bytes).ok())?;
+            }
+            Ok(())
+        },
+    );
 }
 
 /// How bytes are damaged.
@@ -231,7 +237,12 @@ where
     let noise = prop::collection::vec(any::<u8>(), 0..40);
     let scripts = Script::strategy(4..=STEPS);
     let inputs = (scripts, damages(), damages(), noise);
-    run(SCRIPTS, &inputs, &|(script, some, others, noise)| {
+    run(crate::cases(SCRIPTS), &inputs, &|(
+        script,
+        some,
+        others,
+        noise,
+    )| {
         let states = reached_states::<S>(&script)?;
         let mut decoded: Vec<S::State> = postcard::from_bytes(&noise).into_iter().collect();
         for state in states.iter().rev().step_by(3) {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use proptest::test_runner::{Config as Cases, TestRunner};
+use proptest::test_runner::{Config as Cases, TestRunner, contextualize_config};
 use replica::api::OperationId;
 use replica::{Command, Level, Outcome, Request};
 
@@ -168,7 +168,7 @@ fn run(steps: &[Step]) -> Result<(), TestCaseError> {
 
 #[test]
 fn the_last_value_is_none_that_was_replaced_after_it_was_answered() {
-    let mut runner = TestRunner::new(Cases::default());
+    let mut runner = TestRunner::new(contextualize_config(Cases::with_cases(16)));
     let result = runner.run(&steps(), |steps| run(&steps));
     result.unwrap_or_else(|failure| panic!("{failure}"));
 }

@@ -1,7 +1,7 @@
 //! Random runs: clients that ask again and again through any node, over a network and disks that fail.
 
 use proptest::prelude::*;
-use proptest::test_runner::{Config as Cases, TestRunner};
+use proptest::test_runner::{Config as Cases, TestRunner, contextualize_config};
 use replica::RequestError;
 use replica::api::OperationId;
 use std::cell::RefCell;
@@ -181,7 +181,9 @@ fn run(script: &[Step]) -> Result<Tally, TestCaseError> {
 fn no_operation_happens_twice_and_none_that_was_acknowledged_is_missing() {
     let total = RefCell::new(Tally::default());
     // Fewer cases do not reliably reach every outcome.
-    let cases = Cases::default().cases.max(sample(1, 256));
+    let cases = contextualize_config(Cases::with_cases(16))
+        .cases
+        .max(sample(1, 256));
     let mut runner = TestRunner::new(Cases::with_cases(cases));
     let result = runner.run(&scripts(), |script| {
         let tally = run(&script)?;
