@@ -6,13 +6,13 @@
 pub mod legacy;
 
 pub use crate::causal::{
-    BehindFrontier, CausalContext, Cell, Digest, Dot, DotConflict, DotFun, DotRange, DotSet,
-    DotStore, Events, Frontier, IdentityReused, JoinError, Knows, MergeReport, NotStable,
-    ReadContext, ReadContextError, Report, Stability, Stable, VersionVector, live_digest,
+    BehindFrontier, Cell, Digest, DotConflict, DotFun, DotRange, DotSet, DotStore, Events,
+    Frontier, IdentityReused, JoinError, Knows, MergeReport, NotStable, ReadContext,
+    ReadContextError, Report, Stability, Stable, live_digest,
 };
 #[cfg(target_has_atomic = "64")]
 pub use crate::clock::SharedHybridClock;
-pub use crate::clock::{ClockError, HYBRID_EPOCH_UNIX_MS, HybridClock, LamportClock, SlotTooLarge};
+pub use crate::clock::{ClockError, HYBRID_EPOCH_UNIX_MS, SlotTooLarge};
 pub use crate::codec::InvalidBytes;
 #[cfg(feature = "postcard")]
 pub use crate::codec::{
@@ -23,8 +23,8 @@ pub use crate::delta::{
     Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received,
 };
 pub use crate::lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
-pub use crate::map::{Behind, DotMap, LwwMap};
-pub use crate::register::{LwwRegister, MvRegister, PutError, Siblings, TooManySiblings, Version};
+pub use crate::map::{Behind, DotMap};
+pub use crate::register::{PutError, Siblings, TooManySiblings, Version};
 pub use crate::set::{LwwSet, TwoPhaseSet};
 pub use crate::store::{
     Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon, Interval,

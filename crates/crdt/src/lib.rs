@@ -1,16 +1,58 @@
-//! Delta-state CRDTs (conflict-free replicated data types): structs, lists, text, JSON, registers,
-//! counters, flags, sets and maps, with the clocks and causal contexts that they need.
+//! Conflict-free replicated data types (CRDTs): last-writer-wins maps, multi-value registers,
+//! vector clocks and tombstones, with a kit that tests merge laws. Documents of structs, lists,
+//! text and JSON build on them. The crate does no I/O, and supports `no_std`.
+//!
+//! # Core types
+//!
+//! Each replica changes its own copy, and merges the others' with [`Lattice::join`]. Replicas that
+//! have joined the same changes are equal, whatever the order and however many duplicates.
+//!
+//! ```
+//! use crdt::{Lattice, LwwMap, MvRegister, ReplicaId, Timestamp};
+//!
+//! // In a last-writer-wins map, the higher timestamp wins.
+//! let mut ada = LwwMap::from_iter([("sky", "blue", Timestamp(1))]);
+//! let ben = LwwMap::from_iter([("sky", "grey", Timestamp(2))]);
+//! ada.join(&ben);
+//! assert_eq!(ada.get("sky"), Some(&"grey"));
+//!
+//! // A multi-value register detects concurrent writes with vector clocks, and keeps both.
+//! let mut ada = MvRegister::default();
+//! let mut ben = MvRegister::default();
+//! let tea = ada.write(ReplicaId(1), "tea")?;
+//! let coffee = ben.write(ReplicaId(2), "coffee")?;
+//! ada.join(&coffee);
+//! ben.join(&tea);
+//! assert_eq!(ada, ben);
+//! assert_eq!(ada.values().len(), 2);
+//! # Ok::<(), crdt::counter::CounterOverflow>(())
+//! ```
+//!
+//! | You need | Use |
+//! |---|---|
+//! | a value or a map in which the last write wins | [`LwwRegister`], [`LwwMap`] |
+//! | such a map whose tombstones are purged safely | [`LwwReplica`] |
+//! | a value that keeps all concurrent writes | [`MvRegister`] |
+//! | a vector clock | [`VersionVector`] |
+//! | timestamps that respect causality | [`LamportClock`], [`HybridClock`] |
+//! | removal without a tombstone for each element | a [`CausalContext`] of [`Dot`]s, which a [`CausalReplica`] keeps |
+//! | tests of your own merge, with proptest, quickcheck or a fuzzer | [`laws`] |
+//!
+//! The crate `replica` adds quorums, sessions and failure handling.
+//!
+//! # Documents
 //!
 //! Describe your state as a struct, and keep it in a `Doc`, which edits, saves and syncs it. This
 //! example needs the features `derive`, `getrandom` and `json`:
 //!
 //! ```
-//! use crdt::{Counter, Crdt, Doc, Text};
+//! use crdt::{Counter, Crdt, Doc, Text, Unknown};
 //!
 //! #[derive(Crdt)]
 //! struct Trip {
 //!     notes: Text,
 //!     votes: Counter,
+//!     rest: Unknown, // keeps the fields that later versions add
 //! }
 //!
 //! let mut laptop = Doc::<Trip>::new()?;
@@ -30,8 +72,6 @@
 //! ```
 //!
 //! The [`document`] module shows how to sync with small messages instead of whole files.
-//!
-//! # Which type
 //!
 //! Each of these types can be a whole document, a field, a list item or a map value.
 //!
@@ -160,16 +200,18 @@ struct Readme;
 // The names that most users need. They are documented at the root as well as in their modules.
 #[doc(inline)]
 pub use self::{
-    causal::{Causal, CausalReplica, Crdt, Edit, ObjectId, ReplicaId},
-    clock::Timestamp,
+    causal::{
+        Causal, CausalContext, CausalReplica, Crdt, Dot, Edit, ObjectId, ReplicaId, VersionVector,
+    },
+    clock::{HybridClock, LamportClock, Timestamp},
     counter::{Counter, PnCounter},
     document::Optional,
     flag::{DisableWinsFlag, EnableWinsFlag},
     float::Float,
     lattice::Lattice,
-    map::{OrMap, RecordMap},
+    map::{LwwMap, LwwReplica, OrMap, RecordMap},
     memory_use::MemoryUse,
-    register::{MvCell, Register},
+    register::{LwwRegister, MvCell, MvRegister, Register},
     sequence::{List, RecordList, Text, Tree},
     set::{AddWinsSet, GSet, RemoveWinsSet},
 };

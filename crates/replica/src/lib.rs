@@ -1,4 +1,5 @@
-//! Replicated key-value stores built on the `crdt` crate.
+//! Quorums, sessions and failure handling for the types of the `crdt` crate, with five ready-made
+//! key-value stores.
 //!
 //! You can run a whole cluster inside your process, run one node per process with the crate
 //! `replica-runtime`, or drive the sans-IO replication [`protocol`] over your own network and
@@ -11,13 +12,16 @@
 //! any node from any thread, fail and recover nodes, and partition the network.
 //!
 //! ```
-//! use replica::MajorityStore;
+//! use replica::{CausalStore, Level, NodeId};
 //!
-//! let store = MajorityStore::new(3)?;
-//! store.node(1).insert("sky", "blue")?;
-//! // The two remaining nodes are still a majority.
-//! store.fail(1);
-//! assert_eq!(store.node(2).get("sky")?.as_deref(), Some("blue"));
+//! let store = CausalStore::new(3, 3)?;
+//! let mut session = store.session().at(Level::Quorum);
+//! session.put(&store.node(1), "sky", "blue")?; // two of the three nodes have it
+//!
+//! store.cluster().fail(NodeId(1));
+//! // One node is enough for a read: the session makes it catch up first.
+//! let mut session = session.at(Level::One);
+//! assert_eq!(session.get(&store.node(3), "sky")?, Some("blue".into()));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
