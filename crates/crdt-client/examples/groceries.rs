@@ -1,6 +1,6 @@
 //! A server and a device: `cargo run -p crdt-client --example groceries`.
 
-use crdt::{Counter, Crdt, Text};
+use crdt::{Counter, Crdt, Text, Unknown};
 use crdt_client::Client;
 use replica_runtime::sync::{Access, AccessRequest};
 use replica_runtime::{Documents, Node};
@@ -9,6 +9,7 @@ use replica_runtime::{Documents, Node};
 struct Note {
     body: Text,
     likes: Counter,
+    rest: Unknown,
 }
 
 async fn authorise(request: AccessRequest) -> Access {

@@ -28,12 +28,13 @@ pub use tokio_rustls::rustls;
 /// Exports a document type from a WebAssembly module, for the npm package `crdt-client`.
 ///
 /// ```
-/// use crdt::{Crdt, Register, Text};
+/// use crdt::{Crdt, Register, Text, Unknown};
 ///
 /// #[derive(Crdt)]
 /// struct Card {
 ///     body: Text,
 ///     stars: Register<u8>,
+///     rest: Unknown,
 /// }
 ///
 /// crdt_client::export_document!(Card {

@@ -4,14 +4,15 @@
 
 #![expect(clippy::disallowed_macros, reason = "an example prints its results")]
 
-use crdt::{AddWinsSet, Counter, Crdt, Document, List, Register, Text};
+use crdt::{AddWinsSet, Counter, Crdt, Doc, RecordList, Register, Text, Unknown};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 #[derive(Crdt)]
 struct Board {
     title: Register<String>,
-    cards: List<Card>,
+    cards: RecordList<Card>,
+    rest: Unknown,
 }
 
 #[derive(Crdt)]
@@ -20,14 +21,15 @@ struct Card {
     tags: AddWinsSet<String>,
     votes: Counter,
     description: Text,
+    rest: Unknown,
 }
 
-fn add_card(board: &mut Document<Board>, title: &str) {
+fn add_card(board: &mut Doc<Board>, title: &str) {
     board.change(|board| board.cards().push(|card| card.title().set(title)));
 }
 
 /// Syncs over a channel that loses every third message. Returns the paths that changed in `b`.
-fn sync(a: &mut Document<Board>, b: &mut Document<Board>) -> Result<Vec<String>> {
+fn sync(a: &mut Doc<Board>, b: &mut Doc<Board>) -> Result<Vec<String>> {
     let mut arrives = [false, true, true].into_iter().cycle();
     let mut changed = Vec::new();
     loop {
@@ -55,7 +57,7 @@ fn show(heading: &str, board: &Board) {
 }
 
 fn main() -> Result {
-    let mut laptop = Document::<Board>::new()?;
+    let mut laptop = Doc::<Board>::new()?;
     laptop.change(|board| board.title().set("Launch"));
     add_card(&mut laptop, "Write docs");
     add_card(&mut laptop, "Fix login");
@@ -66,7 +68,7 @@ fn main() -> Result {
     })?;
 
     // The phone needs only the ID of the document.
-    let mut phone = Document::<Board>::with_id(laptop.id())?;
+    let mut phone = Doc::<Board>::with_id(laptop.id())?;
     sync(&mut laptop, &mut phone)?;
     let backup = phone.save()?;
 
@@ -96,8 +98,8 @@ fn main() -> Result {
     assert!(card.tags.contains("urgent"));
 
     // The laptop restarts. The phone goes back to its backup and adds a card. Nothing is lost.
-    let mut laptop = Document::<Board>::open(&laptop.save()?)?;
-    let mut phone = Document::<Board>::open(&backup)?;
+    let mut laptop = Doc::<Board>::open(&laptop.save()?)?;
+    let mut phone = Doc::<Board>::open(&backup)?;
     add_card(&mut phone, "Ship");
     sync(&mut laptop, &mut phone)?;
     let titles = phone.cards.iter().filter_map(|card| card.title.get());

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use crdt::sequence::Unit;
 use crdt::view::View as _;
-use crdt::{Crdt, Doc, Register, RichText, Tree, Value};
+use crdt::{Crdt, Doc, Register, RichText, Tree, Unknown, Value};
 use serde_json::json;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -31,6 +31,7 @@ struct Note {
     title: Register<String>,
     body: RichText,
     status: Register<Status>,
+    rest: Unknown,
 }
 
 type Notes = Doc<Tree<Note>>;

@@ -4,30 +4,31 @@
 //! Run with `cargo run -p crdt --example offline_document`.
 
 use crdt::document::DocumentError;
-use crdt::{AddWinsSet, Crdt, Document, MvCell, OrMap};
+use crdt::{AddWinsSet, Crdt, Doc, MvCell, RecordMap, Unknown};
 
 #[derive(Crdt)]
 struct Section {
     /// Keeps all concurrently written titles.
     title: MvCell<String>,
     tags: AddWinsSet<String>,
+    rest: Unknown,
 }
 
-type Book = Document<OrMap<String, Section>>;
+type Book = Doc<RecordMap<String, Section>>;
 
-fn set_title(book: &mut Book, section: &str, title: &str) {
-    book.change(|book| book.update(section.into(), |it| it.title().set(title.into())));
+fn set_title(book: &mut Book, name: &str, title: &str) {
+    book.change(|book| book.update(name.into(), |section| section.title().set(title.into())));
 }
 
-fn add_tag(book: &mut Book, section: &str, tag: &str) {
-    book.change(|book| book.update(section.into(), |it| it.tags().add(tag.into())));
+fn add_tag(book: &mut Book, name: &str, tag: &str) {
+    book.change(|book| book.update(name.into(), |section| section.tags().add(tag.into())));
 }
 
-fn titles<'a>(book: &'a Book, section: &str) -> Vec<&'a str> {
+fn titles<'a>(book: &'a Book, name: &str) -> Vec<&'a str> {
     let titles = book
-        .get(section)
+        .get(name)
         .into_iter()
-        .flat_map(|it| it.title.values());
+        .flat_map(|section| section.title.values());
     titles.map(String::as_str).collect()
 }
 
@@ -49,9 +50,7 @@ fn main() -> Result<(), DocumentError> {
     let mut both = titles(&ada, "intro");
     both.sort_unstable();
     assert_eq!(both, ["Good day", "Hello"], "neither title is lost");
-    // Ada's removal observed only the "draft" tag, so Ben's concurrent tag keeps the section.
-    let outro = ada.get("outro").expect("the new tag keeps the section");
-    assert!(outro.tags.iter().eq(["reviewed"]));
+    assert!(ada.get("outro").is_none(), "a removal wins over an edit");
 
     // A write that has observed both titles resolves the conflict.
     set_title(&mut ada, "intro", "Hello and good day");

@@ -73,7 +73,7 @@ impl<T: DocumentType> SharedDocument<T> {
     }
 
     /// Calls `update` with mutable access to the local [`Document`], for example to call
-    /// `Document::try_change` or `Document::fill_template`. Its edits are no undo steps.
+    /// `Document::fill_template`. Its edits are no undo steps.
     ///
     /// To import a saved file, open it as a [`Document`] and assign that to the closure's argument.
     /// The imported contents merge with the local copy. To allow that, the first call makes the
