@@ -143,6 +143,33 @@ fn member_that_writes_after_an_unannounced_loss_is_reported_and_repaired() -> Re
 }
 
 #[test]
+fn ring_repairs_an_unannounced_loss_and_later_recovers_without_errors() -> Result {
+    let mut replicas = three();
+    let empty = replicas[0].clone();
+    replicas[0].insert(1, 10, NOW)?;
+    let message = replicas[0].message_for(1)?;
+    replicas[1].receive(&message)?;
+    replicas[0] = empty.clone();
+    replicas[0].insert(2, 20, NOW + 1_000)?;
+
+    for (from, to) in [(0, 1), (1, 2), (2, 0)].repeat(8) {
+        let message = replicas[from].message_for(replicas[to].id())?;
+        let _diverged = replicas[to].receive(&message);
+    }
+    assert_eq!(replicas.each_ref().map(|replica| replica.len()), [2; 3]);
+
+    replicas[0] = empty;
+    replicas[0].recover(1)?;
+    sync(&mut replicas);
+    assert!(
+        replicas
+            .iter()
+            .all(|replica| replica.waiting_for().is_empty())
+    );
+    Ok(())
+}
+
+#[test]
 fn member_that_recovers_too_late_purges_no_older_write() -> Result {
     let mut replicas = [Replica::new(0, 0..2)?, Replica::new(1, 0..2)?];
     for key in 0..100 {

@@ -14,7 +14,7 @@ use crate::clock::{HybridClock, Timestamp};
 use crate::lattice::Lattice as _;
 use crate::store::Promises;
 pub use error::LwwReplicaError;
-use progress::{Progress, continues, counts, covers, covers_write};
+use progress::{Progress, continues, counts, covers, covers_write, writer};
 
 /// One replica of an [`LwwMap`] among a fixed set of members. It timestamps the writes, sends each
 /// member the entries that it lacks, and purges tombstones once that is safe.
@@ -59,7 +59,7 @@ pub struct LwwReplica<K: Ord + Clone, V: Ord + Clone> {
     map: LwwMap<K, V>,
     progress: Progress,
     phase: Phase,
-    /// The peers whose checksums differ, and that are therefore sent the whole map.
+    /// The peers whose messages contradict this replica. While there are any, it sends whole maps.
     diverged: BTreeSet<u16>,
 }
 
@@ -130,7 +130,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 
         // Only the whole map tells a recovering peer of the removals whose tombstones are gone.
         let complete_up_to = self.progress.horizon_of(peer).map(|horizon| horizon.time());
-        let needs_all = complete_up_to < self.map.purged_up_to || self.diverged.contains(&peer);
+        let needs_all = complete_up_to < self.map.purged_up_to || !self.diverged.is_empty();
         let entries = match self.progress.row(peer) {
             None => LwwMap::default(),
             Some(_) if needs_all => self.map.clone(),
@@ -338,6 +338,17 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 
         self.map = map;
         self.progress.own = promises;
+
+        // A repair brings back writes of this member that its counter must cover again.
+        if report.grew && !self.diverged.is_empty() {
+            let time = self
+                .progress
+                .own
+                .of(writer(self.id()))
+                .map(|promise| promise.time);
+            self.progress
+                .promise(self.map.entries.len() as u64, time.unwrap_or_default());
+        }
         Ok(report)
     }
 

@@ -41,7 +41,7 @@ pub enum LwwReplicaError {
     /// messages until it starts to [`recover`](super::LwwReplica::recover).
     #[error(
         "this replica has restarted without its latest state, or shares its ID with another; \
-         call `recover`, and repeat the writes since the restart"
+         call `recover` with a new random number, and repeat the writes since the restart"
     )]
     StateLost,
     /// An earlier recovery of this member had the same nonce.
@@ -55,8 +55,8 @@ pub enum LwwReplicaError {
     },
     /// The two replicas disagree about a member's writes.
     ///
-    /// This is reported once. The replicas then exchange their whole maps, and purge nothing until
-    /// they agree.
+    /// The replicas then send their whole maps and purge nothing, until a pause in the writes shows
+    /// that they agree.
     #[error(
         "this replica differs from replica {peer}, because a member restarted without its latest \
          state and did not call `recover`; further messages repair the difference, but cannot \

@@ -117,7 +117,7 @@ impl Progress {
     }
 }
 
-fn writer(member: u16) -> ReplicaId {
+pub(super) fn writer(member: u16) -> ReplicaId {
     ReplicaId(member.into())
 }
 
