@@ -99,7 +99,7 @@ pub use document::{check_document, check_document_script};
 pub use generate::{Generated, check};
 #[cfg(feature = "json")]
 pub use growth::check_growth;
-pub use harness::{Delivery, Harness};
+pub use harness::{Delivery, Harness, Summary};
 pub use history::{Event, History};
 pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};

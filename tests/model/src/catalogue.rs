@@ -2,12 +2,15 @@
 //!
 //! Each entry is a function that returns the harness of a faulty type or of its corrected twin.
 //! Both have the same checks, and take their operations from derived or built-in [`Sample`]s.
-//! An entry models the kind of bug that its report describes, not the reported code.
+//! An entry models the kind of bug that its report describes, not the reported code. The entries
+//! of `escrow` and `summaries` are planted in textbook types, and have no report.
 
 mod counters;
+mod escrow;
 mod maps;
 mod registers;
 mod sets;
+mod summaries;
 
 use std::fmt::Debug;
 
@@ -20,7 +23,7 @@ type Check = Box<dyn Fn(&Script) -> Result<(), LawViolation>>;
 pub struct Entry {
     /// The name of the function that defines the entry.
     pub name: &'static str,
-    harness: fn(is_faulty: bool) -> Check,
+    harness: fn(is_faulty: bool, has_large_runs: bool) -> Check,
 }
 
 impl Entry {
@@ -29,7 +32,12 @@ impl Entry {
     /// # Errors
     /// The violated law, if the script exposes the bug.
     pub fn check_faulty(&self, script: &Script) -> Result<(), LawViolation> {
-        (self.harness)(true)(script)
+        (self.harness)(true, true)(script)
+    }
+
+    /// Returns whether the steps of `script` expose the bug, without the large run that it seeds.
+    pub fn fails_in_steps(&self, script: &Script) -> bool {
+        (self.harness)(true, false)(script).is_err()
     }
 
     /// Runs `script` on the corrected twin.
@@ -37,15 +45,18 @@ impl Entry {
     /// # Errors
     /// A violated law, which indicates a bug in the twin or in the law kit.
     pub fn check_twin(&self, script: &Script) -> Result<(), LawViolation> {
-        (self.harness)(false)(script)
+        (self.harness)(false, true)(script)
     }
 }
 
-fn boxed<T, Op>(harness: Harness<T, Op>) -> Check
+fn boxed<T, Op>(mut harness: Harness<T, Op>, has_large_runs: bool) -> Check
 where
     T: Clone + Debug + PartialEq + 'static,
     Op: Debug + Sample + 'static,
 {
+    if !has_large_runs {
+        harness = harness.large_runs(0);
+    }
     Box::new(move |script| harness.check_script(script))
 }
 
@@ -53,7 +64,7 @@ macro_rules! entries {
     ($($module:ident::$name:ident,)*) => {
         &[$(Entry {
             name: stringify!($name),
-            harness: |is_faulty| boxed($module::$name(is_faulty)),
+            harness: |is_faulty, has_large_runs| boxed($module::$name(is_faulty), has_large_runs),
         }),*]
     };
 }
@@ -81,4 +92,12 @@ pub const ENTRIES: &[Entry] = entries![
     sets::flag_has_no_dots,
     maps::update_restores_removed_contents,
     maps::removed_value_still_wins,
+    escrow::escrow_spends_rights_of_others,
+    escrow::escrow_shares_one_id,
+    summaries::sketch_ignores_other_representation,
+    summaries::sketch_converts_too_early,
+    summaries::top_list_keeps_first_entries,
+    summaries::top_list_keeps_local_tie,
+    summaries::filter_skips_last_word,
+    summaries::full_filter_refuses_merges,
 ];

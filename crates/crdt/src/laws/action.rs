@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::history::MAX_CHANGES;
+use super::history::MAX_RUN_CHANGES;
 use super::run::Checked;
 use super::tracker::Tracker;
 use super::{LawViolation, Step};
@@ -85,13 +85,17 @@ pub(super) fn into_steps<Op>(
     let mut authors = Vec::new();
     let index = |replica: u8| replica.checked_sub(1).filter(|index| *index < replicas);
     for (number, action) in (1..).zip(actions) {
-        let changes_of = |author: u8| (0..).zip(&authors).filter(move |it| *it.1 == author);
+        let changes_of = |author: u8| (0..u8::MAX).zip(&authors).filter(move |it| *it.1 == author);
         let is_take = matches!(action, Action::Take { .. });
         let step = match action {
             Action::Join { from, to } => {
                 index(from).zip(index(to)).map(|it| Step::join(it.0, it.1))
             }
-            Action::Take { at } => changes_of(at).last().map(|it| Step::deliver(it.0, at - 1)),
+            Action::Take { at } => {
+                let last = authors.iter().rposition(|author| *author == at);
+                let last = last.filter(|index| *index < u8::MAX.into());
+                last.map(|index| Step::deliver(index as u8, at - 1))
+            }
             Action::Deliver { change, to } => {
                 let delta = changes_of(change.0).nth(usize::from(change.1).wrapping_sub(1));
                 delta.zip(index(to)).map(|(it, to)| Step::deliver(it.0, to))
@@ -99,7 +103,7 @@ pub(super) fn into_steps<Op>(
             Action::Change { at, op } => {
                 authors.push(at);
                 operations.push(op);
-                let at = index(at).filter(|_| authors.len() <= MAX_CHANGES);
+                let at = index(at).filter(|_| authors.len() <= MAX_RUN_CHANGES);
                 at.map(|at| Step::change(at, 0, 0))
             }
         };
@@ -108,7 +112,7 @@ pub(super) fn into_steps<Op>(
                 "a replay names only replicas and changes that exist",
                 format!(
                     "  action {number} does not; there are {replicas} replicas, and at most \
-                 {MAX_CHANGES} changes"
+                 {MAX_RUN_CHANGES} changes, of which only the first 255 can be delivered singly"
                 ),
             )
         })?;

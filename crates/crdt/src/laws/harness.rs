@@ -3,7 +3,11 @@
 mod checks;
 mod clones;
 mod driver;
+mod exhaustive;
+mod large;
 mod messages;
+mod orders;
+mod summary;
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -13,20 +17,26 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt::{self, Debug};
 
+use super::history::MAX_RUN_CHANGES;
 use super::run::Checked;
 use super::{Event, History, check_equal, check_specified};
 use crate::causal::ReplicaId;
 pub use messages::Delivery;
 use messages::Message;
+pub use summary::Summary;
 
-/// The most replicas. With one change each, half of a run's changes remain for the script.
+/// The most replicas. With one change each, a `u8` can still name every change of a script.
 const MAX_CROWD: u8 = 64;
+
+/// The changes of a large run by default. Its counters and times then still fit into a `u8`.
+const LARGE_CHANGES: usize = 250;
 
 type Merge<T> = dyn Fn(&mut T, &T);
 /// Performs an operation.
 type Apply<T, Op> = dyn Fn(&mut T, &Event<Op>) -> Checked<Output<T>>;
 type Take<T> = dyn Fn(&mut T) -> Rc<dyn Message<T>>;
-type Property<T, Op> = dyn Fn(&T, &History<'_, Op>) -> Checked;
+/// Checks a state, and calls the function if it cannot decide.
+type Property<T, Op> = dyn Fn(&T, &History<'_, Op>, &dyn Fn()) -> Checked;
 type RoundTrip<T> = dyn Fn(&T, ReplicaId) -> Result<T, String>;
 type Order<T> = fn(&T, &T) -> Option<Ordering>;
 
@@ -55,8 +65,8 @@ enum Output<T> {
 /// | sends operations, or deltas of their own type | [`with_messages`](Self::with_messages) |
 /// | collects a delta until the caller takes it | [`with_pending`](Self::with_pending) |
 ///
-/// A merge can obey these laws and still lose data, so add a [`specification`](Self::specification)
-/// if you can. Failure reports refer to your merge function as `join`.
+/// A merge can obey these laws and still lose data, so add [`some_order`](Self::some_order) or a
+/// [`specification`](Self::specification). Failure reports refer to your merge function as `join`.
 ///
 /// ```
 /// use crdt::laws::Harness;
@@ -94,6 +104,7 @@ pub struct Harness<T, Op> {
     has_sequential_model: bool,
     /// The number of replicas of an additional run, or 0.
     crowd: u8,
+    large_changes: usize,
 }
 
 impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
@@ -178,6 +189,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             has_hostile_clocks: false,
             has_sequential_model: false,
             crowd: 0,
+            large_changes: LARGE_CHANGES,
         }
     }
 
@@ -208,7 +220,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         value: impl Fn(&T) -> V + 'static,
         expected: impl Fn(&History<'_, Op>) -> V + 'static,
     ) -> Self {
-        self.properties.push(Box::new(move |state, history| {
+        self.properties.push(Box::new(move |state, history, _| {
             if !history.is_transitive() {
                 return Ok(());
             }
@@ -222,7 +234,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     ///
     /// A failed check reports `name` as the violated law. A harness can have several invariants.
     pub fn invariant(mut self, name: &'static str, holds: impl Fn(&T) -> bool + 'static) -> Self {
-        self.properties.push(Box::new(move |state, _| {
+        self.properties.push(Box::new(move |state, _, _| {
             let result = ("invariant(state)", &holds(state));
             check_equal(name, &[("state", state)], result, ("expected", &true))
         }));
@@ -295,6 +307,19 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// wrong, because it is lexicographic. A harness without a merge ignores this option.
     pub fn order(mut self, compare: fn(&T, &T) -> Option<Ordering>) -> Self {
         self.order = Some(compare);
+        self
+    }
+
+    /// Sets the number of operations in a large run: 250 by default, at most 512, or 0 for no large
+    /// runs.
+    ///
+    /// About one random script in eight also seeds such a run. A script whose indices are all in
+    /// range, such as one from a report, never does. The operations have mostly distinct values,
+    /// and replicas merge at many sizes. That finds the bugs of types that behave differently above
+    /// some size, such as sketches and top-k lists. If that size is near 512 or above, lower it for
+    /// the test.
+    pub fn large_runs(mut self, operations: usize) -> Self {
+        self.large_changes = operations.min(MAX_RUN_CHANGES);
         self
     }
 

@@ -3,41 +3,47 @@
 use crate::causal::{Dot, ReplicaId};
 use crate::clock::Timestamp;
 
-/// Changes that a run can hold; a script makes no more.
+/// The most changes of a script.
 pub(crate) const MAX_CHANGES: usize = 128;
 
-/// A set of changes of one run, by the order in which they were made.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub(crate) struct EventSet(u128);
+/// The most changes of any run.
+pub(crate) const MAX_RUN_CHANGES: usize = 4 * WORD_BITS;
 
-const _: () = assert!(MAX_CHANGES == u128::BITS as usize);
+const WORD_BITS: usize = u128::BITS as usize;
+
+/// A set of changes of one run, by the order in which they were made.
+///
+/// The methods avoid iterators over the words, because tests run them without optimisation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub(crate) struct EventSet([u128; 4]);
 
 impl EventSet {
-    pub(crate) const fn all(count: usize) -> Self {
-        match count {
-            MAX_CHANGES.. => Self(u128::MAX),
-            _ => Self((1 << count) - 1),
-        }
+    pub(crate) fn all(count: usize) -> Self {
+        (0..count).map(Self::of).collect()
     }
 
     pub(crate) const fn of(index: usize) -> Self {
-        Self(1 << index)
+        let mut words = [0; 4];
+        words[index / WORD_BITS] = 1 << (index % WORD_BITS);
+        Self(words)
     }
 
-    pub(crate) const fn contains(self, index: usize) -> bool {
-        self.0 & (1 << index) != 0
+    pub(crate) const fn contains(&self, index: usize) -> bool {
+        self.0[index / WORD_BITS] & (1 << (index % WORD_BITS)) != 0
     }
 
-    pub(crate) const fn includes(self, other: Self) -> bool {
-        other.0 & !self.0 == 0
+    pub(crate) fn includes(self, other: Self) -> bool {
+        self.union(other) == self
     }
 
-    pub(crate) const fn union(self, other: Self) -> Self {
-        Self(self.0 | other.0)
+    pub(crate) const fn union(self, Self(theirs): Self) -> Self {
+        let [a, b, c, d] = self.0;
+        Self([a | theirs[0], b | theirs[1], c | theirs[2], d | theirs[3]])
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = usize> {
-        let end = MAX_CHANGES - self.0.leading_zeros() as usize;
+        let last = self.0.iter().rposition(|word| *word != 0).unwrap_or(0);
+        let end = (last + 1) * WORD_BITS - self.0[last].leading_zeros() as usize;
         (0..end).filter(move |index| self.contains(*index))
     }
 }
@@ -62,6 +68,8 @@ pub struct Event<O> {
     pub(crate) time: Timestamp,
     pub(crate) index: usize,
     pub(crate) seen: EventSet,
+    /// Whether `seen` is causally closed.
+    pub(crate) has_closed_past: bool,
 }
 
 impl<O> Event<O> {
@@ -73,6 +81,7 @@ impl<O> Event<O> {
             time: self.time,
             index: self.index,
             seen: self.seen,
+            has_closed_past: self.has_closed_past,
         }
     }
 
@@ -115,8 +124,7 @@ impl<'a, O> History<'a, O> {
 
     /// Returns `true` if each visible event was made in a causally closed history.
     pub(crate) fn is_transitive(&self) -> bool {
-        let mut pasts = self.events().map(|it| Self::new(self.events, it.seen));
-        pasts.all(|past| past.is_closed())
+        self.events().all(|event| event.has_closed_past)
     }
 
     /// Iterates over the visible events in causal order: each event comes after all events that its

@@ -1,5 +1,7 @@
 //! Describes a failing script. Reports name a replica by its ID and a change by its dot.
 
+mod brief;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -27,18 +29,27 @@ pub(super) struct Transcript<'a> {
     pub(super) traits: Traits,
     pub(super) actions: &'a [Action<usize>],
     pub(super) operations: Vec<Operation>,
+    pub(super) is_brief: bool,
     /// The deliveries of the final exchange, as `(change, replica)`, if it has started.
     pub(super) exchange: Option<&'a [(usize, usize)]>,
 }
 
 impl Transcript<'_> {
     pub(super) fn add_to(&self, mut violation: LawViolation, script: &Script) -> LawViolation {
+        if self.is_brief {
+            violation.states = brief::abridge(&violation.states);
+        }
         violation.states += match script.steps.len() {
             0 => "\nin new replicas",
+            _ if self.is_brief => "\nin this history of a large run (see `Harness::large_runs`):",
             _ => "\nin this history:",
         };
-        for action in self.actions {
-            violation.states += &format!("\n  {}", self.describe(*action));
+        if self.is_brief {
+            violation.states += &self.describe_briefly();
+        } else {
+            for action in self.actions {
+                violation.states += &format!("\n  {}", self.describe(*action));
+            }
         }
         if let Some(deliveries) = self.exchange {
             violation.states += &self.describe_exchange(deliveries);
@@ -128,6 +139,9 @@ impl Transcript<'_> {
     /// Returns a call of `Harness::replay`, if the run has operations and all have literals.
     fn regression_test(&self) -> Option<String> {
         self.operations.first()?;
+        if self.is_brief {
+            return self.brief_regression_test();
+        }
         let replicas = self.tracker.sites.len();
         let mut test = format!("{REPLAY}, import `crdt::laws::Action` and call:\n");
         test += &format!("  harness().replay({replicas}, [\n");

@@ -8,11 +8,14 @@ use core::hash::{BuildHasher as _, Hash, Hasher as _};
 use foldhash::quality::FixedState;
 
 use super::action::Replayed;
-use super::history::EventSet;
+use super::history::{EventSet, MAX_CHANGES, MAX_RUN_CHANGES};
 use super::report::{Operation, Transcript};
 use super::tracker::{Tracker, id_of};
 use super::{Action, Choice, Event, History, LawViolation, Script, Step, check_equal};
 use crate::causal::ReplicaId;
+
+/// The report of a large run with more changes than this leaves out the result of each.
+const MAX_DETAILED_CHANGES: usize = 8;
 
 pub(super) type Checked<T = ()> = Result<T, LawViolation>;
 
@@ -30,6 +33,9 @@ pub(super) struct Traits {
     pub(super) has_pending: bool,
     /// Whether each delta must arrive once, and after those that its author had.
     pub(super) is_causal: bool,
+    /// Whether the history is long. It then has no deliveries of single deltas, is checked
+    /// fully only after each burst of changes, and is reported briefly.
+    pub(super) is_large: bool,
 }
 
 /// A type under test, as the engine sees it. Each method checks the laws that apply to its step.
@@ -54,6 +60,16 @@ pub(super) trait Driver: Sized {
 
     /// Performs an operation and returns its delta.
     fn apply(&self, replica: &mut Self::Replica, event: &Event<Self::Op>) -> Checked<Self::Delta>;
+
+    /// Performs an operation within a burst of a large run, with few checks. Its delta is needed
+    /// only as a message.
+    fn apply_in_burst(
+        &self,
+        replica: &mut Self::Replica,
+        event: &Event<Self::Op>,
+    ) -> Checked<Self::Delta> {
+        self.apply(replica, event)
+    }
 
     /// Takes the pending delta, which replaces the results of `apply` since the last call.
     fn take(&self, _: &mut Self::Replica) -> Option<Self::Delta> {
@@ -83,7 +99,9 @@ pub(super) trait Driver: Sized {
 pub(super) struct Run<'a, D: Driver> {
     driver: &'a D,
     traits: Traits,
-    replicas: Vec<D::Replica>,
+    /// Later changes are skipped.
+    max_changes: usize,
+    pub(super) replicas: Vec<D::Replica>,
     pub(super) tracker: Tracker,
     /// The steps that have started.
     script: Script,
@@ -93,7 +111,7 @@ pub(super) struct Run<'a, D: Driver> {
     pub(super) events: Vec<Event<D::Op>>,
     /// The delta of each completed change.
     pub(super) deltas: Vec<D::Delta>,
-    /// The state of the author before and after each completed change.
+    /// The state of the author before and after each checked change.
     pub(super) transitions: Vec<[D::State; 2]>,
     /// The state of the affected replica after each step.
     pub(super) reached: Vec<D::State>,
@@ -106,7 +124,11 @@ impl<'a, D: Driver> Run<'a, D> {
     pub(super) fn new(driver: &'a D, replicas: u8) -> Self {
         let script = Script::new(replicas, []);
         let run = Self::among(driver, script.replica_count());
-        Self { script, ..run }
+        Self {
+            script,
+            max_changes: MAX_CHANGES,
+            ..run
+        }
     }
 
     /// Creates any number of replicas.
@@ -115,6 +137,7 @@ impl<'a, D: Driver> Run<'a, D> {
         Self {
             driver,
             traits,
+            max_changes: MAX_RUN_CHANGES,
             replicas: (0..count).map(|at| driver.replica(id_of(at))).collect(),
             tracker: Tracker::new(count, traits.has_hostile_clocks),
             script: Script::new(count as u8, []),
@@ -139,10 +162,10 @@ impl<'a, D: Driver> Run<'a, D> {
         self.check_value(0)?;
         for &Replayed { step, is_take } in steps {
             if self.tracker.is_pending(step) {
-                self.step(step)?;
+                self.step(step, true)?;
             }
             if !is_take {
-                self.step(step)?;
+                self.step(step, true)?;
             }
         }
         self.driver.finish(self)
@@ -150,12 +173,19 @@ impl<'a, D: Driver> Run<'a, D> {
 
     /// Plays steps, with the checks of each step.
     pub(super) fn play(&mut self, steps: &[Step]) -> Checked {
-        steps.iter().try_for_each(|step| self.step(*step))
+        for (index, step) in steps.iter().enumerate() {
+            let is_in_burst = step.author().is_some()
+                && steps.get(index + 1).and_then(Step::author) == step.author();
+            let is_long = self.traits.is_large && self.events.len() >= MAX_DETAILED_CHANGES;
+            self.step(*step, !(is_in_burst && is_long))?;
+        }
+        Ok(())
     }
 
-    fn step(&mut self, step: Step) -> Checked {
+    fn step(&mut self, step: Step, is_checked: bool) -> Checked {
         self.script.steps.push(step);
-        let Some(step) = step.resolved(self.replicas.len(), self.events.len()) else {
+        let Some(step) = step.resolved(self.replicas.len(), self.events.len(), self.max_changes)
+        else {
             return Ok(());
         };
         let action = Action::of(step, &self.tracker);
@@ -166,7 +196,7 @@ impl<'a, D: Driver> Run<'a, D> {
                 at - 1
             }
             (Step::Change { at, what, which }, _) => {
-                self.change(at.into(), what, which)?;
+                self.change(at.into(), what, which, is_checked)?;
                 at
             }
             (Step::Join { from, to }, _) => {
@@ -178,6 +208,9 @@ impl<'a, D: Driver> Run<'a, D> {
                 to
             }
         };
+        if !is_checked {
+            return Ok(());
+        }
         self.reached.extend(self.copy(at.into()));
         self.check_value(at.into())
     }
@@ -186,17 +219,24 @@ impl<'a, D: Driver> Run<'a, D> {
         (!self.traits.has_only_messages).then(|| D::state(&self.replicas[at]).clone())
     }
 
-    fn change(&mut self, at: usize, what: u8, which: u8) -> Checked {
+    fn change(&mut self, at: usize, what: u8, which: u8, is_checked: bool) -> Checked {
         let index = self.events.len();
         let event = self.tracker.change(at, what, which);
         let seen = event.seen;
         self.events.push(event.map(|choice| self.driver.op(choice)));
-        let before = self.copy(at);
-        let replica = &mut self.replicas[at];
-        let delta = self.driver.apply(replica, &self.events[index])?;
-        if let Some((before, after)) = before.zip(self.copy(at)) {
-            self.transitions.push([before, after]);
-        }
+
+        let event = &self.events[index];
+        let delta = if is_checked {
+            let before = self.copy(at);
+            let delta = self.driver.apply(&mut self.replicas[at], event)?;
+            if let Some((before, after)) = before.zip(self.copy(at)) {
+                self.transitions.push([before, after]);
+            }
+            delta
+        } else {
+            self.driver.apply_in_burst(&mut self.replicas[at], event)?
+        };
+
         let state = D::state(&self.replicas[at]);
         let carried = &mut self.tracker.changes[index].carried;
         for earlier in seen.iter() {
@@ -260,7 +300,7 @@ impl<'a, D: Driver> Run<'a, D> {
         Ok(())
     }
 
-    fn check_value(&self, at: usize) -> Checked {
+    pub(super) fn check_value(&self, at: usize) -> Checked {
         let history = History::new(&self.events, self.tracker.visible(at));
         if !history.is_closed() {
             return Ok(());
@@ -337,11 +377,13 @@ impl<'a, D: Driver> Run<'a, D> {
     /// Adds the steps so far to `violation`, as text and as a script.
     pub(super) fn report(&self, violation: LawViolation) -> LawViolation {
         let mut operations = Vec::new();
+        let is_brief = self.traits.is_large && self.events.len() > MAX_DETAILED_CHANGES;
         for event in &self.events {
+            let delta = self.deltas.get(event.index).filter(|_| !is_brief);
             operations.push(Operation {
                 shown: format!("{:?}", event.op),
                 literal: self.driver.literal(&event.op),
-                delta: self.deltas.get(event.index).map(|it| format!("{it:?}")),
+                delta: delta.map(|delta| format!("{delta:?}")),
             });
         }
         let transcript = Transcript {
@@ -349,6 +391,7 @@ impl<'a, D: Driver> Run<'a, D> {
             traits: self.traits,
             actions: &self.actions,
             operations,
+            is_brief,
             exchange: self.exchange.as_deref(),
         };
         transcript.add_to(violation, &self.script)

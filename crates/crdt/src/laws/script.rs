@@ -71,13 +71,27 @@ impl Step {
 
     /// Reduces the indices modulo the numbers of replicas and of earlier changes. Returns `None` if
     /// the step is skipped.
-    pub(super) fn resolved(self, replicas: usize, changes: usize) -> Option<Self> {
+    pub(super) fn resolved(
+        self,
+        replicas: usize,
+        changes: usize,
+        max_changes: usize,
+    ) -> Option<Self> {
         match self.map_replicas(|index| index % replicas as u8) {
-            Self::Change { .. } if changes == MAX_CHANGES => None,
+            Self::Change { .. } if changes == max_changes => None,
             Self::Deliver { delta, to } => {
-                Some(Self::deliver(delta.checked_rem(changes as u8)?, to))
+                let delta = usize::from(delta).checked_rem(changes)?;
+                Some(Self::deliver(delta as u8, to))
             }
             step => Some(step),
+        }
+    }
+
+    /// Returns the replica of a change.
+    pub(super) const fn author(&self) -> Option<u8> {
+        match self {
+            Self::Change { at, .. } => Some(*at),
+            _ => None,
         }
     }
 
@@ -109,7 +123,8 @@ impl fmt::Debug for Step {
 
 /// A test scenario: a sequence of changes and message deliveries on a few replicas.
 ///
-/// There is no step for message loss; a delta that is never delivered is lost.
+/// There is no step for message loss; a delta that is never delivered is lost. Under a
+/// [`Harness`](super::Harness), some scripts also seed a [large run](super::Harness::large_runs).
 ///
 /// Both `Display` and `Debug` print the Rust expression that constructs the script. Its changes
 /// hold seeds, which select other operations once you change the type of the operations. For a
@@ -165,7 +180,7 @@ impl Script {
         let replicas = self.replica_count();
         let mut changes = 0;
         let steps = self.steps.iter().filter_map(|step| {
-            let step = step.resolved(replicas, changes)?;
+            let step = step.resolved(replicas, changes, MAX_CHANGES)?;
             changes += usize::from(matches!(step, Step::Change { .. }));
             Some(step)
         });

@@ -5,7 +5,7 @@ use core::iter;
 use core::ops::Range;
 
 use super::run::{Checked, Driver, Run};
-use super::{Script, Step};
+use super::{LawViolation, Script, Step};
 use crate::traits::sample::WIDE;
 
 /// Runs `check` on `script`. If it fails, returns the violation of a script that has no failing
@@ -18,6 +18,73 @@ pub(super) fn shrinking(script: &Script, check: &dyn Fn(&Script) -> Checked) -> 
         }
         violation
     })
+}
+
+/// Shortens the changes and joins of a large run that fails with `violation`, within a budget.
+pub(super) fn shorten(
+    mut steps: Vec<Step>,
+    mut violation: LawViolation,
+    play: &dyn Fn(&[Step]) -> Checked,
+) -> LawViolation {
+    /// The most steps of all attempts together.
+    const BUDGET: usize = 30_000;
+
+    let mut spent = 0;
+    let mut adopt = |steps: &mut Vec<Step>, candidate: Vec<Step>| {
+        spent += candidate.len();
+        if spent > BUDGET || candidate == *steps {
+            return false;
+        }
+        let Err(simpler) = play(&candidate) else {
+            return false;
+        };
+        violation = simpler;
+        *steps = candidate;
+        true
+    };
+
+    loop {
+        let before = steps.len();
+
+        // Fewer joins and replicas shorten the report the most, so they come first.
+        for index in (0..steps.len()).rev() {
+            if matches!(steps[index], Step::Join { .. }) {
+                let candidate = [&steps[..index], &steps[index + 1..]].concat();
+                adopt(&mut steps, candidate);
+            }
+        }
+        for (old, new) in [(2, 1), (2, 0), (1, 0)] {
+            let moved = |step: &Step| step.map_replicas(|at| if at == old { new } else { at });
+            let candidate = steps.iter().map(moved).collect();
+            adopt(&mut steps, candidate);
+        }
+        let candidate = grouped_by_replica(&steps);
+        adopt(&mut steps, candidate);
+
+        let mut size = steps.len().div_ceil(2);
+        while size > 0 {
+            let mut start = 0;
+            while start + size <= steps.len() {
+                let candidate = [&steps[..start], &steps[start + size..]].concat();
+                if !adopt(&mut steps, candidate) {
+                    start += size;
+                }
+            }
+            size /= 2;
+        }
+        if steps.len() == before {
+            return violation;
+        }
+    }
+}
+
+/// Sorts the changes between two joins by their replicas, which changes no state.
+fn grouped_by_replica(steps: &[Step]) -> Vec<Step> {
+    let mut grouped = steps.to_vec();
+    for changes in grouped.split_mut(|step| step.author().is_none()) {
+        changes.sort_by_key(Step::author);
+    }
+    grouped
 }
 
 /// Checks `script`. Where `std` is available, a panic is a violation, so that it gets a report.
@@ -33,7 +100,7 @@ pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
     std::panic::catch_unwind(core::panic::AssertUnwindSafe(check)).unwrap_or_else(|panic| {
         let message = panic.downcast_ref().map(String::as_str);
         let message = message.or(panic.downcast_ref().copied());
-        Err(super::LawViolation::new(
+        Err(LawViolation::new(
             "the code under test does not panic",
             alloc::format!("  panic = {:?}", message.unwrap_or_default()),
         ))
@@ -118,7 +185,7 @@ fn without_steps(script: &Script, removed: Range<usize>) -> Script {
 #[cfg(feature = "json")]
 pub(super) fn shrinking_steps(script: &Script, check: fn(&Script) -> Checked) -> Checked {
     shrinking(script, &|script| {
-        catching(&mut || check(&script.resolved())).map_err(|violation| super::LawViolation {
+        catching(&mut || check(&script.resolved())).map_err(|violation| LawViolation {
             script: Some(script.clone()),
             ..violation
         })

@@ -4,11 +4,13 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use crate::lattice::Lattice;
-use crate::laws::run::{Checked, Run};
+use crate::laws::run::{Checked, Driver, Run, Traits};
+use crate::laws::shrink::catching;
 use crate::laws::subject::driver::{
     SubjectDriver, check_differences, check_orders, converge, hash_of,
 };
-use crate::laws::{LawViolation, Subject, check_equal, check_lattice, join};
+use crate::laws::tracker::Tracker;
+use crate::laws::{LawViolation, Step, Subject, check_equal, check_lattice, join};
 
 /// The bounds for an exhaustive search by [`check_small_scope`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,34 +63,85 @@ impl SmallScope {
 /// The first violated law, with a script that reproduces the violation.
 #[doc(alias = "model checking")]
 pub fn check_small_scope<S: Subject>(scope: &SmallScope) -> Result<usize, LawViolation> {
-    let driver = SubjectDriver::<S>::NEW;
+    let mut runs = BTreeSet::new();
     let mut explored = Explored::default();
-    let mut frontier = VecDeque::from([Vec::new()]);
-    while let Some(steps) = frontier.pop_front() {
-        // A subject need not be `Clone`, so each run starts from the beginning.
-        let mut run = Run::new(&driver, scope.replicas);
-        run.play(&steps).map_err(|it| run.report(it))?;
-        if !explored.runs.insert(run.fingerprint()) {
+    search(
+        &SubjectDriver::<S>::NEW,
+        scope,
+        usize::MAX,
+        |run, _| runs.insert(run.fingerprint()),
+        |run| explored.check(run),
+    )
+}
+
+/// Plays the histories of `scope` with fewer than `too_long` steps, shortest first. Checks and
+/// extends each one that `is_new`, and returns their number. That function also learns whether
+/// the history has had its one step of [`repetitions`].
+pub(super) fn search<'a, D: Driver>(
+    driver: &'a D,
+    scope: &SmallScope,
+    too_long: usize,
+    mut is_new: impl FnMut(Run<'a, D>, bool) -> bool,
+    mut check: impl FnMut(&mut Run<'a, D>) -> Checked,
+) -> Checked<usize> {
+    // A replica need not be `Clone`, so each run starts from the beginning.
+    let play = |steps: &[Step]| {
+        let mut run = Run::new(driver, scope.replicas);
+        let result = catching(&mut || {
+            run.check_value(0)?;
+            run.play(steps)
+        });
+        result.map_err(|violation| run.report(violation))?;
+        Ok(run)
+    };
+
+    let mut count = 0;
+    let mut frontier = VecDeque::from([(Vec::new(), false)]);
+    while let Some((steps, has_repeated)) = frontier.pop_front() {
+        if steps.len() >= too_long || !is_new(play(&steps)?, has_repeated) {
             continue;
         }
+        count += 1;
+
+        let mut run = play(&steps)?;
         let may_change = run.events.len() < scope.changes;
-        let successors = run
-            .tracker
-            .successors(if may_change { &scope.choices } else { &[] });
-        frontier.extend(
-            successors
-                .iter()
-                .map(|step| [&steps[..], &[*step]].concat()),
-        );
-        explored.check(&mut run).map_err(|it| run.report(it))?;
+        let choices = if may_change { &scope.choices[..] } else { &[] };
+        let extended = |step: Step| [&steps[..], &[step]].concat();
+        for step in run.tracker.successors(choices) {
+            frontier.push_back((extended(step), has_repeated));
+        }
+        // Such a step may change local data each time, so the search would not end without a limit.
+        if !has_repeated {
+            for step in repetitions(&run.tracker, driver.traits()) {
+                frontier.push_back((extended(step), true));
+            }
+        }
+        catching(&mut || check(&mut run)).map_err(|violation| run.report(violation))?;
     }
-    Ok(explored.runs.len())
+    Ok(count)
+}
+
+/// Returns the steps that bring no new change, and that no merge law covers.
+fn repetitions(tracker: &Tracker, traits: Traits) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (at, site) in (0..).zip(&tracker.sites) {
+        if traits.reopens {
+            steps.push(Step::join(at, at));
+        }
+        if traits.has_messages && !traits.is_causal {
+            steps.extend(
+                site.arrived
+                    .iter()
+                    .map(|delta| Step::deliver(delta as u8, at)),
+            );
+        }
+    }
+    steps
 }
 
 /// What has been seen and need not be checked again.
 #[derive(Default)]
 struct Explored {
-    runs: BTreeSet<u64>,
     pairs: BTreeSet<[u64; 2]>,
     triples: BTreeSet<[u64; 3]>,
 }

@@ -29,6 +29,8 @@ pub(super) struct Site {
 pub(super) struct Change {
     pub(super) choice: Choice,
     pub(super) dot: Dot,
+    /// The changes that its author had seen.
+    seen: EventSet,
     /// The deltas that had arrived at the author when it sent this one.
     needs: EventSet,
     /// The changes that the delta includes. A whole state includes all that its author saw.
@@ -43,6 +45,8 @@ pub(super) struct Tracker {
     /// The last change of each delta, in the order of sending.
     pub(super) sent: Vec<usize>,
     pub(super) has_hostile_clocks: bool,
+    /// How often a replica has received a change that is concurrent with one that it had.
+    pub(super) concurrent_arrivals: usize,
 }
 
 impl Tracker {
@@ -57,6 +61,7 @@ impl Tracker {
             sites: alloc::vec![site; replicas],
             changes: Vec::new(),
             sent: Vec::new(),
+            concurrent_arrivals: 0,
             has_hostile_clocks,
         }
     }
@@ -79,6 +84,7 @@ impl Tracker {
         self.changes.push(Change {
             choice,
             dot,
+            seen,
             needs: EventSet::default(),
             carried: only,
             batch: only,
@@ -89,6 +95,9 @@ impl Tracker {
             time,
             index,
             seen,
+            has_closed_past: seen
+                .iter()
+                .all(|index| seen.includes(self.changes[index].seen)),
         }
     }
 
@@ -141,6 +150,17 @@ impl Tracker {
     }
 
     pub(super) fn note_arrival(&mut self, to: usize, changes: EventSet, clock: u64) {
+        let visible = self.visible(to);
+        let mut new = changes.iter().filter(|index| !visible.contains(*index));
+        let is_concurrent = new.any(|index| {
+            let sees = |later: usize, earlier| self.changes[later].seen.contains(earlier);
+            !self.changes[index].seen.includes(visible)
+                && visible
+                    .iter()
+                    .any(|old| !sees(index, old) && !sees(old, index))
+        });
+        self.concurrent_arrivals += usize::from(is_concurrent);
+
         let site = &mut self.sites[to];
         site.has_received = true;
         site.arrived = site.arrived.union(changes);
@@ -163,18 +183,25 @@ impl Tracker {
         arrived.map(|index| self.changes[index].carried).collect()
     }
 
-    /// Returns the steps that would have an effect, given the `(what, which)` of possible changes.
+    /// Returns the steps that bring a replica a change that it lacks, and the changes with the
+    /// given `(what, which)`.
     pub(super) fn successors(&self, choices: &[(u8, u8)]) -> Vec<Step> {
         let mut steps = Vec::new();
         for (to, receiver) in (0..).zip(&self.sites) {
             for (from, sender) in (0..).zip(&self.sites) {
-                let sets_clock_back = from == to && self.has_hostile_clocks;
+                let sets_clock_back =
+                    from == to && self.has_hostile_clocks && receiver.clock > EARLIEST;
                 if sets_clock_back || !receiver.arrived.includes(sender.arrived) {
                     steps.push(Step::join(from, to));
                 }
             }
             let missing = (0..self.changes.len()).filter(|&i| !receiver.arrived.contains(i));
-            steps.extend(missing.map(|delta| Step::deliver(delta as u8, to)));
+            let to_take = receiver.pending.iter().last();
+            steps.extend(
+                missing
+                    .chain(to_take)
+                    .map(|delta| Step::deliver(delta as u8, to)),
+            );
         }
         for (at, _) in (0..).zip(&self.sites) {
             let choices = choices.iter();
@@ -194,7 +221,13 @@ impl Tracker {
         };
         for &i in &order {
             let change = &self.changes[i];
-            (change.dot, change.choice, dots(change.needs)).hash(&mut hasher);
+            (
+                change.dot,
+                change.choice,
+                dots(change.seen),
+                dots(change.needs),
+            )
+                .hash(&mut hasher);
         }
         for site in &self.sites {
             (dots(site.arrived), site.clock).hash(&mut hasher);

@@ -14,6 +14,28 @@ pub(crate) const WIDE: u8 = 0x80;
 /// type is finite.
 const MAX_DEPTH: u8 = 6;
 
+/// Where the values of a large run come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Spread {
+    /// Numbers below 40, which often tie.
+    Dozens,
+    /// Numbers below 1,000, which are easy to read, and sometimes repeat.
+    Hundreds,
+    /// Those, and the small values. That fills the collection under one key.
+    Mixed,
+    /// The whole range of each type, as for hashes.
+    Whole,
+}
+
+impl Spread {
+    const fn count(self) -> usize {
+        match self {
+            Self::Dozens => 40,
+            _ => 1_000,
+        }
+    }
+}
+
 /// A seeded source of pseudo-random numbers, from which the property checks in
 /// [`laws`](crate::laws) generate one random edit of a CRDT.
 #[derive(Debug, Clone)]
@@ -24,6 +46,7 @@ pub struct Choices {
     is_skewed: bool,
     /// The number of collections and boxes around the value that is being generated.
     depth: u8,
+    spread: Option<Spread>,
 }
 
 impl Choices {
@@ -33,6 +56,7 @@ impl Choices {
             state: seed,
             allows_wide: false,
             is_skewed: false,
+            spread: None,
             depth: 0,
         }
     }
@@ -42,8 +66,13 @@ impl Choices {
             state: u16::from_be_bytes([what & !WIDE, which]).into(),
             allows_wide: what & WIDE != 0,
             is_skewed: true,
+            spread: None,
             depth: 0,
         }
+    }
+
+    pub(crate) const fn spread(self, spread: Option<Spread>) -> Self {
+        Self { spread, ..self }
     }
 
     /// Returns the next pseudo-random number below `count`. Returns 0 if `count` is 0.
@@ -88,6 +117,13 @@ impl Choices {
 
     /// Returns one of `small`. If wide values are allowed, half of the calls use `wide` instead.
     fn small_or<T: Copy>(&mut self, small: &[T], wide: fn(&mut Self) -> T) -> T {
+        if self
+            .spread
+            .is_some_and(|spread| spread != Spread::Mixed || self.pick(2) == 0)
+        {
+            return wide(self);
+        }
+
         let small = match *small {
             [a, frequent, b] if self.is_skewed => {
                 self.one_of(&[a, b, frequent, frequent, frequent])
@@ -95,21 +131,39 @@ impl Choices {
             _ => self.one_of(small),
         };
         let mut other = Self::new(self.state.swap_bytes());
-        if self.allows_wide && other.pick(2) == 0 {
+        if self.allows_wide && self.spread.is_none() && other.pick(2) == 0 {
             wide(&mut other)
         } else {
             small
         }
     }
 
+    /// Returns one of `edges`, or in a large run the value that is `numbered` below 1,000.
+    fn edge<T: Copy>(&mut self, edges: &[T], numbered: fn(u16) -> T) -> T {
+        match self.spread {
+            Some(spread) => numbered(self.pick(spread.count()) as u16),
+            None => self.one_of(edges),
+        }
+    }
+
+    fn random_bits(&mut self) -> u128 {
+        (0..16).fold(0, |high, _| high << 8 | self.pick(256) as u128)
+    }
+
     /// Returns a number whose low `bits` are random, or within 1 of a power of two. The limits of
     /// signed and unsigned integers are the most frequent.
     fn wide(&mut self, bits: usize) -> u128 {
+        match self.spread {
+            Some(Spread::Whole) => return self.random_bits(),
+            Some(spread) => return self.pick(spread.count()) as u128,
+            None => {}
+        }
+
         let edge: u128 = match self.pick(4) {
             0 => 0,
             1 => 1 << (bits - 1),
             2 => 1 << self.pick(bits),
-            _ => (0..16).fold(0, |high, _| high << 8 | self.pick(256) as u128),
+            _ => self.random_bits(),
         };
         edge.wrapping_add_signed(self.one_of(&[-1, -1, 0, 1]))
     }
@@ -126,7 +180,9 @@ impl Choices {
 /// The implementations for numbers and strings choose from three small values each. In changes that
 /// come from [`Choice::sample`](crate::laws::Choice::sample) or a
 /// [`Harness`](crate::laws::Harness), they also generate edge cases and, for integers, values from
-/// the type's full range. Floats are never NaN, because a state must equal itself.
+/// the type's full range. In a [large run](crate::laws::Harness::large_runs) they generate mostly
+/// distinct values, so build your own samples from them. Floats are never NaN, because a state must
+/// equal itself.
 #[diagnostic::on_unimplemented(
     message = "the law kit has no sample values of `{Self}`",
     note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`",

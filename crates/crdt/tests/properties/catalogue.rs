@@ -47,28 +47,35 @@ fn run_quickcheck(
     (0..tests).try_for_each(|_| check(&Script::arbitrary(&mut generator)))
 }
 
-/// Requires that `script` exposes the bug, and needs each of its steps to do so.
-fn require_minimal(entry: &Entry, script: &Script) -> Result<LawViolation, String> {
+/// Requires that `script` needs each of its steps to expose the bug, unless it only seeds a large
+/// run.
+fn require_minimal(entry: &Entry, script: &Script) -> Result<(), String> {
+    if !entry.fails_in_steps(script) {
+        return Ok(());
+    }
     for index in 0..script.steps.len() {
         let mut shorter = script.clone();
         shorter.steps.remove(index);
-        if entry.check_faulty(&shorter).is_err() {
+        if entry.fails_in_steps(&shorter) {
             return Err(format!("step {index} can be removed from {script}"));
         }
     }
-    let violation = entry.check_faulty(script).err();
-    violation.ok_or_else(|| format!("the shrunk script passes: {script}"))
+    Ok(())
 }
 
-/// Requires that `violation` is not a panic, and has a minimal script that the twin passes.
+/// Requires that `violation` is a short report of a law, with a minimal script that reproduces it
+/// and that the twin passes.
 fn require_useful(entry: &Entry, violation: &LawViolation) -> Result<(), String> {
-    if violation.law.contains("panic") {
+    if violation.law.contains("panic") || violation.to_string().lines().count() > 60 {
         return Err(violation.to_string());
     }
     let script = violation
         .script
         .as_ref()
         .ok_or("the report has no script")?;
+    if entry.check_faulty(script).is_ok() {
+        return Err(format!("the reported script passes: {script}"));
+    }
     require_minimal(entry, script)?;
     entry
         .check_twin(script)
@@ -81,7 +88,9 @@ fn proptest_rejects_each_faulty_type_with_a_minimal_script() {
     for_each_entry(|entry, seed| {
         match run_proptest(PROPTEST_CASES, seed, |script| entry.check_faulty(script)) {
             Err(TestError::Fail(_, script)) => {
-                require_useful(entry, &require_minimal(entry, &script)?)
+                require_minimal(entry, &script)?;
+                let violation = entry.check_faulty(&script).err();
+                require_useful(entry, &violation.ok_or("the shrunk script passes")?)
             }
             other => Err(format!("proptest missed the bug: {other:?}")),
         }

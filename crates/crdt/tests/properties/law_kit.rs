@@ -8,6 +8,7 @@ mod causes;
 mod harness;
 mod options;
 mod regressions;
+mod searches;
 mod subjects;
 
 use crdt::laws::{LawViolation, Script, SmallScope, Step, check_script, check_small_scope};

@@ -4,41 +4,104 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 use core::fmt::Debug;
+use core::slice::from_ref;
 
+use super::clones::EXTRA_CHANGES;
 use super::driver::{Mode, Pass};
+use super::summary::{Summary, Tally};
 use super::{Harness, MAX_CROWD};
 use crate::laws::action::into_steps;
 use crate::laws::run::{Checked, Run};
 use crate::laws::shrink::{attempt, catching, shrinking};
-use crate::laws::{Action, Choice, LawViolation, Sample, Script, Step};
+use crate::laws::{Action, Choice, Choices, LawViolation, Sample, Script, Step};
+use crate::traits::sample::Spread;
 
 /// The number of operations in a run on one replica.
 const SOLO_CHANGES: usize = 40;
 
+/// The number of fixed scripts.
+const SCRIPTS: u64 = 256;
+
 type Literal<Op> = fn(&Op) -> Option<String>;
+
+/// Returns the operation of a change. A large run also says how to spread its values.
+type Select<'a, Op> = dyn Fn(Choice, Option<Spread>) -> Op + 'a;
+
+/// Where the operations of a check come from, and how they are reported.
+pub(super) struct Operations<'a, Op> {
+    pub(super) select: &'a Select<'a, Op>,
+    literal: Literal<Op>,
+    tally: Option<&'a RefCell<Tally>>,
+}
+
+impl<'a, Op> Operations<'a, Op> {
+    fn listed(select: &'a Select<'a, Op>) -> Self {
+        Self {
+            select,
+            literal: |_| None,
+            tally: None,
+        }
+    }
+
+    fn sampled(tally: Option<&'a RefCell<Tally>>) -> Self
+    where
+        Op: Sample,
+    {
+        Self {
+            select: &|choice, spread| {
+                Op::sample(&mut Choices::of_change(choice.what, choice.which).spread(spread))
+            },
+            literal: Op::literal,
+            tally,
+        }
+    }
+
+    /// Returns `pass` with the reports of these operations.
+    pub(super) const fn reported<T>(&self, mut pass: Pass<'a, T, Op>) -> Pass<'a, T, Op> {
+        pass.literal = Some(self.literal);
+        pass.tally = self.tally;
+        pass
+    }
+}
 
 impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// Checks the laws on 256 fixed [`Script`]s (sequences of changes and message deliveries). This
     /// needs no property-testing framework.
     ///
     /// # Errors
-    /// A violated law, with a script from which no single step can be removed.
+    /// A violated law, with a script from which no single step can be removed. After a
+    /// [large run](Self::large_runs), the history is shortened, and the script is its seed.
     pub fn check(&self) -> Result<(), LawViolation>
     where
         Op: Sample,
     {
-        (0..256).try_for_each(|seed| self.check_script(&Script::from_seed(seed)))
+        self.run_fixed(&Operations::sampled(None))
+    }
+
+    /// Runs [`check`](Self::check), and returns what it has covered. Print the result to see what
+    /// a pass means: operations that never change anything, for example, have tested nothing.
+    ///
+    /// # Errors
+    /// The error of `check`.
+    pub fn summary(&self) -> Result<Summary, LawViolation>
+    where
+        Op: Sample,
+    {
+        let tally = RefCell::default();
+        self.run_fixed(&Operations::sampled(Some(&tally)))?;
+        Ok(tally.into_inner().finish())
     }
 
     /// Checks one script. [`Choice::sample`] generates its operations.
     ///
     /// # Errors
-    /// A violated law, with a script from which no single step can be removed.
+    /// A violated law, with a script from which no single step can be removed. After a
+    /// [large run](Self::large_runs), the history is shortened, and the script is its seed.
     pub fn check_script(&self, script: &Script) -> Result<(), LawViolation>
     where
         Op: Sample,
     {
-        self.run(script, &Choice::sample, Op::literal)
+        self.run(from_ref(script), &Operations::sampled(None))
     }
 
     /// Checks one script with operations from your own generator.
@@ -48,17 +111,18 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// their initial state.
     ///
     /// # Errors
-    /// A violated law, with a script from which no single step can be removed. Its regression
-    /// test has the `Debug` form of each operation.
+    /// A violated law, as from `check_script`. Its regression test has the `Debug` form of each
+    /// operation.
     pub fn check_script_with(&self, script: &Script, operations: &[Op]) -> Result<(), LawViolation>
     where
         Op: Clone,
     {
-        let select = |it: Choice| operations[usize::from(it.number()) % operations.len()].clone();
+        let select = |choice, _| select(operations, choice);
+        let listed = Operations::listed(&select);
         if operations.is_empty() {
-            return self.attempt(&Script::new(script.replicas, []), &select, |_| None);
+            return self.attempt(&Script::new(script.replicas, []), &listed);
         }
-        self.run(script, &select, |_| None)
+        self.run(from_ref(script), &listed)
     }
 
     /// Checks one history with literal operations. A report ends with such a call, which you can
@@ -95,7 +159,19 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             ));
         }
         let (steps, mut operations) = into_steps(replicas, actions)?;
-        for mode in self.modes() {
+
+        // The history may come from a large run, which compares other states.
+        let plain: Vec<Step> = steps.iter().map(|replayed| replayed.step).collect();
+        let may_be_large = !plain
+            .iter()
+            .any(|step| matches!(step, Step::Deliver { .. }));
+        let ordinary = self.modes().map(|mode| (mode, false));
+        let large = self
+            .modes()
+            .filter(|_| may_be_large)
+            .map(|mode| (mode, true));
+
+        for (mode, is_large) in ordinary.chain(large) {
             let unused = RefCell::new(operations.into_iter());
             let next = |_| {
                 unused
@@ -103,9 +179,19 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
                     .next()
                     .expect("each change has an operation")
             };
-            let pass = self.pass(mode, &next, None);
+            let pass = Pass {
+                is_large,
+                ..self.pass(mode, &next)
+            };
             let mut run = Run::among(&pass, replicas.into());
-            catching(&mut || run.replay(&steps)).map_err(|violation| LawViolation {
+            let mut play = || {
+                if is_large {
+                    run.check(&plain)
+                } else {
+                    run.replay(&steps)
+                }
+            };
+            catching(&mut play).map_err(|violation| LawViolation {
                 script: None,
                 ..run.report(violation)
             })?;
@@ -114,17 +200,31 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         Ok(())
     }
 
-    /// Checks a script, and shrinks it if it fails.
-    fn run(&self, script: &Script, op: &dyn Fn(Choice) -> Op, literal: Literal<Op>) -> Checked {
-        shrinking(script, &|script| {
-            self.check_clones(script, op)?;
-            self.attempt(script, op, literal)
-        })
+    fn run_fixed(&self, operations: &Operations<'_, Op>) -> Checked {
+        let scripts: Vec<Script> = (0..SCRIPTS).map(Script::from_seed).collect();
+        self.run(&scripts, operations)
     }
 
-    fn attempt(&self, script: &Script, op: &dyn Fn(Choice) -> Op, literal: Literal<Op>) -> Checked {
+    /// Checks scripts, and shrinks a failure. Their large runs come last, because a bug that shows
+    /// without them gets a shorter report.
+    fn run(&self, scripts: &[Script], operations: &Operations<'_, Op>) -> Checked {
+        for script in scripts {
+            shrinking(script, &|script| {
+                self.check_clones(script, EXTRA_CHANGES, &|choice| {
+                    (operations.select)(choice, None)
+                })?;
+                self.attempt(script, operations)
+            })?;
+        }
+        scripts
+            .iter()
+            .try_for_each(|script| self.check_large(script, operations))
+    }
+
+    fn attempt(&self, script: &Script, operations: &Operations<'_, Op>) -> Checked {
+        let op = |choice| (operations.select)(choice, None);
         for mode in self.modes() {
-            attempt(&self.pass(mode, op, Some(literal)), script).map_err(advise_equality)?;
+            attempt(&operations.reported(self.pass(mode, &op)), script).map_err(advise_equality)?;
         }
         let script = script.resolved();
         let changes = script.steps.iter();
@@ -133,7 +233,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             return Ok(());
         }
         for mode in self.modes() {
-            let pass = self.pass(mode, op, Some(literal));
+            let pass = operations.reported(self.pass(mode, &op));
             let reported = |run: &Run<'_, _>, violation| LawViolation {
                 script: Some(script.clone()),
                 ..run.report(violation)
@@ -153,7 +253,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         Ok(())
     }
 
-    fn modes(&self) -> impl Iterator<Item = Mode> {
+    pub(super) fn modes(&self) -> impl Iterator<Item = Mode> {
         let has_deltas = self.has_deltas || self.delivery.is_some();
         let deltas = has_deltas.then_some(Mode::Deltas);
         deltas
@@ -161,19 +261,22 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             .chain(self.merge.as_ref().map(|_| Mode::States))
     }
 
-    fn pass<'a>(
-        &'a self,
-        mode: Mode,
-        op: &'a dyn Fn(Choice) -> Op,
-        literal: Option<Literal<Op>>,
-    ) -> Pass<'a, T, Op> {
+    pub(super) fn pass<'a>(&'a self, mode: Mode, op: &'a dyn Fn(Choice) -> Op) -> Pass<'a, T, Op> {
         Pass {
             harness: self,
             op,
-            literal,
+            literal: None,
             mode,
+            is_large: false,
+            is_exhaustive: false,
+            tally: None,
         }
     }
+}
+
+/// Returns the one of `operations` that `choice` selects.
+pub(super) fn select<Op: Clone>(operations: &[Op], choice: Choice) -> Op {
+    operations[usize::from(choice.number()) % operations.len()].clone()
 }
 
 /// Returns the steps of a resolved script, after one of the `changes` on each further replica.
@@ -197,7 +300,7 @@ fn in_a_crowd<'a>(
 }
 
 /// Adds advice if new replicas already differ.
-fn advise_equality(mut violation: LawViolation) -> LawViolation {
+pub(super) fn advise_equality(mut violation: LawViolation) -> LawViolation {
     let is_at_start = (violation.script.as_ref()).is_some_and(|it| it.steps.is_empty());
     if is_at_start && (violation.law == "commutativity" || violation.law.ends_with("are equal")) {
         violation.states += "\nif `==` compares a replica's own ID, pass `Harness::equality` a \

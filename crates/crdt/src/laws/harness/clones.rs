@@ -11,14 +11,19 @@ use crate::laws::{Choice, LawViolation, Script, Step};
 
 /// The operations that the check performs after those of a script. With them, a script that fails
 /// because of shared data gets this report even if it has no operations.
-const CHANGES: u8 = 12;
+pub(super) const EXTRA_CHANGES: u8 = 12;
 
 const LAW: &str = "a clone is independent of its original";
 
 impl<T: Debug, Op: Debug> Harness<T, Op> {
     /// Checks that a clone stays equal to a twin of its original, which has performed the same
     /// operations except the last. Shared data that the harness's equality ignores is allowed.
-    pub(super) fn check_clones(&self, script: &Script, op: &dyn Fn(Choice) -> Op) -> Checked {
+    pub(super) fn check_clones(
+        &self,
+        script: &Script,
+        extra_changes: u8,
+        op: &dyn Fn(Choice) -> Op,
+    ) -> Checked {
         let Some(clone) = self.clone else {
             return Ok(());
         };
@@ -26,7 +31,7 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
             let mut tracker = Tracker::new(1, false);
             let mut original = (self.new)(id_of(0_u8));
             let mut twin = (self.new)(id_of(0_u8));
-            let more = (0..CHANGES).map(|which| Step::change(0, 0, which));
+            let more = (0..extra_changes).map(|which| Step::change(0, 0, which));
             let steps = script.steps.iter().copied().chain(more);
             for step in Script::new(script.replicas, steps).resolved().steps {
                 let Step::Change { what, which, .. } = step else {

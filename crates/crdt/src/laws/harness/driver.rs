@@ -4,11 +4,14 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cell::RefCell;
 use core::fmt::{self, Debug};
 
-use super::{Delivery, Harness, Message, Output};
+use super::summary::Tally;
+use super::{Delivery, Harness, MAX_CROWD, Message, Output};
 use crate::causal::ReplicaId;
 use crate::lattice::order_of_inclusion;
+use crate::laws::history::MAX_CHANGES;
 use crate::laws::run::{Checked, Driver, Run, Traits, distinct};
 use crate::laws::tracker::id_of;
 use crate::laws::{Choice, Event, History, Inputs, LawViolation, check_equal, check_merge};
@@ -17,8 +20,13 @@ use crate::traits::Choices;
 /// Up to this many states, a run checks all triples. With more, it checks 64 random triples.
 const EXHAUSTIVE: usize = 4;
 
+/// The random triples of a large run.
+const LARGE_TRIPLES: usize = 12;
+
 /// The most earlier states that a run merges into two states that compare equal.
 const WITNESSES: usize = 4;
+
+const SURVIVES: &str = "an operation survives a join with the previous state";
 
 /// What a change yields for the other replicas.
 #[derive(Clone, Copy, PartialEq)]
@@ -36,6 +44,10 @@ pub(super) struct Pass<'a, T, Op> {
     /// `None` if a report needs no regression test.
     pub(super) literal: Option<fn(&Op) -> Option<String>>,
     pub(super) mode: Mode,
+    pub(super) is_large: bool,
+    /// Whether all triples of states are checked, however many there are.
+    pub(super) is_exhaustive: bool,
+    pub(super) tally: Option<&'a RefCell<Tally>>,
 }
 
 /// A state or delta that is copied and compared as its harness says.
@@ -72,7 +84,7 @@ impl<T: Debug, Op> Debug for State<'_, T, Op> {
 pub(super) enum Delta<'a, T, Op> {
     State(Rc<State<'a, T, Op>>),
     Message(Rc<dyn Message<T>>),
-    /// The change is in its author's pending delta.
+    /// The change is in its author's pending delta, or its delta is never sent.
     Pending,
 }
 
@@ -159,11 +171,10 @@ impl<T: Debug, Op> State<'_, T, Op> {
                 ),
             ));
         }
-        let law = "an operation survives a join with the previous state";
         let inputs: &Inputs<'_> = &[("before", before)];
         let after = ("after", self);
-        check_equal(law, inputs, ("join(before, after)", &forwards), after)?;
-        check_equal(law, inputs, ("join(after, before)", &backwards), after)
+        check_equal(SURVIVES, inputs, ("join(before, after)", &forwards), after)?;
+        check_equal(SURVIVES, inputs, ("join(after, before)", &backwards), after)
     }
 }
 
@@ -183,6 +194,7 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
             has_only_messages: harness.merge.is_none(),
             has_pending: delivery.is_some() && harness.take.is_some(),
             is_causal: delivery == Some(Delivery::Causal),
+            is_large: self.is_large,
         }
     }
 
@@ -208,7 +220,7 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
 
     fn apply(&self, replica: &mut Self::State, event: &Event<Op>) -> Checked<Self::Delta> {
         let before = self.harness.merge.as_ref().map(|_| replica.clone());
-        let output = (self.harness.apply)(&mut replica.value, event)?;
+        let output = self.perform(replica, event)?;
         if let Some(before) = &before {
             replica.check_copyable()?;
             replica.check_survives(before)?;
@@ -233,6 +245,30 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
         Ok(Delta::State(Rc::new(delta)))
     }
 
+    fn apply_in_burst(&self, replica: &mut Self::State, event: &Event<Op>) -> Checked<Self::Delta> {
+        // One plain merge finds the bugs that need a rare operation or an exact size.
+        let before = self
+            .harness
+            .merge
+            .as_ref()
+            .map(|merge| (merge, replica.clone()));
+        let output = self.perform(replica, event)?;
+        if let Some((merge, mut joined)) = before {
+            merge(&mut joined.value, &replica.value);
+            check_equal(
+                SURVIVES,
+                &[],
+                ("join(before, after)", &joined),
+                ("after", replica),
+            )?;
+        }
+
+        Ok(match output {
+            Output::Message(message) => Delta::Message(message),
+            _ => Delta::Pending,
+        })
+    }
+
     fn take(&self, replica: &mut Self::State) -> Option<Self::Delta> {
         let take = self.harness.take.as_ref()?;
         Some(Delta::Message(take(&mut replica.value)))
@@ -241,7 +277,10 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
     fn receive(&self, replica: &mut Self::State, sent: &Self::State) -> Checked {
         let decoded = sent.decoded()?;
         let received = decoded.as_ref().unwrap_or(sent);
-        check_merge([replica, received, received], &State::join)?;
+        // A large run leaves the other laws to its triples.
+        if !self.is_large || replica.join(received)? != received.join(replica)? {
+            check_merge([replica, received, received], &State::join)?;
+        }
         replica.merge(received)
     }
 
@@ -267,20 +306,42 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
 
     fn check_value(&self, state: &Self::State, history: &History<'_, Op>) -> Checked {
         state.check_copyable()?;
+        self.note(|tally| tally.note_state(state));
+        let undecided = || _ = self.note(Tally::note_undecided);
         let mut properties = self.harness.properties.iter();
-        properties.try_for_each(|check| check(&state.value, history))
+        properties.try_for_each(|check| check(&state.value, history, &undecided))
     }
 
     fn finish(&self, run: &mut Run<'_, Self>) -> Checked {
         if self.harness.merge.is_some() {
             self.check_triples(run)?;
-            Self::check_changes(run)?;
+            // This check takes quadratic time.
+            if !self.is_large && run.events.len() <= MAX_CHANGES + usize::from(MAX_CROWD) {
+                Self::check_changes(run)?;
+            }
         }
-        run.exchange_all()
+        run.exchange_all()?;
+        self.note(|tally| tally.note_history(run.tracker.concurrent_arrivals));
+        Ok(())
     }
 }
 
 impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
+    /// Adds to the summary, if one was asked for.
+    fn note<R>(&self, note: impl FnOnce(&mut Tally) -> R) -> Option<R> {
+        Some(note(&mut self.tally?.borrow_mut()))
+    }
+
+    fn perform(&self, replica: &mut State<'_, T, Op>, event: &Event<Op>) -> Checked<Output<T>> {
+        let before = self.note(|tally| tally.note_state(replica));
+        let output = (self.harness.apply)(&mut replica.value, event)?;
+        self.note(|tally| {
+            let has_effect = Some(tally.note_state(replica)) != before;
+            tally.note_operation(&event.op, has_effect);
+        });
+        Ok(output)
+    }
+
     fn check_triples(&self, run: &Run<'_, Self>) -> Checked {
         let new = self.replica(id_of(0_u8));
         let deltas = run.deltas.iter().filter_map(|delta| match delta {
@@ -290,8 +351,15 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
         let states = distinct([&new].into_iter().chain(&run.reached).chain(deltas));
         let count = states.len();
         let mut choices = Choices::new(0);
-        for n in 0..count.min(EXHAUSTIVE).pow(3) {
-            let triple = if count <= EXHAUSTIVE {
+        let takes_all = self.is_exhaustive || count <= EXHAUSTIVE;
+        let sampled = if self.is_large {
+            LARGE_TRIPLES
+        } else {
+            EXHAUSTIVE.pow(3)
+        };
+        let triples = if takes_all { count.pow(3) } else { sampled };
+        for n in 0..triples {
+            let triple = if takes_all {
                 [n, n / count, n / count / count]
             } else {
                 [(); 3].map(|()| choices.pick(count))

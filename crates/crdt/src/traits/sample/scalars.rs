@@ -28,17 +28,40 @@ fn debug(value: &impl core::fmt::Debug) -> String {
     format!("{value:?}")
 }
 
+fn letter(number: u16) -> char {
+    char::from_u32(u32::from('一') + u32::from(number)).unwrap_or_default()
+}
+
+/// Returns a different word for each number below 1,000.
+fn word(number: u16) -> &'static str {
+    const DIGITS: usize = 3;
+    static WORDS: [[u8; DIGITS]; 1_000] = {
+        let mut words = [[b'a'; DIGITS]; 1_000];
+        let mut index = 0;
+        while index < words.len() {
+            words[index][0] += (index / 100) as u8;
+            words[index][1] += (index / 10 % 10) as u8;
+            words[index][2] += (index % 10) as u8;
+            index += 1;
+        }
+        words
+    };
+    str::from_utf8(&WORDS[usize::from(number)]).unwrap_or_default()
+}
+
 samples! {
     () => [()], |_| (), debug;
     bool => [false, true], |it| it.pick(2) == 0, debug;
-    char => ['a', 'é', '🦀'], |it| it.one_of(&['\0', '\n', ' ', '"', ',', 'A', Self::MAX]), debug;
+    char => ['a', 'é', '🦀'], |it| it.edge(&['\0', '\n', ' ', '"', ',', 'A', Self::MAX], letter),
+        debug;
     &'static str => ["a", "b", "é🦀"],
-        |it| it.one_of(&["", " a", "A", "ab", "10", "9", "e\u{301}", "a,b:c/d.e", "\"\\\0\r\n"]),
+        |it| it.edge(&["", " a", "A", "ab", "10", "9", "e\u{301}", "a,b:c/d.e", "\"\\\0\r\n"], word),
         debug;
     u8, u16, u32, u64, u128, usize => [0, 1, 2], |it| it.wide(Self::BITS as usize) as Self, debug;
     i8, i16, i32, i64, i128, isize => [-1, 1, 2], |it| it.wide(Self::BITS as usize) as Self, debug;
     f32, f64 => [0.0, 0.1, -2.5],
-        |it| it.one_of(&[-0.0, 0.2, 1e16, Self::MIN_POSITIVE, Self::MIN, Self::MAX]), debug;
+        |it| it.edge(&[-0.0, 0.2, 1e16, Self::MIN_POSITIVE, Self::MIN, Self::MAX], Self::from),
+        debug;
     Duration => [0, 1, 1_500].map(Self::from_millis), |it| Self::from_nanos(it.wide(64) as u64),
         |it| format!("core::time::Duration::from_nanos({})", it.as_nanos());
     ObjectId => [0, 1, 2].map(Self), |it| Self(it.wide(64) as u64),

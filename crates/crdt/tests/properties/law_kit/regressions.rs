@@ -101,7 +101,7 @@ fn replay_refuses_replicas_and_changes_that_do_not_exist() {
         assert!(violation.states.contains("action 2"), "{violation}");
     }
     assert!(harness.replay(0, []).is_err());
-    assert!(harness.replay(2, [change; 129]).is_err());
+    assert!(harness.replay(2, [change; 513]).is_err());
 }
 
 #[derive(Debug, PartialEq, Sample)]
