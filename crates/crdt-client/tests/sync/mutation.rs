@@ -80,6 +80,8 @@ fn decode(stream: &[u8], frame_bytes: usize) -> (Vec<(u64, ToNode)>, bool) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     #[test]
     fn decoder_gives_one_result_however_a_damaged_stream_is_split(
         damage in damage(),

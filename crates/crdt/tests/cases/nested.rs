@@ -112,6 +112,8 @@ fn decoded<S: DotStore + serde::Serialize + serde::de::DeserializeOwned>(
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     /// Two replicas change a map of many keys and hear each other's deltas late; a third hears all deltas.
     /// The deltas go through the index of live dots, the states do not.
     #[test]

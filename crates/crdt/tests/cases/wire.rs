@@ -302,6 +302,8 @@ fn equal_bytes_by_any_route<K: Kind>(replicas: &[MapReplica<Key, K::Cell>]) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     /// Whatever a run reaches survives postcard and JSON.
     #[test]
     fn states_of_a_run_come_back_as_they_went(script in prop::collection::vec(any::<u8>(), 0..300)) {

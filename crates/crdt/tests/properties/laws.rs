@@ -355,6 +355,8 @@ fn any_order_converges<K: Kind>(
 }
 
 proptest! {
+    #![proptest_config(crate::config())]
+
     /// Every law of section 3.6, for every lattice, on triples of states of one run with
     /// last-writer-wins cells.
     #[test]

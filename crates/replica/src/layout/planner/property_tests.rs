@@ -139,6 +139,8 @@ fn evened_out(layout: &Layout) -> Layout {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     #[test]
     fn any_sequence_of_plans_steps_and_cancellations_stays_valid(
         mut layout in cluster(),

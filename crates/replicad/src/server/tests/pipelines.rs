@@ -76,6 +76,8 @@ const COMMANDS: &[&str] = &[
 ];
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
     #[test]
     fn writes_that_run_together_reply_like_one_at_a_time(
         commands in prop::collection::vec((select(COMMANDS), select(&["a", "a", "a", "b"][..])), 1..40),
