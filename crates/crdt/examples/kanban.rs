@@ -28,11 +28,13 @@ fn add_card(board: &mut Doc<Board>, title: &str) {
     board.change(|board| board.cards().push(|card| card.title().set(title)));
 }
 
-/// Syncs over a channel that loses every third message. Returns the paths that changed in `b`.
+/// Syncs over a channel that loses two messages in seven. Returns the paths that changed in `b`.
 fn sync(a: &mut Doc<Board>, b: &mut Doc<Board>) -> Result<Vec<String>> {
-    let mut arrives = [false, true, true].into_iter().cycle();
+    let mut arrives = [false, true, true, false, true, true, true]
+        .into_iter()
+        .cycle();
     let mut changed = Vec::new();
-    loop {
+    for _tick in 0..100 {
         let to_b = a.sync_message("b")?;
         let to_a = b.sync_message("a")?;
         if to_b.is_none() && to_a.is_none() {
@@ -45,6 +47,7 @@ fn sync(a: &mut Doc<Board>, b: &mut Doc<Board>) -> Result<Vec<String>> {
             a.receive("b", &message)?;
         }
     }
+    Err("the devices have not converged".into())
 }
 
 fn show(heading: &str, board: &Board) {
@@ -90,7 +93,7 @@ fn main() -> Result {
     show("The laptop, offline", &laptop);
     show("The phone, offline", &phone);
     sync(&mut laptop, &mut phone)?;
-    show("Both, after a sync that loses every third message", &phone);
+    show("Both, after a sync over a lossy channel", &phone);
     let card = phone.cards.get(0).ok_or("the board is empty")?;
     assert_eq!(card.title.get().map(String::as_str), Some("Fix login"));
     assert_eq!(card.description.to_string(), "Login: Fails on Safari");
