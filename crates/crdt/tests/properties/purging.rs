@@ -125,16 +125,32 @@ fn backup_from_before_a_purge_is_refused_until_it_recovers() -> Result {
     Ok(())
 }
 
-#[test]
-fn member_that_writes_after_an_unannounced_loss_is_reported_and_repaired() -> Result {
+/// Member 0 has sent key 1 to member 1, restarted empty without `recover`, and written key 2.
+fn after_unannounced_loss() -> Result<[Replica; 3]> {
     let mut replicas = three();
-    let empty = replicas[0].clone();
     replicas[0].insert(1, 10, NOW)?;
     let message = replicas[0].message_for(1)?;
     replicas[1].receive(&message)?;
-    replicas[0] = empty;
+    replicas[0] = Replica::new(0, 0..3)?;
     replicas[0].insert(2, 20, NOW + 1_000)?;
+    Ok(replicas)
+}
 
+#[test]
+fn member_that_is_repaired_unawares_causes_no_later_error() -> Result {
+    let mut replicas = after_unannounced_loss()?;
+    let message = replicas[0].message_for(1)?;
+    assert!(replicas[1].receive(&message).is_err());
+    sync(&mut replicas[..2]);
+
+    sync(&mut replicas);
+    assert_eq!(replicas.each_ref().map(|replica| replica.len()), [2; 3]);
+    Ok(())
+}
+
+#[test]
+fn member_that_writes_after_an_unannounced_loss_is_reported_and_repaired() -> Result {
+    let mut replicas = after_unannounced_loss()?;
     let (_, errors) = exchange(&mut replicas, 4);
     assert_eq!(errors[0], LwwReplicaError::Diverged { peer: 0 });
     sync(&mut replicas);
@@ -144,21 +160,14 @@ fn member_that_writes_after_an_unannounced_loss_is_reported_and_repaired() -> Re
 
 #[test]
 fn ring_repairs_an_unannounced_loss_and_later_recovers_without_errors() -> Result {
-    let mut replicas = three();
-    let empty = replicas[0].clone();
-    replicas[0].insert(1, 10, NOW)?;
-    let message = replicas[0].message_for(1)?;
-    replicas[1].receive(&message)?;
-    replicas[0] = empty.clone();
-    replicas[0].insert(2, 20, NOW + 1_000)?;
-
+    let mut replicas = after_unannounced_loss()?;
     for (from, to) in [(0, 1), (1, 2), (2, 0)].repeat(8) {
         let message = replicas[from].message_for(replicas[to].id())?;
         let _diverged = replicas[to].receive(&message);
     }
     assert_eq!(replicas.each_ref().map(|replica| replica.len()), [2; 3]);
 
-    replicas[0] = empty;
+    replicas[0] = Replica::new(0, 0..3)?;
     replicas[0].recover(1)?;
     sync(&mut replicas);
     assert!(

@@ -14,7 +14,7 @@ use crate::clock::{HybridClock, Timestamp};
 use crate::lattice::Lattice as _;
 use crate::store::Promises;
 pub use error::LwwReplicaError;
-use progress::{Progress, continues, counts, covers, covers_write, writer};
+use progress::{Progress, continues, counts, covers, covers_write};
 
 /// One replica of an [`LwwMap`] among a fixed set of members. It timestamps the writes, sends each
 /// member the entries that it lacks, and purges tombstones once that is safe.
@@ -46,7 +46,7 @@ use progress::{Progress, continues, counts, covers, covers_write, writer};
 /// because they promise that it keeps what it has. A replica that was saved this way simply
 /// continues after a restart. Any other must call [`recover`](Self::recover).
 ///
-/// **Cost.** A write takes O(log n). Making or receiving a message takes one pass over the map. A
+/// **Cost.** A write takes O(log n). Making or receiving a message takes O(n), even if idle. A
 /// message holds the entries that its recipient has not acknowledged, and three integers for each
 /// pair of members. A clone shares its entries with the original; use it only as a snapshot to
 /// save and to make messages from.
@@ -336,18 +336,18 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
             report.grew |= self.diverged.remove(&sender.id);
         }
 
+        // A repair brings back writes of this member that its counter must cover again.
+        let has_returned = |(key, write): (&K, &LwwWrite<V>)| {
+            HybridClock::slot_of(write.timestamp) == self.id()
+                && covers_write(&self.progress.own, write.timestamp)
+                && map.timestamp(key) > self.map.timestamp(key)
+        };
+        let is_repaired = message.entries.writes().any(has_returned);
+
         self.map = map;
         self.progress.own = promises;
-
-        // A repair brings back writes of this member that its counter must cover again.
-        if report.grew && !self.diverged.is_empty() {
-            let time = self
-                .progress
-                .own
-                .of(writer(self.id()))
-                .map(|promise| promise.time);
-            self.progress
-                .promise(self.map.entries.len() as u64, time.unwrap_or_default());
+        if is_repaired {
+            self.progress.raise_counter(self.map.entries.len() as u64);
         }
         Ok(report)
     }

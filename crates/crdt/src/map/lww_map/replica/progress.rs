@@ -91,6 +91,13 @@ impl Progress {
         self.own.record(id, Promise { time, counter });
     }
 
+    /// Counts `writes` more writes of this member, within the time that it has already promised.
+    pub(super) fn raise_counter(&mut self, writes: u64) {
+        if let Some(promise) = self.own.of(writer(self.id)) {
+            self.promise(writes, promise.time);
+        }
+    }
+
     /// Starts a new view, in which no other member has reported yet. Returns `false` if `nonce` is
     /// not new.
     pub(super) fn add_incarnation(&mut self, nonce: u64) -> bool {
@@ -117,7 +124,7 @@ impl Progress {
     }
 }
 
-pub(super) fn writer(member: u16) -> ReplicaId {
+fn writer(member: u16) -> ReplicaId {
     ReplicaId(member.into())
 }
 
