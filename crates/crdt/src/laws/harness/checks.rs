@@ -19,6 +19,9 @@ use crate::traits::sample::Spread;
 /// The number of operations in a run on one replica.
 const SOLO_CHANGES: usize = 40;
 
+/// A replay up to this length may come from a small scope, and so checks all triples of states too.
+const MAX_EXHAUSTIVE_STEPS: usize = 12;
+
 /// The number of fixed scripts.
 const SCRIPTS: u64 = 256;
 
@@ -181,6 +184,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             };
             let pass = Pass {
                 is_large,
+                is_exhaustive: !is_large && steps.len() <= MAX_EXHAUSTIVE_STEPS,
                 ..self.pass(mode, &next)
             };
             let mut run = Run::among(&pass, replicas.into());

@@ -289,3 +289,18 @@ fn top_hundred_that_skips_only_a_new_last_place_is_found() {
     );
     assert!(harness.check().is_err());
 }
+
+#[test]
+fn short_replay_checks_all_triples_as_the_small_scope_does() {
+    let pairs = (0..13).flat_map(|low| (low + 2..13).map(move |high| (low, high)));
+    for wrong in pairs {
+        let merge = move |count: &mut u8, other: &u8| {
+            if (*count, *other) != wrong {
+                *count = *other.max(count);
+            }
+        };
+        let harness = Harness::new(|_| 0, merge, |count, _| *count += 1);
+        let result = harness.replay(1, [Action::Change { at: 1, op: () }; 12]);
+        assert!(result.is_err(), "{wrong:?}");
+    }
+}
