@@ -13,6 +13,10 @@
 //! | [`Tree`](crate::Tree) | `{"roots": IDs, "nodes": an object by ID}` |
 //! | `OneOf` | `"Variant"` or `{"Variant": fields}`, as serde writes an enum; or `null` |
 //!
+//! Inside a value, the data that JSON lacks appears as a string: a key such as a tuple as its JSON
+//! text, an integer beyond 64 bits as its digits, and a float as `"inf"`, `"-inf"` or `"NaN"`.
+//! `to_plain` and `fill` read these strings, except under serde's `flatten`, `tag` and `untagged`.
+//!
 //! ```
 //! use crdt::view::View;
 //! use crdt::{Crdt, Document, Register, Text};

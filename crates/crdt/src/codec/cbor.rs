@@ -1,6 +1,8 @@
 //! Values that are stored as self-describing CBOR, with their field and variant names, inside any
 //! binary format.
 
+#[cfg(feature = "json")]
+pub(crate) mod json;
 pub(crate) mod tree;
 
 use alloc::string::String;
@@ -144,8 +146,17 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
             return deserialize_with(deserializer, Self::decode);
         }
         let tree = Tree::deserialize(Limit::for_tree().apply(deserializer))?;
-        let bytes = tree::encode(&tree, Keys::All);
-        let decoded = Bytes(Self::decode).visit_bytes(&bytes.map_err(de::Error::custom)?);
+        let decode = |tree: &Tree| {
+            let bytes = tree::encode(tree, Keys::All).map_err(de::Error::custom)?;
+            Bytes(Self::decode).visit_bytes(&bytes)
+        };
+        let decoded = decode(&tree);
+        #[cfg(feature = "json")]
+        let decoded = decoded.or_else(|error| {
+            let mut tree = tree;
+            json::restore::<T>(&mut tree).map_err(|_| error)?;
+            decode(&tree)
+        });
         decoded.map(|(this, _)| this)
     }
 }

@@ -35,7 +35,11 @@ pub fn to_json<S: ViewFields>(this: &S, variant: &str) -> Viewed<Value> {
     let fields = fold!(ViewVisitor, [this: &'a S, variant: &'a str],
         fields: Vec<Viewed<(&'static str, Value)>> = Vec::new(),
         |field: View| if field.variant == *variant && field.of(this).__unknown().is_none() {
-            fields.push(field.of(this).to_json().map(|json| (field.name, json)));
+            fields.push(match field.of(this).to_json() {
+                Ok(json) => Ok((field.name, json)),
+                Err(error) if field.name.is_empty() => Err(error),
+                Err(error) => Err(error.inside(field.name)),
+            });
         }
     );
     fields.into_iter().collect()
@@ -100,7 +104,7 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
         let Some(variant) = self.index().map(|index| E::NAMES[index]) else {
             return Ok(Value::Null);
         };
-        let mut fields = to_json(&self.store.1, variant)?;
+        let mut fields = to_json(&self.store.1, variant).map_err(|error| error.inside(variant))?;
         if fields.as_object().is_some_and(|it| it.is_empty()) {
             return Ok(variant.into());
         }

@@ -42,7 +42,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// [`DocumentError::View`] if `plain` does not fit `T`, and the errors of [`save`](Self::save).
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
-        let mut written = crate::traits::view::to_json(plain)?;
+        let mut written = crate::traits::view::input_to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         written.sort_all_objects();
         let json = with_floats(&written, whole_as_integer);

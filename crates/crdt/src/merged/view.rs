@@ -1,10 +1,11 @@
 //! The view of a `Merged` field is the serde form of its value.
 
+use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::{Encoded, Merge, Merged};
-use crate::causal::{CausalContext, Edit};
-use crate::traits::view::{Patches, View, ViewError, to_json};
+use crate::causal::{CausalContext, DotStore as _, Edit};
+use crate::traits::view::{Patches, View, ViewError, restored, to_json};
 
 impl<T: Merge> View for Merged<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -14,12 +15,33 @@ impl<T: Merge> View for Merged<T> {
     /// Stores `json` itself, so that a template with a hash set has the same bytes on every device.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         let value = Encoded::from_plain(json).map_err(ViewError::new)?;
-        let (mut value, _) = value.checked::<T>().map_err(ViewError::new)?;
+        let (mut value, _) = value.checked::<T>().or_else(|error| {
+            let (_, tree) = restored::<T>(json, ViewError::new(error))?;
+            let value = Encoded::from_plain(&tree).map_err(ViewError::new)?;
+            value.checked::<T>().map_err(ViewError::new)
+        })?;
         if value.has_unknown_field {
             return Err(ViewError::new("it has a field that the type lacks"));
         }
         value.has_one_author = true;
         edit.stored_values().add(value);
+        Ok(())
+    }
+
+    /// Copies the stored bytes, which may have data that `T` lacks.
+    fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+        // Without a value, a map would lack this field's key.
+        if self.stored().is_empty() && !self.is_bottom() {
+            return edit.update(|_| ()).map_err(ViewError::new);
+        }
+        for value in self.stored().values() {
+            edit.stored_values().add(Encoded {
+                markers: Vec::new(),
+                has_one_author: true,
+                is_restored: false,
+                ..value.clone()
+            });
+        }
         Ok(())
     }
 

@@ -12,6 +12,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::causal::{CausalContext, Crdt, Edit};
+use crate::codec::cbor::json;
+use crate::codec::cbor::tree::{self, Tree};
 use crate::codec::envelope::depth::{Limit, Limited};
 
 /// A CRDT that converts to and from plain data. See the [module documentation](crate::view).
@@ -25,7 +27,7 @@ pub trait View: Crdt {
     /// Returns the view: the current value as plain JSON, without CRDT metadata.
     ///
     /// # Errors
-    /// If JSON cannot represent a value, such as an integer of more than 64 bits.
+    /// If the serialisation of a value fails. Such a value cannot be saved either.
     fn to_json(&self) -> Result<Value, ViewError>;
 
     /// Reads the view into a plain type, such as a struct with the same field names.
@@ -33,7 +35,7 @@ pub trait View: Crdt {
     /// # Errors
     /// If the view does not fit `P`. A register that can be empty needs an `Option`.
     fn to_plain<P: DeserializeOwned>(&self) -> Result<P, ViewError> {
-        serde_json::from_value(self.to_json()?).map_err(ViewError::new)
+        from_json(&self.to_json()?)
     }
 
     /// Fills a new document, item or entry from plain data. Missing and `null` fields stay empty.
@@ -43,15 +45,16 @@ pub trait View: Crdt {
     /// [`Document::fill_template`](crate::Document::fill_template).
     ///
     /// # Errors
-    /// If `plain` does not fit this type, or if the value has been written before: writing back a
-    /// stale copy would revert remote edits. The value is then unchanged.
+    /// If `plain` does not fit this type or has an `f32` or `f64` that is not finite, or if the
+    /// value has been written before: writing back a stale copy would revert remote edits. The
+    /// value is then unchanged.
     fn fill(edit: &mut Edit<'_, Self>, plain: &impl Serialize) -> Result<(), ViewError> {
         if !edit.is_bottom() {
             return Err(ViewError::new(
                 "only a new value can be filled; edit its fields instead",
             ));
         }
-        let json = to_json(plain)?;
+        let json = input_to_json(plain)?;
         let mut trial = edit.parts().2.trial();
         let [store, delta] = &mut [Self::default(), Self::default()];
         write(&mut Edit::nested(store, delta, &mut trial), &json)?;
@@ -105,11 +108,50 @@ pub(crate) fn is_view<S>() -> bool {
 }
 
 pub(crate) fn to_json(plain: &impl Serialize) -> Result<Value, ViewError> {
-    serde_json::to_value(Limit::default().apply(plain)).map_err(ViewError::new)
+    Ok(convert(plain)?.0)
+}
+
+/// Converts the data for `fill`. A text or a JSON value would take an infinite float for a string.
+pub(crate) fn input_to_json(plain: &impl Serialize) -> Result<Value, ViewError> {
+    match convert(plain)? {
+        (json, false) => Ok(json),
+        (_, true) => Err(ViewError::new(
+            "it has an infinite float or a NaN; pass a `Float` or \"inf\", \"-inf\" or \"NaN\"",
+        )),
+    }
+}
+
+/// Returns the JSON form of `plain`, and whether `plain` has a float that is not finite.
+fn convert(plain: &impl Serialize) -> Result<(Value, bool), ViewError> {
+    let limit = Limit::default();
+    match serde_json::to_value(limit.apply(plain)) {
+        Ok(json) if !limit.has_non_finite.get() => return Ok((json, false)),
+        Err(error) if limit.is_exceeded() => return Err(ViewError::new(error)),
+        _ => {}
+    }
+
+    let limit = Limit::for_tree();
+    let tree = tree::write_within(plain, &limit).map_err(ViewError::new)?;
+    Ok((json::from_tree(&tree), limit.has_non_finite.get()))
 }
 
 pub(crate) fn from_json<P: DeserializeOwned>(json: &Value) -> Result<P, ViewError> {
-    P::deserialize(json).map_err(ViewError::new)
+    P::deserialize(json).or_else(|error| Ok(restored(json, ViewError::new(error))?.0))
+}
+
+/// Reads a view whose strings stand for other values, after a plain read has failed with `error`.
+pub(crate) fn restored<P: DeserializeOwned>(
+    json: &Value,
+    error: ViewError,
+) -> Result<(P, Tree), ViewError> {
+    let Ok(original) = tree::write(json) else {
+        return Err(error);
+    };
+    let mut tree = original.clone();
+    match json::restore(&mut tree) {
+        _ if tree == original => Err(error),
+        result => Ok((result.map_err(ViewError::new)?, tree)),
+    }
 }
 
 /// Passes each item of an array to `write`.

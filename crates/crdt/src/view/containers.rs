@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::causal::{CausalContext, Edit, Segment};
+use crate::codec::cbor::json::key_name;
 use crate::collections::sort::collect_tree;
 use crate::map::{DotMap, Optional, RecordMap};
 use crate::traits::view::{Action, Patches, View, ViewError};
@@ -105,7 +106,9 @@ impl<T: View> View for Optional<T> {
 
 impl<A: View, B: View> View for (A, B) {
     fn to_json(&self) -> Result<Value, ViewError> {
-        Ok(Value::from_iter([self.0.to_json()?, self.1.to_json()?]))
+        let first = self.0.to_json().map_err(|error| error.inside(0))?;
+        let second = self.1.to_json().map_err(|error| error.inside(1))?;
+        Ok(Value::from_iter([first, second]))
     }
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
@@ -161,19 +164,22 @@ impl<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View> DotMap<K, T> 
 fn object<'a, K: Serialize + 'a, T: View + 'a>(
     entries: impl Iterator<Item = (&'a K, &'a T)>,
 ) -> Result<Value, ViewError> {
-    entries
-        .map(|(key, value)| Ok((name(key)?, value.to_json()?)))
-        .collect()
+    let entry = |(key, value): (&K, &T)| {
+        let name = name(key)?;
+        let value = value.to_json().map_err(|error| error.inside(&name))?;
+        Ok((name, value))
+    };
+    entries.map(entry).collect()
 }
 
-/// Returns the name of `key` in a JSON object.
 fn name(key: &impl Serialize) -> Result<String, ViewError> {
-    Ok(match to_json(key)? {
-        Value::String(name) => name,
-        other => other.to_string(),
-    })
+    to_json(key).map(key_name)
 }
 
 fn key<K: DeserializeOwned>(name: &str) -> Result<K, ViewError> {
-    from_json(&name.into()).or_else(|error| serde_json::from_str(name).map_err(|_| error))
+    let parsed = || {
+        let plain = serde_json::from_str(name).ok();
+        plain.or_else(|| from_json(&name.parse().ok()?).ok())
+    };
+    from_json(&name.into()).or_else(|error| parsed().ok_or(error))
 }

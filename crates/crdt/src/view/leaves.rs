@@ -15,10 +15,11 @@ use crate::register::{MvCell, Register, Siblings};
 use crate::set::{AddWinsSet, RemoveWinsSet};
 use crate::traits::view::{View, ViewError, each_item, from_json, to_json};
 
+/// Takes the types, their view, the write of a view, and a copy that keeps each value's bytes.
 macro_rules! leaves {
     ($(
         $($name:ident $(<$V:ident: $Bound:ident>)?),+:
-        |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr;
+        |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr, $copy:expr;
     )*) => {
         $($(impl $(<$V: $Bound + Clone + Debug + Hash + Serialize + DeserializeOwned>)? View for $name $(<$V>)? {
             fn to_json(&self) -> Result<Value, ViewError> {
@@ -30,33 +31,47 @@ macro_rules! leaves {
                 $write;
                 Ok(())
             }
+
+            fn copy_contents(&self, $edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
+                let $this = self;
+                $copy;
+                Ok(())
+            }
         })+)*
     };
 }
 
 leaves! {
     Register<V: Ord>: |this| to_json(&this.get()),
-        |edit, json| edit.set(from_json::<V>(json)?);
+        |edit, json| edit.set(from_json::<V>(json)?),
+        if let Some(value) = this.get() { edit.set(value.clone()); };
     Counter, ResettableCounter: |this| Ok(count(this.value())),
-        |edit, json| edit.add(from_json(json)?);
+        |edit, json| edit.add(from_json(json)?),
+        Self::write_json(edit, &this.to_json()?)?;
     DotSet: |this| to_json(&!this.is_empty()),
-        |edit, json| if from_json(json)? { edit.replace(); };
+        |edit, json| if from_json(json)? { edit.replace(); },
+        if !this.is_empty() { edit.replace(); };
     EnableWinsFlag, DisableWinsFlag: |this| to_json(&this.is_enabled()),
-        |edit, json| if from_json(json)? { edit.enable(); };
+        |edit, json| if from_json(json)? { edit.enable(); },
+        if this.is_enabled() { edit.enable(); };
     AddWinsSet<V: Eq>, RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
-        |edit, json| each_element(json, |element| edit.add(element))?;
+        |edit, json| each_element(json, |element| edit.add(element))?,
+        this.iter().for_each(|element| edit.add(element.clone()));
     DotFun<V: Ord>: |this| sorted(this.values()),
-        |edit, json| each_element(json, |element| edit.add(element))?;
+        |edit, json| each_element(json, |element| edit.add(element))?,
+        this.values().for_each(|value| edit.add(value.clone()));
     MvCell<V: Ord>: |this| sorted(this.values()),
-        |edit, json| at_most_one(json, |value| edit.set(value))?;
+        |edit, json| at_most_one(from_json(json)?, |value| edit.set(value))?,
+        at_most_one(this.values().cloned().collect(), |value| edit.set(value))?;
     Siblings<V: Ord>: |this| sorted(this.values()),
-        |edit, json| at_most_one(json, |value| _ = edit.put(value, usize::MAX))?;
+        |edit, json| at_most_one(from_json(json)?, |value| _ = edit.put(value, usize::MAX))?,
+        at_most_one(this.values().cloned().collect(), |value| _ = edit.put(value, usize::MAX))?;
 }
 
 /// Returns a count as an integer, or as a float beyond 64 bits. Concurrent increments can reach
 /// such a count, which must not make the whole document unreadable.
 fn count(value: i128) -> Value {
-    to_json(&value).unwrap_or_else(|_| (value as f64).into())
+    serde_json::to_value(value).unwrap_or_else(|_| (value as f64).into())
 }
 
 /// Returns an array whose order does not depend on the order of the writes.
@@ -84,8 +99,7 @@ fn each_element<V: DeserializeOwned>(
     Ok(())
 }
 
-fn at_most_one<V: DeserializeOwned>(json: &Value, set: impl FnMut(V)) -> Result<(), ViewError> {
-    let values: Vec<V> = from_json(json)?;
+fn at_most_one<V>(values: Vec<V>, set: impl FnMut(V)) -> Result<(), ViewError> {
     if values.len() > 1 {
         return Err(ViewError::new(
             "expected at most one value, because one writer creates no conflict",

@@ -24,7 +24,11 @@ pub(crate) const SKIPPED: u64 = 31;
 
 /// Returns the tree of `value`, including its [`SKIPPED`] fields.
 pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
-    let limit = Limit::for_tree();
+    write_within(value, &Limit::for_tree())
+}
+
+/// Returns the tree of `value`, and leaves the observations of the encoder in `limit`.
+pub(crate) fn write_within(value: &impl Serialize, limit: &Limit) -> Result<Tree, String> {
     Tree::serialized(&limit.apply(value)).map_err(|error| match error {
         _ if limit.is_exceeded() => too_deep(),
         ciborium::value::Error::Custom(reason) => reason,
@@ -169,7 +173,7 @@ macro_rules! integers {
     )*};
 }
 
-type Visited<'de, V> = Result<<V as Visitor<'de>>::Value, Error>;
+pub(super) type Visited<'de, V> = Result<<V as Visitor<'de>>::Value, Error>;
 
 impl<'de> Deserializer<'de> for Readable<'_> {
     type Error = Error;

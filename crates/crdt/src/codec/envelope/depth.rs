@@ -26,6 +26,8 @@ pub(crate) struct Limit {
     is_exceeded: Cell<bool>,
     /// Whether `skip_serializing_if` has omitted a field.
     pub(crate) has_skipped: Cell<bool>,
+    /// Whether an infinite float or a NaN was encoded. `serde_json` writes those as `null`.
+    pub(crate) has_non_finite: Cell<bool>,
     /// Counts the parts of the data that the decoded type has ignored, such as unknown fields.
     pub(crate) ignored: Cell<usize>,
     /// Estimates the heap memory of the lists and maps that were decoded.

@@ -14,7 +14,8 @@ use crate::traits::view::{Action, Patches, View, ViewError, each_item, write};
 
 impl<T: View> View for List<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
-        self.iter().map(T::to_json).collect()
+        let view = |(index, item): (usize, &T)| item.to_json().map_err(|error| error.inside(index));
+        self.iter().enumerate().map(view).collect()
     }
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {

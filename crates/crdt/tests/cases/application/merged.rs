@@ -5,6 +5,7 @@
 mod actors;
 mod laws;
 mod undo;
+mod views;
 
 use crdt::causal::DotStore as _;
 use crdt::counter::GCounter;

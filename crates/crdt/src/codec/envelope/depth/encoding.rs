@@ -44,7 +44,7 @@ impl<'a, S: Serializer> Serializer for Limited<'a, S> {
     type Error = S::Error;
 
     leaves! {
-        serialize_bool(v: bool) serialize_char(v: char) serialize_f32(v: f32) serialize_f64(v: f64)
+        serialize_bool(v: bool) serialize_char(v: char)
         serialize_i8(v: i8) serialize_i16(v: i16) serialize_i32(v: i32) serialize_i64(v: i64)
         serialize_u8(v: u8) serialize_u16(v: u16) serialize_u32(v: u32) serialize_u64(v: u64)
         serialize_i128(v: i128) serialize_u128(v: u128)
@@ -63,6 +63,16 @@ impl<'a, S: Serializer> Serializer for Limited<'a, S> {
             -> SerializeTupleVariant;
         true serialize_struct_variant(name: Name, index: u32, variant: Name, len: usize)
             -> SerializeStructVariant;
+    }
+
+    fn serialize_f32(self, number: f32) -> Result<S::Ok, S::Error> {
+        (self.depth.limit.has_non_finite).update(|found| found || !number.is_finite());
+        self.inner.serialize_f32(number)
+    }
+
+    fn serialize_f64(self, number: f64) -> Result<S::Ok, S::Error> {
+        (self.depth.limit.has_non_finite).update(|found| found || !number.is_finite());
+        self.inner.serialize_f64(number)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {

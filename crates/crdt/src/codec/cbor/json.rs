@@ -1,0 +1,169 @@
+//! The JSON form of the values that JSON lacks.
+//!
+//! A key that is no string becomes its JSON text. An integer beyond 64 bits becomes a string of
+//! digits, and the other floats become `"inf"`, `"-inf"` and `"NaN"`. Only the reader's type tells
+//! such a string from an ordinary one.
+
+use alloc::string::{String, ToString as _};
+use serde::de::value::{Error, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, IntoDeserializer, Visitor};
+use serde::{Deserialize as _, Deserializer};
+use serde_json::Value;
+
+use super::tree::{self, Readable, SKIPPED, Tree, Visited};
+use crate::codec::envelope::depth::Limit;
+
+pub(crate) fn from_tree(tree: &Tree) -> Value {
+    match tree {
+        Tree::Bool(flag) => (*flag).into(),
+        Tree::Text(text) => text.as_str().into(),
+        Tree::Bytes(bytes) => bytes.as_slice().into(),
+        Tree::Float(f64::INFINITY) => "inf".into(),
+        Tree::Float(f64::NEG_INFINITY) => "-inf".into(),
+        Tree::Float(number) if number.is_nan() => "NaN".into(),
+        Tree::Float(number) => (*number).into(),
+        Tree::Array(items) => items.iter().map(from_tree).collect(),
+        Tree::Map(entries) => {
+            let mut object = serde_json::Map::new();
+            for (key, value) in entries {
+                if !matches!(value, Tree::Tag(SKIPPED, _)) {
+                    object.insert(key_name(from_tree(key)), from_tree(value));
+                }
+            }
+            object.into()
+        }
+        _ => integer(tree).unwrap_or_default(),
+    }
+}
+
+fn integer(tree: &Tree) -> Option<Value> {
+    if let Ok(number) = u128::deserialize(Readable(tree)) {
+        return Some(u64::try_from(number).map_or_else(|_| number.to_string().into(), Value::from));
+    }
+    let number = i128::deserialize(Readable(tree)).ok()?;
+    Some(i64::try_from(number).map_or_else(|_| number.to_string().into(), Value::from))
+}
+
+/// Returns the name of `key` in a JSON object.
+pub(crate) fn key_name(key: Value) -> String {
+    match key {
+        Value::String(name) => name,
+        other => other.to_string(),
+    }
+}
+
+/// Reads a tree that was JSON, and replaces its strings with the values that `T` expects there.
+pub(crate) fn restore<T: DeserializeOwned>(tree: &mut Tree) -> Result<T, Error> {
+    T::deserialize(Limit::default().apply(Restoring::value(tree)))
+}
+
+struct Restoring<'a> {
+    tree: &'a mut Tree,
+    is_key: bool,
+}
+
+impl<'a> Restoring<'a> {
+    const fn value(tree: &'a mut Tree) -> Self {
+        let is_key = false;
+        Self { tree, is_key }
+    }
+
+    const fn entry((tree, value): &'a mut (Tree, Tree)) -> (Self, Self) {
+        (Self { tree, is_key: true }, Self::value(value))
+    }
+
+    /// Replaces a string that `parse` accepts, or a key that is JSON text.
+    fn parsed(self, parse: fn(&str) -> Option<Tree>) -> Self {
+        let key = |text: &str| tree::write(&text.parse::<Value>().ok()?).ok();
+        if let Some(text) = self.tree.as_text()
+            && let Some(parsed) = parse(text).or_else(|| self.is_key.then(|| key(text))?)
+        {
+            *self.tree = parsed;
+        }
+        self
+    }
+}
+
+fn wide_integer(text: &str) -> Option<Tree> {
+    let unsigned = text.parse::<u128>().map(Tree::from);
+    unsigned
+        .or_else(|_| text.parse::<i128>().map(Tree::from))
+        .ok()
+}
+
+fn special_float(text: &str) -> Option<Tree> {
+    match text {
+        "inf" => Some(f64::INFINITY.into()),
+        "-inf" => Some(f64::NEG_INFINITY.into()),
+        "NaN" => Some(f64::NAN.into()),
+        _ => None,
+    }
+}
+
+impl IntoDeserializer<'_> for Restoring<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+/// Defines requests for values that are no strings.
+macro_rules! requests {
+    ($($parse:expr => $($method:ident($($type:ty),*))*;)*) => {$($(
+        fn $method<V: Visitor<'de>>(self, $(_: $type,)* visitor: V) -> Visited<'de, V> {
+            self.parsed($parse).deserialize_any(visitor)
+        }
+    )*)*};
+}
+
+impl<'de> Deserializer<'de> for Restoring<'_> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
+        match self.tree {
+            Tree::Array(items) => {
+                SeqDeserializer::new(items.iter_mut().map(Self::value)).deserialize_any(visitor)
+            }
+            Tree::Map(entries) => {
+                MapDeserializer::new(entries.iter_mut().map(Self::entry)).deserialize_any(visitor)
+            }
+            scalar => Readable(scalar).deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
+        if self.tree.is_null() || (self.is_key && self.tree.as_text() == Some("null")) {
+            *self.tree = Tree::Null;
+            return visitor.visit_none();
+        }
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Visited<'de, V> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Visited<'de, V> {
+        let unit_variant = |name: &str| (!name.starts_with('{')).then(|| name.into());
+        let tree = self.parsed(unit_variant).tree;
+        if let Some([variant]) = tree.as_map_mut().map(|entries| &mut entries[..]) {
+            let entries = MapDeserializer::new([Restoring::entry(variant)].into_iter());
+            return visitor.visit_enum(MapAccessDeserializer::new(entries));
+        }
+        Readable(tree).deserialize_enum("", &[], visitor)
+    }
+
+    requests! {
+        wide_integer => deserialize_i128() deserialize_u128();
+        special_float => deserialize_f32() deserialize_f64();
+        |_| None => deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64()
+            deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64()
+            deserialize_bool() deserialize_bytes() deserialize_byte_buf() deserialize_unit()
+            deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
+            deserialize_tuple(usize) deserialize_tuple_struct(&str, usize)
+            deserialize_struct(&str, &[&str]);
+    }
+
+    serde::forward_to_deserialize_any! { char str string identifier ignored_any }
+}
