@@ -77,6 +77,18 @@ impl<T: Serialize + DeserializeOwned> Cbor<T> {
     }
 }
 
+#[cfg(feature = "json")]
+impl Cbor<serde_json::Value> {
+    /// Wraps a JSON value whose floats are rounded to `f64`, so that every program reads them.
+    pub(crate) fn rounded(value: &serde_json::Value) -> Result<Self, EnvelopeError> {
+        // The first encoding checks the depth, before the rounding recurses.
+        let bytes = tree::write(value)
+            .and_then(|_| tree::encode(&json::with_floats(value, Into::into), Keys::All));
+        let decoded = bytes.and_then(|bytes| Self::decode(&bytes));
+        Ok(decoded.map_err(invalid::<serde_json::Value>)?.0)
+    }
+}
+
 impl<T: DeserializeOwned> Cbor<T> {
     /// Returns the value, and its memory beyond one copy of `bytes`.
     fn decode(bytes: &[u8]) -> Result<(Self, usize), String> {

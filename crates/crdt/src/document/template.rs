@@ -1,7 +1,7 @@
 //! Initial content that several devices can write without duplicating it.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -11,6 +11,8 @@ use super::format::File;
 use super::{Document, DocumentError, Format};
 use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
 use crate::codec::Shape;
+use crate::codec::cbor::json::with_floats;
+use crate::codec::cbor::tree::JSON_NUMBER;
 use crate::collections::sort::collect_tree;
 use crate::traits::view::View;
 
@@ -48,7 +50,11 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let json = with_floats(&written, whole_as_integer);
         let current = self.template_id(&json)?;
         // Version 0.1.2 kept `1.0` in Rust, and misread some numbers from JavaScript.
-        for form in [written, with_floats(&json, misread)] {
+        let forms = [written, with_floats(&json, misread)];
+        // An object that only looks like a rich text may not take the wrapped numbers.
+        let wrapped = Some(with_wrapped_numbers(&json, false));
+        let wrapped = wrapped.filter(|form| *form != json && self.template_id(form).is_ok());
+        for form in forms.into_iter().chain(wrapped) {
             if form == json {
                 continue;
             }
@@ -92,17 +98,29 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 }
 
-fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
+/// Returns the form in which versions up to 0.1.3 stored the numbers of a rich text, if `serde_json`
+/// has its feature `arbitrary_precision`.
+fn with_wrapped_numbers(json: &Value, is_in_operation: bool) -> Value {
     match json {
-        Value::Array(items) => items.iter().map(|it| with_floats(it, convert)).collect(),
-        Value::Object(fields) => {
-            let field = |(key, it): (&String, _)| (key.clone(), with_floats(it, convert));
-            Value::Object(collect_tree(fields.iter().map(field)))
+        Value::Number(number) if is_in_operation && "1e999".parse::<Value>().is_ok() => {
+            Value::Object(collect_tree([(
+                JSON_NUMBER.into(),
+                number.to_string().into(),
+            )]))
         }
-        _ => json
-            .as_f64()
-            .filter(|_| json.is_f64())
-            .map_or_else(|| json.clone(), convert),
+        Value::Array(items) => {
+            let wrap = |item: &Value| {
+                with_wrapped_numbers(item, is_in_operation || item.get("insert").is_some())
+            };
+            items.iter().map(wrap).collect()
+        }
+        Value::Object(fields) => {
+            let wrap = |(key, field): (&String, _)| {
+                (key.clone(), with_wrapped_numbers(field, is_in_operation))
+            };
+            Value::Object(collect_tree(fields.iter().map(wrap)))
+        }
+        _ => json.clone(),
     }
 }
 

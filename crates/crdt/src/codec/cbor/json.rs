@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::tree::{self, Readable, SKIPPED, Tree, Visited};
 use crate::codec::envelope::depth::Limit;
+use crate::collections::sort::collect_tree;
 
 pub(crate) fn from_tree(tree: &Tree) -> Value {
     match tree {
@@ -52,6 +53,21 @@ pub(crate) fn key_name(key: Value) -> String {
     }
 }
 
+/// Returns a copy of `json` in which `convert` has replaced each float.
+pub(crate) fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
+    match json {
+        Value::Array(items) => items.iter().map(|it| with_floats(it, convert)).collect(),
+        Value::Object(fields) => {
+            let field = |(key, it): (&String, _)| (key.clone(), with_floats(it, convert));
+            Value::Object(collect_tree(fields.iter().map(field)))
+        }
+        _ => json
+            .as_f64()
+            .filter(|_| json.is_f64())
+            .map_or_else(|| json.clone(), convert),
+    }
+}
+
 /// Reads a tree that was JSON, and replaces its strings with the values that `T` expects there.
 pub(crate) fn restore<T: DeserializeOwned>(tree: &mut Tree) -> Result<T, Error> {
     T::deserialize(Limit::default().apply(Restoring::value(tree)))
@@ -75,7 +91,7 @@ impl<'a> Restoring<'a> {
     /// Replaces a string that `parse` accepts, or a key that is JSON text.
     fn parsed(self, parse: fn(&str) -> Option<Tree>) -> Self {
         let key = |text: &str| tree::write(&text.parse::<Value>().ok()?).ok();
-        if let Some(text) = self.tree.as_text()
+        if let Some(text) = self.tree.as_text().or_else(|| tree::json_digits(self.tree))
             && let Some(parsed) = parse(text).or_else(|| self.is_key.then(|| key(text))?)
         {
             *self.tree = parsed;

@@ -22,6 +22,10 @@ const MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
 /// The tag that stands for a field that `skip_serializing_if` omits. It is never stored.
 pub(crate) const SKIPPED: u64 = 31;
 
+/// With its feature `arbitrary_precision`, `serde_json` serialises a number as a struct whose only
+/// field has this name and holds the digits.
+pub(crate) const JSON_NUMBER: &str = "$serde_json::private::Number";
+
 /// Returns the tree of `value`, including its [`SKIPPED`] fields.
 pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
     write_within(value, &Limit::for_tree())
@@ -29,10 +33,50 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
 
 /// Returns the tree of `value`, and leaves the observations of the encoder in `limit`.
 pub(crate) fn write_within(value: &impl Serialize, limit: &Limit) -> Result<Tree, String> {
-    Tree::serialized(&limit.apply(value)).map_err(|error| match error {
+    let tree = Tree::serialized(&limit.apply(value));
+    #[cfg(feature = "json")]
+    let tree = tree.map(|mut tree| {
+        if limit.has_json_number.get() {
+            unwrap_numbers(&mut tree);
+        }
+        tree
+    });
+    tree.map_err(|error| match error {
         _ if limit.is_exceeded() => too_deep(),
         ciborium::value::Error::Custom(reason) => reason,
     })
+}
+
+/// Replaces each [`JSON_NUMBER`] with a plain number, unless that would change its digits.
+#[cfg(feature = "json")]
+fn unwrap_numbers(tree: &mut Tree) {
+    if let Some(number) = json_number(tree) {
+        *tree = number;
+    } else if let Tree::Array(items) = tree {
+        items.iter_mut().for_each(unwrap_numbers);
+    } else if let Tree::Map(entries) = tree {
+        for (_, value) in entries {
+            unwrap_numbers(value);
+        }
+    }
+}
+
+/// Returns the digits of a [`JSON_NUMBER`].
+#[cfg(feature = "json")]
+pub(super) fn json_digits(tree: &Tree) -> Option<&str> {
+    match &tree.as_map()?[..] {
+        [(Tree::Text(name), Tree::Text(digits))] if name == JSON_NUMBER => Some(digits),
+        _ => None,
+    }
+}
+
+#[cfg(feature = "json")]
+fn json_number(tree: &Tree) -> Option<Tree> {
+    let number: serde_json::Value = json_digits(tree)?.parse().ok()?;
+    let is_exact = |float: &f64| serde_json::Value::from(*float).eq(&number);
+    (number.as_u64().map(Tree::from))
+        .or_else(|| number.as_i64().map(Tree::from))
+        .or_else(|| number.as_f64().filter(is_exact).map(Tree::from))
 }
 
 /// Returns the value of `tree`, with the counts of its ignored fields and of its memory.

@@ -28,6 +28,8 @@ pub(crate) struct Limit {
     pub(crate) has_skipped: Cell<bool>,
     /// Whether an infinite float or a NaN was encoded. `serde_json` writes those as `null`.
     pub(crate) has_non_finite: Cell<bool>,
+    /// Whether a tree has a field with the name `tree::JSON_NUMBER`.
+    pub(crate) has_json_number: Cell<bool>,
     /// Counts the parts of the data that the decoded type has ignored, such as unknown fields.
     pub(crate) ignored: Cell<usize>,
     /// Estimates the heap memory of the lists and maps that were decoded.

@@ -64,7 +64,7 @@ impl Style {
     pub(super) fn new(key: Option<&str>, value: &Value, expand: Expand) -> Result<Self, ViewError> {
         Ok(Self {
             key: key.map(String::from),
-            value: Cbor::new(value).map_err(ViewError::new)?,
+            value: Cbor::rounded(value).map_err(ViewError::new)?,
             expand,
         })
     }

@@ -121,6 +121,9 @@ macro_rules! contents {
                 $($key: Name,)?
                 value: &T,
             ) -> Result<(), S::Error> {
+                $(if self.depth.limit.is_for_tree && $key == tree::JSON_NUMBER {
+                    self.depth.limit.has_json_number.set(true);
+                })?
                 self.inner.$method($($key,)? &self.depth.wrap(value))
             })+
 
