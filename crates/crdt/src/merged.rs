@@ -39,6 +39,7 @@
 mod edit;
 mod encoded;
 mod laws;
+mod loss;
 #[cfg(feature = "json")]
 mod undo;
 #[cfg(feature = "json")]
@@ -107,9 +108,10 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// field. The undo of a creation leaves a value that includes another user's edit.
 ///
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
-/// needs `#[serde(default)]`. An edit keeps a value with a field that `T` lacks beside its own, so
-/// an older program loses nothing. Under serde's `flatten`, `tag` and `untagged` it cannot notice
-/// such a field and drops it, so never add one there. A value that does not decode as `T` is
+/// needs `#[serde(default)]`. An older program's `update` keeps the newer value, and writes its own
+/// copy without that field beside it. The new field must therefore merge on its own, and not be
+/// part of a set's element or of a key. `laws::check_upgrade` tests that. `update` fails while a
+/// value has a variant that `T` reads as `#[serde(other)]`. A value that does not decode as `T` is
 /// refused.
 ///
 /// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics, unless it
@@ -279,15 +281,12 @@ struct Checked<T> {
 
 impl<'de, T: Merge> Deserialize<'de> for Checked<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (unchecked, markers): (DotFun<Encoded>, _) = Deserialize::deserialize(deserializer)?;
-        let mut values = DotFun::default();
+        let merged = Merged::<T>::from_store(Store::deserialize(deserializer)?);
         let mut read_bytes = 0_usize;
-        for (dot, value) in unchecked.iter() {
-            let (value, bytes) = value.checked::<T>().map_err(D::Error::custom)?;
-            values.insert(dot, value);
+        for value in merged.stored().values() {
+            let bytes = value.check::<T>().map_err(D::Error::custom)?;
             read_bytes = read_bytes.saturating_add(bytes);
         }
-        let merged = Merged::from_store((values, markers));
         Ok(Self { merged, read_bytes })
     }
 }

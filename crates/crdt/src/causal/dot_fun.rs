@@ -94,6 +94,11 @@ impl<V> DotFun<V> {
         self.events.retain(|(dot, value)| keep(*dot, value));
     }
 
+    #[cfg(feature = "postcard")]
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        self.events.iter_mut().map(|(_, value)| value)
+    }
+
     pub(crate) fn clear(&mut self) {
         self.events.clear();
     }

@@ -13,9 +13,12 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use twox_hash::XxHash3_64;
 
+use super::loss::Loss;
 use super::{Encoded, Merge, Merged};
 use crate::causal::{Dot, DotFun, DotStore as _, Edit, ReplicaId};
 use crate::codec::EnvelopeError;
+use crate::codec::cbor::invalid;
+use crate::codec::compact::printable;
 
 impl<T: Merge> Edit<'_, Merged<T>> {
     /// Applies `change` to a copy of the value, merges the result into the field, and returns the
@@ -26,7 +29,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     ///
     /// # Errors
     /// [`EnvelopeError::InvalidValue`] if the new value does not survive encoding and decoding, for
-    /// example because it has `Some(None)`, a NaN or a skipped field. The field is then unchanged.
+    /// example because it has `Some(None)`, a NaN or a skipped field, or if a stored value has a
+    /// variant that `T` would write back as another. The field is then unchanged.
     pub fn update<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> Result<R, EnvelopeError> {
         self.write(change, None)
     }
@@ -79,13 +83,16 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         change: impl FnOnce(&mut T) -> R,
         actor: Option<ReplicaId>,
     ) -> Result<R, EnvelopeError> {
+        self.find_losses();
+        self.refuse_unknown_variants()?;
+
         let (result, value) = self.edited(change);
         let (mut encoded, value) = Encoded::exactly(&value)?;
         let is_same = |old: &Encoded| old.bytes == encoded.bytes;
         if self.stored().len() == 1 && self.stored().values().all(is_same) {
             return Ok(result);
         }
-        let included = self.stored().values().filter(|it| !it.has_unknown_field);
+        let included = self.stored().values().filter(|it| it.is_replaceable());
         let listed = included.flat_map(|it| &it.markers);
         let mut markers: BTreeSet<Dot> = listed.copied().collect();
         if let Some(actor) = actor {
@@ -95,6 +102,23 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         encoded.markers = markers.into_iter().collect();
         self.replace_values(encoded, value);
         Ok(result)
+    }
+
+    fn find_losses(&mut self) {
+        for value in self.parts().0.store.0.values_mut() {
+            value.loss = value.loss.or_else(|| Some(value.find_loss::<T>().0));
+        }
+    }
+
+    fn refuse_unknown_variants(&self) -> Result<(), EnvelopeError> {
+        let mut values = self.stored().values();
+        let Some(newer) = values.find(|value| value.loss == Some(Loss::Variant)) else {
+            return Ok(());
+        };
+        Err(invalid::<T>(format_args!(
+            "the field holds the variant `{}`, which this version lacks; upgrade the program",
+            printable(&newer.find_loss::<T>().1)
+        )))
     }
 
     /// Returns the result of `change`, and the value to store.
@@ -135,12 +159,12 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         encoded.has_one_author = true;
         field.store.0.retain(|dot, old| {
             encoded.has_one_author &= dot.replica == writer && old.has_one_author;
-            if !old.has_unknown_field {
+            if old.is_replaceable() {
                 events.supersede(dot);
             }
-            old.has_unknown_field
+            !old.is_replaceable()
         });
-        delta.store.0.retain(|_, old| old.has_unknown_field);
+        delta.store.0.retain(|dot, _| field.store.0.is_live(dot));
         self.stored_values().add(encoded);
         self.merged.get_or_make(|| Arc::new(value));
     }

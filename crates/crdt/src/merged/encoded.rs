@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Merge;
+use super::loss::{self, Loss};
 use crate::causal::Dot;
 use crate::codec::EnvelopeError;
 use crate::codec::cbor::tree::{self, Keys};
@@ -26,9 +27,9 @@ pub(super) struct Encoded {
     pub(super) bytes: Bytes,
     /// The markers of the edits that the value includes.
     pub(super) markers: Vec<Dot>,
-    /// Whether the value has a field that this program's type lacks.
+    /// What this program's type would lose of the value. `None` until an edit needs to know.
     #[serde(skip)]
-    pub(super) has_unknown_field: bool,
+    pub(super) loss: Option<Loss>,
     /// Whether the value contains only edits of its writer. Only that writer knows.
     #[serde(skip)]
     pub(super) has_one_author: bool,
@@ -41,16 +42,16 @@ pub(super) struct Encoded {
 impl Encoded {
     /// Encodes `value`, unless another replica would read it as a different value.
     pub(super) fn exactly<T: Merge>(value: &T) -> Result<(Self, T), EnvelopeError> {
-        let encoded = Self::from_plain(value).map_err(invalid::<T>)?;
+        let mut encoded = Self::from_plain(value).map_err(invalid::<T>)?;
         let (decoded, _) = encoded.read::<T>().map_err(invalid::<T>)?;
         if decoded != *value {
             return Err(invalid::<T>(CHANGED));
         }
+        encoded.loss = Some(Loss::Nothing);
         Ok((encoded, decoded))
     }
 
-    /// Encodes any serde value. The result must pass [`checked`](Self::checked) before it is
-    /// stored.
+    /// Encodes any serde value. The result must pass [`check`](Self::check) before it is stored.
     pub(super) fn from_plain(value: &impl Serialize) -> Result<Self, String> {
         Ok(Self {
             bytes: Bytes(tree::encode(value, Keys::All)?.into()),
@@ -58,22 +59,37 @@ impl Encoded {
         })
     }
 
-    /// Returns this value if it decodes as a `T`, and the memory of that `T`.
-    pub(super) fn checked<T: Merge>(&self) -> Result<(Self, usize), EnvelopeError> {
-        let (value, counts) = self.read::<T>().map_err(invalid::<T>)?;
-        let has_unknown_field = has_more_than(&value, counts.ignored.get());
-        let checked = Self {
-            has_unknown_field: has_unknown_field.map_err(invalid::<T>)?,
-            ..self.clone()
-        };
+    /// Checks that this value decodes as a `T`, and returns the memory of that `T`.
+    pub(super) fn check<T: Merge>(&self) -> Result<usize, EnvelopeError> {
+        let (_, counts) = self.read::<T>().map_err(invalid::<T>)?;
         let strings = self.bytes.0.len();
-        Ok((
-            checked,
-            counts
-                .heap_bytes
-                .get()
-                .saturating_add(size_of::<T>() + strings),
-        ))
+        Ok((counts.heap_bytes.get()).saturating_add(size_of::<T>() + strings))
+    }
+
+    /// Returns `true` if `T` tells serde to ignore a field of this value.
+    #[cfg(feature = "json")]
+    pub(super) fn has_ignored_field<T: Merge>(&self) -> Result<bool, String> {
+        let (value, counts) = self.read::<T>()?;
+        has_more_than(&value, counts.ignored.get())
+    }
+
+    /// Returns what `T` would lose of this value, and the name of a lost variant.
+    pub(super) fn find_loss<T: Merge>(&self) -> (Loss, String) {
+        let found = tree::parse(&self.bytes.0).and_then(|stored| {
+            let (value, counts) = tree::read_counting::<T>(&stored)?;
+            let (mut loss, name) = loss::find(&stored, &value)?;
+            if loss == Loss::Nothing && has_more_than(&value, counts.ignored.get())? {
+                loss = Loss::Field;
+            }
+            Ok((loss, name))
+        });
+        // A value that `T` cannot write again must stay as it is.
+        found.unwrap_or((Loss::Field, String::new()))
+    }
+
+    /// Returns `true` if a value of this program can take the place of this one.
+    pub(super) fn is_replaceable(&self) -> bool {
+        self.loss == Some(Loss::Nothing)
     }
 
     pub(super) fn decode<T: Merge>(&self) -> T {

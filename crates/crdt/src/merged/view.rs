@@ -14,13 +14,12 @@ impl<T: Merge> View for Merged<T> {
 
     /// Stores `json` itself, so that a template with a hash set has the same bytes on every device.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
-        let value = Encoded::from_plain(json).map_err(ViewError::new)?;
-        let (mut value, _) = value.checked::<T>().or_else(|error| {
+        let mut value = Encoded::from_plain(json).map_err(ViewError::new)?;
+        if let Err(error) = value.check::<T>() {
             let (_, tree) = restored::<T>(json, ViewError::new(error))?;
-            let value = Encoded::from_plain(&tree).map_err(ViewError::new)?;
-            value.checked::<T>().map_err(ViewError::new)
-        })?;
-        if value.has_unknown_field {
+            value = Encoded::from_plain(&tree).map_err(ViewError::new)?;
+        }
+        if value.has_ignored_field::<T>().map_err(ViewError::new)? {
             return Err(ViewError::new("it has a field that the type lacks"));
         }
         value.has_one_author = true;
