@@ -43,6 +43,8 @@ mod loss;
 #[cfg(feature = "json")]
 mod undo;
 #[cfg(feature = "json")]
+mod upgrade;
+#[cfg(feature = "json")]
 mod view;
 
 use alloc::sync::Arc;
@@ -53,7 +55,7 @@ use core::ops::Deref;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::causal::inspect::Inspection;
+use crate::causal::inspect::{Inspection, Outcome};
 use crate::causal::search::has_any;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotStore};
 use crate::causal::{Knows, Paths, ReplicaId, forward_store};
@@ -205,16 +207,22 @@ impl<T: Merge> Crdt for Merged<T> {
         if !has_any(self, dots) {
             return;
         }
-        let violation = match paths.inspection {
+        let outcome = match paths.inspection {
             Some(Inspection::Read) => {
                 let _value: &T = self;
-                None
+                Ok(Outcome::Found)
             }
-            Some(Inspection::Laws) => self.check_laws().err(),
+            Some(Inspection::Laws) => self.check_laws().map(|()| Outcome::Found),
+            #[cfg(feature = "json")]
+            Some(Inspection::Rewrite) => Ok(self.rewritten()),
+            #[cfg(feature = "json")]
+            Some(Inspection::CheckRewrite) => {
+                self.check_rewrite(&paths.findings).map(|()| Outcome::Found)
+            }
             _ => return paths.record(),
         };
-        let violation = violation.map(|it| (it.law, it.states));
-        paths.record_finding(self.dots().collect(), violation);
+        let outcome = outcome.unwrap_or_else(|error| Outcome::Violation(error.law, error.states));
+        paths.record_finding(self.dots().collect(), outcome);
     }
 }
 

@@ -22,6 +22,12 @@ pub(crate) enum Inspection {
     Read,
     /// Checks the merge laws on the field's values.
     Laws,
+    /// Encodes the value that an `update` without a change would write.
+    #[cfg(feature = "json")]
+    Rewrite,
+    /// Checks that the result of `Rewrite` in another version of the type changes nothing.
+    #[cfg(feature = "json")]
+    CheckRewrite,
     /// Finds the texts and lists in which a position lacks the one that it was inserted beside.
     #[cfg(feature = "json")]
     Orphans,
@@ -34,8 +40,18 @@ pub(crate) enum Inspection {
 pub(crate) struct Finding {
     pub(crate) path: Path,
     pub(crate) dots: CausalContext,
+    pub(crate) outcome: Outcome,
+}
+
+/// The result of an [`Inspection`] of one field.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Found,
     /// The violated law, and its counterexample.
-    pub(crate) violation: Option<(&'static str, String)>,
+    Violation(&'static str, String),
+    /// The bytes of the value, and whether it would replace all stored values.
+    #[cfg(feature = "json")]
+    Rewritten(Vec<u8>, bool),
 }
 
 /// Inspects each such field of `store` that has an event in `dots`.
@@ -57,9 +73,33 @@ pub(crate) fn inspect(
     expect(unreachable_pub, reason = "`cluster::internal` exports it")
 )]
 pub fn find_violation(store: &impl Crdt) -> Option<(&'static str, String)> {
-    let fields = inspect(store, &store.dot_ranges().collect(), Inspection::Laws);
+    first_violation(inspect(
+        store,
+        &store.dot_ranges().collect(),
+        Inspection::Laws,
+    ))
+}
+
+/// Returns a `Merged` field of `new` whose value changes when an older program writes it again.
+/// `old` is the same state in that program's type.
+#[cfg(feature = "json")]
+pub(crate) fn find_changed_by_rewrite(
+    old: &impl Crdt,
+    new: &impl Crdt,
+) -> Option<(&'static str, String)> {
+    let dots = new.dot_ranges().collect();
+    let mut paths = Paths::default();
+    paths.findings = inspect(old, &dots, Inspection::Rewrite);
+    paths.inspection = Some(Inspection::CheckRewrite);
+    new.locate(&dots, &mut paths);
+    first_violation(paths.findings)
+}
+
+fn first_violation(fields: Vec<Finding>) -> Option<(&'static str, String)> {
     fields.into_iter().find_map(|field| {
-        let (law, states) = field.violation?;
+        let Outcome::Violation(law, states) = field.outcome else {
+            return None;
+        };
         let place = format!("  in the merge of the `Merged` field at \"{}\"", field.path);
         Some((law, format!("{place}\n{states}")))
     })

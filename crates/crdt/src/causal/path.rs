@@ -7,7 +7,7 @@ use core::ops::Deref;
 
 use crate::causal::Dot;
 #[cfg(feature = "postcard")]
-use crate::causal::inspect::{Finding, Inspection};
+use crate::causal::inspect::{Finding, Inspection, Outcome};
 use crate::collections::sort::sort_by;
 
 /// One step of a [`Path`].
@@ -59,7 +59,7 @@ pub struct Paths {
     #[cfg(feature = "postcard")]
     pub(crate) inspection: Option<Inspection>,
     #[cfg(feature = "postcard")]
-    pub(super) findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
 }
 
 impl Paths {
@@ -89,16 +89,12 @@ impl Paths {
 
     /// Adds a `Merged` field at the current path.
     #[cfg(feature = "postcard")]
-    pub(crate) fn record_finding(
-        &mut self,
-        dots: super::CausalContext,
-        violation: Option<(&'static str, String)>,
-    ) {
+    pub(crate) fn record_finding(&mut self, dots: super::CausalContext, outcome: Outcome) {
         let path = self.current.clone();
         self.findings.push(Finding {
             path,
             dots,
-            violation,
+            outcome,
         });
     }
 
@@ -106,13 +102,13 @@ impl Paths {
     #[cfg(feature = "postcard")]
     pub(crate) fn record_unknown(&mut self, name: &str, dots: super::CausalContext) {
         let name = Segment::Key(name[1..].into());
-        self.enter(name, |paths| paths.record_finding(dots, None));
+        self.enter(name, |paths| paths.record_finding(dots, Outcome::Found));
     }
 
     #[cfg(feature = "json")]
     pub(crate) fn record_orphans(&mut self, has_orphans: impl FnOnce() -> bool) {
         if matches!(self.inspection, Some(Inspection::Orphans)) && has_orphans() {
-            self.record_finding(super::CausalContext::default(), None);
+            self.record_finding(super::CausalContext::default(), Outcome::Found);
         }
     }
 

@@ -11,7 +11,7 @@ use super::run::Checked;
 use super::shrink::shrinking_steps;
 use super::versions::{check_view, device};
 use super::{Choice, Choices, Generate, LawViolation, Script, Step, check_equal};
-use crate::causal::inspect::find_unknown;
+use crate::causal::inspect::{find_changed_by_rewrite, find_unknown};
 use crate::causal::{Causal, Crdt, Paths};
 use crate::clock::Timestamp;
 use crate::codec::Shape;
@@ -19,6 +19,7 @@ use crate::codec::budget::Budget;
 use crate::codec::compact::{self, Tables};
 use crate::document::Document;
 use crate::lattice::{Difference as _, Lattice as _};
+use crate::traits::sample::WIDE;
 use crate::traits::undo::REISSUE_OFFSET;
 use crate::undo::{History, Undo};
 use crate::view::View;
@@ -31,16 +32,22 @@ const UNDO: &str = "an undo in the old version restores the added fields";
 /// The changes with which each version tries to reach all of its fields.
 const PROBES: u16 = 2_000;
 
+/// Further changes with values from the whole range of each type. Each starts from an empty
+/// document, so that the application's sums do not overflow.
+const WIDE_PROBES: u16 = 1_000;
+
 /// Checks that programs with the types `Old` and `New` can edit one document. Run it before you
 /// release `New`, against each version that is still in use.
 ///
-/// The function makes 2,000 random changes in each version, and runs 32 fixed [`Script`]s in which
+/// The function makes 3,000 random changes in each version, and runs 32 fixed [`Script`]s in which
 /// every second replica is old. It checks that:
 ///
 /// - Each version reads what the other writes. This rejects a renamed or removed field, a changed
-///   type, a new field without `#[crdt(added)]`, and an old struct without an `Unknown` field.
+///   type, a wider integer, a new field without `#[crdt(added)]`, and an old struct without an
+///   `Unknown` field.
 /// - Changes that pass through old replicas give the same state as direct delivery.
 /// - An undo in the old version restores the added fields.
+/// - An old version's `update` of a `Merged` field neither changes nor doubles newer data.
 ///
 /// ```
 /// use crdt::{Crdt, Text, Unknown};
@@ -67,6 +74,9 @@ where
     probe::<New>(|delta| {
         let old = convert::<Old>(OLD_READS, delta)?;
         recode::<New>(UNDO, &old.store().reissued(REISSUE_OFFSET))?;
+        if let Some((law, states)) = find_changed_by_rewrite(old.store(), delta.store()) {
+            return Err(LawViolation::new(law, states));
+        }
         let relayed = upgrade(&old)?;
         check_equal(RELAY, &[], ("relayed", &relayed), ("sent", delta))
     })?;
@@ -190,18 +200,21 @@ impl<Old: Generate + Undo + Stored, New: Generate + Stored> Replica<Old, New> {
 /// Checks the deltas of random changes, and adds the changed paths to a violation.
 fn probe<T: Generate + Stored>(check: fn(&Causal<T>) -> Checked) -> Checked {
     let mut document = device::<T>(0);
-    for seed in 0..PROBES {
-        if seed.is_multiple_of(50) {
+    for seed in 0..PROBES + WIDE_PROBES {
+        if seed.is_multiple_of(50) || seed >= PROBES {
             document = device(0);
         }
-        let choices = &mut Choices::new(seed.into());
+        let choices = &mut match seed.to_be_bytes() {
+            [what, which] if seed >= PROBES => Choices::of_change(what | WIDE, which),
+            _ => Choices::new(seed.into()),
+        };
         let delta = document.replica.change(|edit| T::generate(edit, choices));
         check(&delta).map_err(|mut violation| {
             let mut paths = Paths::default();
             delta.locate(delta.context(), &mut paths);
             let path = paths.into_vec().pop().unwrap_or_default();
             violation.states += &format!("\n  after an edit of \"{path}\"");
-            if violation.law == OLD_READS {
+            if violation.law == OLD_READS && seed < PROBES {
                 violation.states += "\n  a new field or variant needs `#[crdt(added)]`, and the old \
                                      version of a struct needs an `Unknown` field";
             }

@@ -5,6 +5,7 @@
 mod actors;
 mod laws;
 mod undo;
+mod upgrades;
 mod views;
 
 use crdt::causal::DotStore as _;

@@ -1,0 +1,137 @@
+//! An older program never changes newer data unnoticed.
+
+use crdt::lattice::{MapOf, Max};
+use crdt::laws::check_upgrade;
+use crdt::{GSet, Lattice, Register, Value};
+use std::fmt::Debug;
+
+use super::*;
+
+macro_rules! elements {
+    ($($item:item)*) => {$(
+        #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Sample, Serialize, Deserialize)]
+        $item
+    )*};
+}
+
+elements! {
+    struct OldItem { name: String }
+    struct Item { name: String, #[serde(default)] qty: u8 }
+
+    enum OldRole { User, #[serde(other)] Other }
+    enum Role { User, Admin, #[serde(other)] Other }
+    enum Renamed { User, #[serde(alias = "Admin")] Owner, #[serde(other)] Other }
+
+    #[serde(tag = "type")]
+    enum OldShape { Dot, Circle { radius: u8 }, #[serde(other)] Other }
+    #[serde(tag = "type")]
+    enum Shape { Dot, Circle { radius: u8, #[serde(default)] hue: u8 }, Line, #[serde(other)] Other }
+}
+
+/// Writes `value` as one type, and opens the field as another.
+fn opened_as<Old: Merge, New: Merge>(value: &New) -> crdt::CausalReplica<Merged<Old>> {
+    let mut new = crdt::CausalReplica::<Merged<New>>::new(ObjectId(1), crdt::ReplicaId(1));
+    let delta = new.change(|field| field.update(|new| new.merge(value)).unwrap());
+    crdt::CausalReplica::restore(ObjectId(1), crdt::ReplicaId(2), recoded(&delta)).unwrap()
+}
+
+fn recoded<To: DeserializeOwned>(from: &impl Serialize) -> To {
+    postcard::from_bytes(&postcard::to_stdvec(from).unwrap()).unwrap()
+}
+
+/// Lets a program with the type `Old` merge `edit` into `value`, and reads the result as `New`.
+fn updated<Old: Merge, New: Merge>(value: &New, edit: &Old) -> Result<Merged<New>, EnvelopeError> {
+    let mut old = opened_as::<Old, New>(value);
+    let mut result = Ok(());
+    let _delta = old.change(|field| result = field.update(|old| old.merge(edit)));
+    result.map(|()| recoded(old.state().store()))
+}
+
+fn set<T: Ord + Clone + Debug>(elements: impl IntoIterator<Item = T>) -> GSet<T> {
+    elements.into_iter().collect()
+}
+
+#[test]
+fn update_that_would_turn_a_newer_variant_into_another_is_refused() {
+    let roles = set([("Admin".to_owned(), Role::Admin)]);
+    let in_tuple = updated(&roles, &set([(String::new(), OldRole::User)]));
+    let tagged = updated(&set([Shape::Line]), &set([OldShape::Dot]));
+    let as_key = updated(
+        &MapOf::from_iter([(Role::Admin, set([1]))]),
+        &MapOf::from_iter([(OldRole::User, set([2]))]),
+    );
+    for (error, variant) in [
+        (in_tuple.unwrap_err(), "Admin"),
+        (tagged.unwrap_err(), "Line"),
+        (as_key.unwrap_err(), "Admin"),
+    ] {
+        assert!(error.to_string().contains(variant), "{error}");
+    }
+}
+
+#[test]
+fn variant_that_was_renamed_with_an_alias_is_edited_as_usual() {
+    let field = updated(&set([Role::Admin]), &set([Renamed::User])).unwrap();
+    let renamed: Merged<GSet<Renamed>> = recoded(&field);
+    assert_eq!(*renamed, set([Renamed::User, Renamed::Owner]));
+    assert_eq!(renamed.dots().count(), 1);
+}
+
+#[test]
+fn update_keeps_a_newer_field_of_a_tagged_variant() {
+    let circle = Shape::Circle { radius: 1, hue: 9 };
+    let field = updated(&set([circle.clone()]), &set([OldShape::Dot])).unwrap();
+    assert!(field.contains(&circle) && field.contains(&Shape::Dot));
+}
+
+#[test]
+fn copy_by_an_older_program_keeps_a_newer_field() {
+    let name = "tea".into();
+    let items = set([Item { name, qty: 3 }]);
+    let old = opened_as::<GSet<OldItem>, _>(&items);
+    let mut copy =
+        crdt::CausalReplica::<Merged<GSet<OldItem>>>::new(ObjectId(2), crdt::ReplicaId(3));
+    let copied = copy.change(|copy| old.copy_contents(copy).unwrap());
+    assert_eq!(*recoded::<Merged<GSet<Item>>>(copied.store()), items);
+}
+
+#[test]
+fn upgrade_check_rejects_a_new_field_or_variant_in_the_elements_of_a_set() {
+    for result in [
+        check_upgrade::<Merged<GSet<OldItem>>, Merged<GSet<Item>>>(),
+        check_upgrade::<Merged<GSet<OldRole>>, Merged<GSet<Role>>>(),
+    ] {
+        let violation = result.unwrap_err();
+        assert!(violation.law.contains("leaves newer data"), "{violation}");
+    }
+}
+
+#[test]
+fn upgrade_check_accepts_a_new_field_that_merges_on_its_own() {
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
+    struct Old {
+        names: GSet<String>,
+    }
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
+    struct New {
+        names: GSet<String>,
+        #[serde(default)]
+        quantities: MapOf<String, Max<u8>>,
+    }
+    check_upgrade::<Merged<Old>, Merged<New>>().unwrap();
+}
+
+#[test]
+fn upgrade_check_rejects_a_wider_integer() {
+    #[derive(Value)]
+    struct Narrow {
+        bytes: u32,
+    }
+    #[derive(Value)]
+    #[crdt(rename = "Narrow")]
+    struct Wide {
+        bytes: u64,
+    }
+    let violation = check_upgrade::<Register<Narrow>, Register<Wide>>().unwrap_err();
+    assert!(violation.states.contains("expected u32"), "{violation}");
+}
