@@ -59,6 +59,7 @@ use crate::causal::inspect::{Inspection, Outcome};
 use crate::causal::search::has_any;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotStore};
 use crate::causal::{Knows, Paths, ReplicaId, forward_store};
+use crate::codec::compact::SHORT;
 use crate::codec::envelope::MERGED;
 use crate::codec::wire::charged;
 use crate::codec::{Enveloped, Shape, shape_of};
@@ -146,17 +147,39 @@ impl<T> Merged<T> {
     }
 }
 
+impl<T: Merge> Merged<T> {
+    /// See [`Inspection::Surplus`].
+    fn surplus_bytes(&self, merges: bool) -> usize {
+        // The compact format stores equal short values once, so they may take no bytes.
+        let sizes = || {
+            self.stored()
+                .values()
+                .map(Encoded::len)
+                .filter(|len| len > SHORT.end())
+        };
+        let mut merged_bytes = sizes().max().unwrap_or(0);
+        if merges && sizes().count() > 1 {
+            let merged = Encoded::from_plain(&merge_of::<T>(self.stored().values()));
+            merged_bytes = merged.map_or(usize::MAX, |value| value.len().max(merged_bytes));
+        }
+        sizes().sum::<usize>().saturating_sub(merged_bytes)
+    }
+}
+
+fn merge_of<'a, T: Merge>(values: impl Iterator<Item = &'a Encoded>) -> T {
+    let mut merged = T::default();
+    for value in values {
+        merged.merge(&value.decode());
+    }
+    merged
+}
+
 impl<T: Merge> Deref for Merged<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.merged.get_or_make(|| {
-            let mut merged = T::default();
-            for value in self.stored().values() {
-                merged.merge(&value.decode());
-            }
-            Arc::new(merged)
-        })
+        self.merged
+            .get_or_make(|| Arc::new(merge_of(self.stored().values())))
     }
 }
 
@@ -211,6 +234,9 @@ impl<T: Merge> Crdt for Merged<T> {
             Some(Inspection::Read) => {
                 let _value: &T = self;
                 Ok(Outcome::Found)
+            }
+            Some(Inspection::Surplus { merges }) => {
+                Ok(Outcome::SurplusBytes(self.surplus_bytes(merges)))
             }
             Some(Inspection::Laws) => self.check_laws().map(|()| Outcome::Found),
             #[cfg(feature = "json")]

@@ -20,6 +20,9 @@ pub(crate) enum Inspection {
         expect(dead_code, reason = "only nodes and the laws of documents read")
     )]
     Read,
+    /// Measures how many more bytes the stored values take than their merge. Unless it `merges`
+    /// them, the largest value stands for the merge.
+    Surplus { merges: bool },
     /// Checks the merge laws on the field's values.
     Laws,
     /// Encodes the value that an `update` without a change would write.
@@ -47,6 +50,7 @@ pub(crate) struct Finding {
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Found,
+    SurplusBytes(usize),
     /// The violated law, and its counterexample.
     Violation(&'static str, String),
     /// The bytes of the value, and whether it would replace all stored values.
@@ -103,6 +107,18 @@ fn first_violation(fields: Vec<Finding>) -> Option<(&'static str, String)> {
         let place = format!("  in the merge of the `Merged` field at \"{}\"", field.path);
         Some((law, format!("{place}\n{states}")))
     })
+}
+
+/// Returns the sum of [`Inspection::Surplus`] over the fields that a reader sees.
+pub(crate) fn surplus_bytes(store: &impl Crdt, dots: &CausalContext, merges: bool) -> usize {
+    let mut paths = Paths::in_whole_state();
+    paths.inspection = Some(Inspection::Surplus { merges });
+    store.locate(dots, &mut paths);
+    let bytes = |field: &Finding| match field.outcome {
+        Outcome::SurplusBytes(bytes) => bytes,
+        _ => 0,
+    };
+    paths.findings.iter().map(bytes).sum()
 }
 
 /// Returns the dots of all fields that [`inspect`] finds.

@@ -72,7 +72,7 @@ const WIDE_NUMBER: u64 = 3;
 const FIRST_INDEX: u64 = 5;
 
 /// The lengths of indexed strings. The maximum fits a UUID, and bounds what an index expands to.
-const SHORT: RangeInclusive<usize> = 2..=40;
+pub(crate) const SHORT: RangeInclusive<usize> = 2..=40;
 
 /// The maximum number of characters that an error keeps of a message, which can quote the input.
 const MAX_REASON_CHARS: usize = 500;

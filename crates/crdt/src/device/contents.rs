@@ -161,10 +161,15 @@ impl<T: DocumentType + Send> Contents<T> {
             memory,
             ..self.limits
         };
-        let (bytes, Sizes { content_bytes, .. }) = Sizes::encode(&news)?;
+        let (bytes, sizes) = Sizes::encode(&news)?;
         // A change is encoded less densely than a document, but not by this much.
-        if content_bytes / 2 > limits.content_bytes.max(self.estimate.sizes.content_bytes) {
-            return Err(SyncError::too_large(content_bytes, limits.content_bytes));
+        let most = limits.content_bytes.max(self.estimate.sizes.content_bytes);
+        let is_too_large = |sizes: Sizes| sizes.content_bytes / 2 > most;
+        if is_too_large(sizes) && is_too_large(sizes.with_largest_values(&news)) {
+            return Err(SyncError::too_large(
+                sizes.content_bytes,
+                limits.content_bytes,
+            ));
         }
         let mut budget = Budget::unlimited();
         if let Some(input) = input.filter(|it| it.bytes == bytes) {

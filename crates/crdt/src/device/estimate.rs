@@ -29,7 +29,7 @@ impl Estimate {
         let (bytes, sizes) = Sizes::encode(state)?;
         let memory = decoded_bytes::<T>(&bytes);
         Ok(Self {
-            sizes,
+            sizes: sizes.with_merged_values(state),
             memory,
             measured_memory: memory,
         })

@@ -83,7 +83,12 @@ impl<T: DocumentType> Syncable for Document<T> {
     }
 
     fn sizes(&self) -> Sizes {
-        self.encoded_sizes().unwrap_or(content(usize::MAX))
+        // Syncing must go on if the application's merge panics. The node has the last word.
+        let state = self.replica.state();
+        let encoded = Sizes::encode(state);
+        encoded.map_or(content(usize::MAX), |(_, sizes)| {
+            sizes.with_largest_values(state)
+        })
     }
 
     fn summary(&self) -> Option<Digest> {

@@ -6,6 +6,8 @@ use serde::de::DeserializeOwned;
 
 use super::error::unwritable;
 use super::{Crdt, Document, DocumentError};
+use crate::causal::Causal;
+use crate::causal::inspect::surplus_bytes;
 use crate::codec::Shape;
 use crate::codec::compact::{self, Tables};
 
@@ -17,12 +19,14 @@ pub struct Sizes {
     /// that concurrent deletions have left without text counts until the next edit of that text.
     pub content_bytes: usize,
     /// The bytes that only merging needs: the positions in texts, lists and trees, removed keys,
-    /// edits that a concurrent removal has hidden, formats without text, and the list of writers.
+    /// edits that a concurrent removal has hidden, formats without text, the list of writers, and
+    /// the part of a `Merged` field's stored values that exceeds their merge.
     pub history_bytes: usize,
 }
 
 impl Sizes {
-    /// Encodes a state in the compact format, and measures it.
+    /// Encodes a state in the compact format, and measures it. All values of a `Merged` field
+    /// count as content.
     pub(crate) fn encode(state: &impl Serialize) -> Result<(Vec<u8>, Self), DocumentError> {
         let mut bytes = Vec::new();
         let encoded = compact::encode_counting(state, &mut Tables::new(0), &mut bytes);
@@ -32,6 +36,33 @@ impl Sizes {
             history_bytes,
         };
         Ok((bytes, sizes))
+    }
+
+    /// Counts only the merge of each `Merged` field of `state` as content.
+    pub(crate) fn with_merged_values<T: Crdt + Shape>(self, state: &Causal<T>) -> Self {
+        let measure = || self.without_surplus(state, true);
+        // A node keeps serving a document whose values make the application's merge panic.
+        #[cfg(feature = "std")]
+        return std::panic::catch_unwind(core::panic::AssertUnwindSafe(measure)).unwrap_or(self);
+        #[cfg(not(feature = "std"))]
+        measure()
+    }
+
+    /// Counts only the largest value of each `Merged` field as content, and so runs no merge.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn with_largest_values<T: Crdt + Shape>(self, state: &Causal<T>) -> Self {
+        self.without_surplus(state, false)
+    }
+
+    fn without_surplus<T: Crdt + Shape>(self, state: &Causal<T>, merges: bool) -> Self {
+        if T::ALWAYS_DECODES {
+            return self;
+        }
+        let surplus = surplus_bytes(state.store(), state.context(), merges).min(self.content_bytes);
+        Self {
+            content_bytes: self.content_bytes - surplus,
+            history_bytes: self.history_bytes + surplus,
+        }
     }
 }
 
@@ -52,6 +83,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// The errors of [`save`](Self::save) for a value that cannot be encoded.
     pub fn encoded_sizes(&self) -> Result<Sizes, DocumentError> {
-        Ok(Sizes::encode(self.replica.state())?.1)
+        let state = self.replica.state();
+        Ok(Sizes::encode(state)?.1.with_merged_values(state))
     }
 }

@@ -92,6 +92,10 @@ impl Encoded {
         self.loss == Some(Loss::Nothing)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.bytes.0.len()
+    }
+
     pub(super) fn decode<T: Merge>(&self) -> T {
         let read = self.read();
         read.expect("a value that has decoded once decodes again").0

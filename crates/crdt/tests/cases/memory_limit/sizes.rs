@@ -180,3 +180,44 @@ fn removed_keys_and_hidden_edits_count_as_history() {
         "{sizes:?}"
     );
 }
+
+/// Gives each of `actors` a count in one `Merged` field, which takes about 5 bytes for each.
+fn count_for(book: &mut Edit<'_, Book>, actors: std::ops::Range<u64>) {
+    let increment = |count: &mut GCounter| {
+        for actor in actors {
+            let _delta = count.increment(crdt::ReplicaId(actor), 1).unwrap();
+        }
+    };
+    let updated = book.counts().update(0, |field| field.update(increment));
+    updated.unwrap();
+}
+
+#[test]
+fn concurrent_values_of_a_merged_field_count_as_their_merge() {
+    let mut first = empty(0);
+    let base = delta(&mut first, |book| count_for(book, 0..1_000));
+    let file = first.save().unwrap();
+    let limit = 3 * first.encoded_sizes().unwrap().content_bytes;
+    let mut node = Node::new(limit, usize::MAX);
+    node.send(&base).unwrap();
+    let edit = |writer, actors| {
+        let mut device = empty(writer);
+        device.merge(&file).unwrap();
+        (delta(&mut device, |book| count_for(book, actors)), device)
+    };
+
+    for writer in 1..=8 {
+        let (change, device) = edit(writer, 1_000 + writer..1_001 + writer);
+        node.send(&change).unwrap();
+        first.merge(&device.save().unwrap()).unwrap();
+    }
+    let sizes = first.encoded_sizes().unwrap();
+    assert!(sizes.content_bytes < limit / 2 && sizes.history_bytes > 2 * limit);
+    let all = first.missing_from(&Digest::default()).unwrap().0;
+    Node::new(limit, usize::MAX).send(&all).unwrap();
+
+    // Each of these values fits, but their merge does not.
+    node.send(&edit(9, 2_000..3_200).0).unwrap();
+    let refusal = node.send(&edit(10, 4_000..5_200).0);
+    assert!(matches!(refusal, Err(SyncError::TooLarge { .. })));
+}
