@@ -25,7 +25,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// result of the closure.
     ///
     /// Anything that the closure removes and the merge brings back therefore stays. If the field
-    /// stores one value and the edit leaves its bytes the same, nothing is written.
+    /// stores one value and the edit leaves it the same, nothing is written.
     ///
     /// # Errors
     /// [`EnvelopeError::InvalidValue`] if the new value does not survive encoding and decoding, for
@@ -88,10 +88,10 @@ impl<T: Merge> Edit<'_, Merged<T>> {
 
         let (result, value) = self.edited(change);
         let (mut encoded, value) = Encoded::exactly(&value)?;
-        let is_same = |old: &Encoded| old.bytes == encoded.bytes;
-        if self.stored().len() == 1 && self.stored().values().all(is_same) {
+        if self.is_unchanged_by(&encoded, &value) {
             return Ok(result);
         }
+
         let included = self.stored().values().filter(|it| it.is_replaceable());
         let listed = included.flat_map(|it| &it.markers);
         let mut markers: BTreeSet<Dot> = listed.copied().collect();
@@ -119,6 +119,16 @@ impl<T: Merge> Edit<'_, Merged<T>> {
             "the field holds the variant `{}`, which this version lacks; upgrade the program",
             printable(&newer.find_loss::<T>().1)
         )))
+    }
+
+    /// Returns `true` if `value` would only replace one equal value. A hash set may have another
+    /// order, but `==` alone could ignore a part of the data.
+    fn is_unchanged_by(&self, encoded: &Encoded, value: &T) -> bool {
+        let mut replaced = self.stored().values().filter(|old| old.is_replaceable());
+        let (Some(old), None) = (replaced.next(), replaced.next()) else {
+            return false;
+        };
+        old.bytes == encoded.bytes || (old.is_reordering_of(encoded) && *value == ***self)
     }
 
     /// Returns the result of `change`, and the value to store.

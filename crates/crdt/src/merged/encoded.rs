@@ -92,6 +92,18 @@ impl Encoded {
         self.loss == Some(Loss::Nothing)
     }
 
+    /// Returns `true` if both values have the same bytes, in any order.
+    pub(super) fn is_reordering_of(&self, other: &Self) -> bool {
+        let histogram = |value: &Self| {
+            let mut counts = [0_usize; 256];
+            for byte in &*value.bytes.0 {
+                counts[usize::from(*byte)] += 1;
+            }
+            counts
+        };
+        self.len() == other.len() && histogram(self) == histogram(other)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.bytes.0.len()
     }

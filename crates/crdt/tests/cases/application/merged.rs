@@ -317,3 +317,13 @@ fn document_whose_values_do_not_merge_opens_and_is_repaired_by_clearing_the_fiel
         json!(["tea", {"kind": "Touchy", "owner": 0}])
     );
 }
+
+#[test]
+fn edit_that_leaves_a_hash_set_the_same_writes_nothing() {
+    let [mut a]: [Doc; 1] = copies();
+    let tag = |tags: &mut Tags| tags.0.entry(0).or_default().extend(0..100);
+    a.change(|party| party.tags().update(tag)).unwrap();
+    let before = Vec::from_iter(a.dots());
+    a.change(|party| party.tags().update(tag)).unwrap();
+    assert_eq!(Vec::from_iter(a.dots()), before);
+}
