@@ -1,16 +1,22 @@
-//! Samples of the plain lattices, so that the law kit can edit them in `Merged` fields.
+//! Samples of the lattices, so that the law kit can edit them in `Merged` fields.
 
 use alloc::vec::Vec;
 use core::fmt::Debug;
+use core::hash::Hash;
 
-use super::{Choices, Sample};
-use crate::causal::{ReplicaId, VersionVector};
+use super::{Choices, Generate, Sample};
+use crate::causal::{Causal, CausalContext, CausalReplica, Cell, Digest, Dot, ObjectId};
+use crate::causal::{ReplicaId, Report, Stability, VersionVector};
 use crate::clock::Timestamp;
 use crate::counter::{GCounter, PnCounter};
 use crate::lattice::{Lattice, LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
 use crate::map::LwwMap;
-use crate::register::LwwRegister;
+use crate::register::{LwwRegister, MvRegister};
 use crate::set::{LwwSet, TwoPhaseSet};
+use crate::store::{CausalMap, Closed, Knowledge, LwwCell, MapReplica};
+use crate::store::{OwnerView, Promise, Promises};
+
+const OBJECT: ObjectId = ObjectId(1);
 
 /// Takes the parameters for elements and for lattices, the lattice, and one operation on it.
 macro_rules! lattices {
@@ -48,4 +54,74 @@ lattices! {
         it.join(&Self { first, second });
     [A; B] LexicographicPair<A, B>, |it, (first, second): (A, B)|
         it.join(&Self::of(first, second));
+    [T;] MvRegister<T>, |it, (clock, value): (VersionVector, T)| it.write_at(clock, value);
+    [;] CausalContext, |it, dot: Dot| it.insert(dot);
+    [;] Digest, |it, (live, removed): (CausalContext, CausalContext)|
+        it.join(&Self::new(live.clone(), live.joined(&removed)));
+    [;] Stability, |it, (member, digest): (ReplicaId, Digest)|
+        (it.join(&Self::new(OBJECT, [member])), it.report(&Report::new(OBJECT, member, digest)));
+    [;] Closed, |it, (writer, left): (ReplicaId, CausalContext)| it.record(writer, &left);
+    [K;] Knowledge<K>, |it, dot: Dot| it.insert(dot);
+    [;] OwnerView, |it, (position, replica): (u32, ReplicaId)| it.record(position, replica);
+    [;] Promises, |it, (replica, time, counter): (ReplicaId, Timestamp, u64)|
+        it.record(replica, Promise { time, counter });
+}
+
+#[cfg(feature = "im")]
+lattices! {
+    [T;] crate::lattice::persistent::PersistentSet<T>, |it, element: T| it.insert(element);
+    [K; L] crate::lattice::persistent::PersistentMap<K, L>, |it, entry: (K, L)|
+        it.join(&Self::from_iter([entry]));
+}
+
+/// Returns a writer, and the choices for its first few changes. They depend only on the writer, so
+/// that all samples agree on the event of a dot.
+fn first_changes(choices: &mut Choices) -> (ReplicaId, impl Iterator<Item = Choices> + use<>) {
+    let writer = choices.pick(16) as u64 + 1;
+    let changes = 0..choices.pick(5) as u64;
+    (
+        ReplicaId(writer),
+        changes.map(move |change| Choices::new(writer << 8 | change)),
+    )
+}
+
+impl<S: Generate> Sample for Causal<S> {
+    fn sample(choices: &mut Choices) -> Self {
+        let (writer, changes) = first_changes(choices);
+        let mut replica = CausalReplica::<S>::new(OBJECT, writer);
+        for mut choices in changes {
+            let _delta = replica.change(|edit| S::generate(edit, &mut choices));
+        }
+        replica.state().clone()
+    }
+}
+
+impl<K: Sample + Ord + Clone + Debug + Hash, C: Cell + Generate> Sample for CausalMap<K, C> {
+    fn sample(choices: &mut Choices) -> Self {
+        let (writer, changes) = first_changes(choices);
+        let mut replica = MapReplica::<K, C>::new(writer);
+        for mut choices in changes {
+            let _written = replica.edit(K::sample(&mut choices), None, |edit| {
+                C::generate(edit, &mut choices);
+                true
+            });
+        }
+        replica.map().clone()
+    }
+}
+
+impl<K, V> Sample for CausalMap<K, LwwCell<V>>
+where
+    K: Sample + Ord + Clone + Debug + Hash,
+    V: Sample + Ord + Clone + Debug + Hash,
+{
+    fn sample(choices: &mut Choices) -> Self {
+        let (writer, changes) = first_changes(choices);
+        let mut replica = MapReplica::<K, LwwCell<V>>::new(writer);
+        for mut choices in changes {
+            let (key, time, value) = Sample::sample(&mut choices);
+            let _written = replica.edit(key, None, |edit| edit.write(time, value));
+        }
+        replica.map().clone()
+    }
 }

@@ -234,7 +234,7 @@ pub trait Sample {
 #[diagnostic::on_unimplemented(
     message = "the law kit cannot make random edits of `{Self}`",
     note = "if any values of its fields form a valid state, derive `crdt::laws::Sample`",
-    note = "otherwise implement `crdt::laws::SampleEdit`"
+    note = "otherwise implement `crdt::laws::SampleEdit`, for another crate's type on a struct that wraps it"
 )]
 pub trait SampleEdit {
     /// Performs one random operation as the writer `actor`, with `choices` as the only source of

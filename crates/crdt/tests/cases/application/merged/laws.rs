@@ -1,11 +1,13 @@
 //! The law kit on documents with such fields.
 
-use crdt::causal::VersionVector;
+use crdt::causal::{CausalContext, Digest, Stability, VersionVector};
+use crdt::lattice::persistent::{PersistentMap, PersistentSet};
 use crdt::lattice::{LexicographicPair, MapOf, Max, Min, Pair};
 use crdt::laws::{Choices, SampleEdit, Script, check, check_document, check_document_script};
 use crdt::map::LwwMap;
-use crdt::register::LwwRegister;
+use crdt::register::{LwwRegister, MvCell, MvRegister};
 use crdt::set::{LwwSet, TwoPhaseSet};
+use crdt::store::{CausalMap, Closed, Knowledge, LwwCell, OwnerView, Promises};
 use crdt::{GSet, Lattice, PnCounter, ReplicaId};
 use std::collections::BTreeMap;
 
@@ -19,7 +21,7 @@ fn fields_in_every_container_obey_the_laws_of_documents() {
 }
 
 #[test]
-fn every_plain_lattice_works_as_a_field() {
+fn every_lattice_works_as_a_field() {
     #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
     struct All {
         counts: Pair<PnCounter, VersionVector>,
@@ -27,6 +29,11 @@ fn every_plain_lattice_works_as_a_field() {
         sets: Pair<TwoPhaseSet<u8>, LwwSet<u8>>,
         timed: Pair<LwwRegister<String>, LwwMap<u8, String>>,
         nested: MapOf<u8, LexicographicPair<u8, Option<GSet<u8>>>>,
+        clocks: Pair<MvRegister<u8>, CausalContext>,
+        persistent: PersistentMap<(u8, u8), PersistentSet<u8>>,
+        causal: Pair<Causal<MvCell<u8>>, Pair<Digest, Stability>>,
+        maps: Pair<CausalMap<u8, MvCell<u8>>, CausalMap<u8, LwwCell<u8>>>,
+        store: Pair<Pair<Closed, Knowledge<u8>>, Pair<OwnerView, Promises>>,
     }
     for steps in 0..6 {
         let changes = (0..steps).map(|n| crdt::laws::Step::change(n, steps, n));
