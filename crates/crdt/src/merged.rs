@@ -36,8 +36,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod delta;
 mod edit;
 mod encoded;
+mod folding;
 mod laws;
 mod loss;
 #[cfg(feature = "json")]
@@ -47,6 +49,7 @@ mod upgrade;
 #[cfg(feature = "json")]
 mod view;
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
@@ -65,6 +68,7 @@ use crate::codec::wire::charged;
 use crate::codec::{Enveloped, Shape, shape_of};
 use crate::collections::lazy::Lazy;
 use crate::lattice::Lattice;
+use delta::Scratch;
 use encoded::Encoded;
 
 /// The concurrent values, and the markers with the writers' actor IDs. See [`edit`].
@@ -95,16 +99,18 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// A field, list item or map value that merges with [`T::merge`](Merge::merge). It dereferences to
 /// `T` for reading.
 ///
-/// Edit it with `update`, or with `update_as` if `T` keeps counts or tags for each writer. The
+/// Edit it with `update`, or with `update_as` if `T` keeps counts or tags for each writer. For a
+/// large value, use `update_delta` and `update_delta_as`, which send only the change. The
 /// [module documentation](self) has an example.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
 /// | two edits | the merge of their values |
-/// | an edit, and `clear` or the removal of an entry of an `OrMap` or `List` | the edit's whole value stays |
+/// | `update`, and `clear` or the removal of an entry of an `OrMap` or `List` | the edit's whole value stays |
+/// | a delta edit, and such a removal | the delta stays, with any earlier values that the edit has folded into it |
 ///
-/// **Order and join.** An edit replaces the stored values with one. A join keeps concurrent values
-/// side by side, as a [`DotFun`] does, and the next read merges them.
+/// **Order and join.** `update` replaces the stored values with one, and a delta edit adds one. A
+/// join keeps concurrent values side by side, as a [`DotFun`] does, and the next read merges them.
 ///
 /// **Undo.** Edits are not undone, because the value only grows. That includes the first edit under
 /// a key of an `OrMap`. Undo reverts `clear`, and the removal or creation of a record around the
@@ -122,16 +128,20 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// and another, or those of two nodes. It then opens, syncs and serves its other fields, but
 /// reading this field or the JSON view panics until a writer calls `clear`.
 ///
-/// **Cost.** The field stores one value for each concurrent writer. Each edit encodes and sends the
-/// whole value. A node keeps a second copy of an open document in which a device edits such a
-/// field.
+/// **Cost.** `update` encodes and sends the whole value. A delta edit costs a small multiple of its
+/// delta on average, and its writer keeps one more copy of the value. The first read after a remote
+/// change decodes the whole value, and so does a node for each change that it accepts. A patch also
+/// holds the whole value. A node keeps a second copy of an open document in which a device edits
+/// such a field.
 ///
-/// **When not to use it.** Split large data into an [`OrMap`](crate::OrMap) of such fields.
+/// **When not to use it.** If large data changes often, split it into an [`OrMap`](crate::OrMap) of
+/// such fields.
 #[doc(alias("custom", "lattice field", "own merge"))]
 pub struct Merged<T> {
     store: Store,
     /// The merge of the values. Copies share it, so that a hash set keeps its order in views.
     merged: Lazy<Arc<T>>,
+    scratch: Option<Box<Scratch<T>>>,
 }
 
 impl<T> Merged<T> {
@@ -139,6 +149,7 @@ impl<T> Merged<T> {
         Self {
             store,
             merged: Lazy::new(),
+            scratch: None,
         }
     }
 
@@ -148,6 +159,22 @@ impl<T> Merged<T> {
 }
 
 impl<T: Merge> Merged<T> {
+    /// Returns `true` if this field has lost nothing of the values that it stored `earlier`.
+    fn includes(&self, earlier: &DotFun<Encoded>) -> bool {
+        let removed = || missing_from(earlier, self.stored()).map(|(_, value)| value);
+        let added = || missing_from(self.stored(), earlier).map(|(_, value)| value);
+        let is_within = |value: &T| {
+            let mut both: T = merge_of(removed());
+            both.merge(value);
+            both == *value
+        };
+        // A fold of small values must not cost a pass over the large one.
+        let is_partial = added().count() < self.stored().len();
+        removed().next().is_none()
+            || (is_partial && is_within(&merge_of(added())))
+            || is_within(self)
+    }
+
     /// See [`Inspection::Surplus`].
     fn surplus_bytes(&self, merges: bool) -> usize {
         // The compact format stores equal short values once, so they may take no bytes.
@@ -164,6 +191,14 @@ impl<T: Merge> Merged<T> {
         }
         sizes().sum::<usize>().saturating_sub(merged_bytes)
     }
+}
+
+/// Iterates over the `values` that `other` does not store.
+fn missing_from<'a>(
+    values: &'a DotFun<Encoded>,
+    other: &'a DotFun<Encoded>,
+) -> impl Iterator<Item = (Dot, &'a Encoded)> {
+    values.iter().filter(|(dot, _)| !other.is_live(*dot))
 }
 
 fn merge_of<'a, T: Merge>(values: impl Iterator<Item = &'a Encoded>) -> T {
@@ -257,6 +292,7 @@ impl<T> Clone for Merged<T> {
         Self {
             store: self.store.clone(),
             merged: self.merged.clone(),
+            scratch: self.scratch.clone(),
         }
     }
 }

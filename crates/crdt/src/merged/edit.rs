@@ -5,9 +5,12 @@
 //! **A writer uses an actor ID only while the value that it reads includes all of its earlier edits
 //! under that ID.** Otherwise it would issue a count or a tag twice.
 //!
-//! Each such edit replaces the writer's *marker*, an event that holds the ID. Each value lists the
-//! markers of the edits that it includes. A writer keeps its ID only if its marker is live and a
+//! Each such edit replaces the writer's *marker*, an event that holds the ID. A value lists a marker
+//! only if it includes all edits under that ID. A writer keeps its ID if its marker is live and a
 //! live value lists it. That holds after any removal, and for any order of deltas.
+//!
+//! No value lists the marker of a delta edit. Its writer remembers the stored values instead, and
+//! keeps its ID while the marker is live and the field includes those values.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -58,24 +61,37 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         &mut self,
         change: impl FnOnce(&mut T, ReplicaId) -> R,
     ) -> Result<R, EnvelopeError> {
-        let next = self.parts().2.next_dot();
-        let actor = self.actor(next.replica).unwrap_or_else(|| new_actor(next));
+        let actor = self.actor();
         self.write(|value| change(value, actor), Some(actor))
     }
 
-    /// Empties the field. A concurrent edit keeps its whole value.
+    /// Empties the field. A concurrent `update` keeps its whole value.
     pub fn clear(&mut self) {
         self.stored_values().clear();
         self.markers().clear();
+        self.parts().0.scratch = None;
     }
 
-    /// Returns the actor ID that `writer` may keep.
-    fn actor(&self, writer: ReplicaId) -> Option<ReplicaId> {
-        let (marker, actor) = self.store.1.iter().find(|(dot, _)| dot.replica == writer)?;
-        let mut values = self.stored().values();
-        values
-            .any(|it| it.markers.contains(&marker))
-            .then_some(*actor)
+    /// Returns the writer's actor ID if it may keep that, and otherwise a new one.
+    pub(super) fn actor(&mut self) -> ReplicaId {
+        let next = self.parts().2.next_dot();
+        let own = self
+            .store
+            .1
+            .iter()
+            .find(|(dot, _)| dot.replica == next.replica);
+        let kept = own.filter(|(marker, _)| self.includes_edits_of(*marker));
+        kept.map_or_else(|| ReplicaId(hash_of(next)), |(_, actor)| *actor)
+    }
+
+    fn includes_edits_of(&self, marker: Dot) -> bool {
+        match &self.scratch {
+            Some(scratch) if scratch.marker == Some(marker) => self.includes(&scratch.basis),
+            _ => self
+                .stored()
+                .values()
+                .any(|value| value.markers.contains(&marker)),
+        }
     }
 
     fn write<R>(
@@ -92,19 +108,17 @@ impl<T: Merge> Edit<'_, Merged<T>> {
             return Ok(result);
         }
 
-        let included = self.stored().values().filter(|it| it.is_replaceable());
-        let listed = included.flat_map(|it| &it.markers);
-        let mut markers: BTreeSet<Dot> = listed.copied().collect();
-        if let Some(actor) = actor {
-            markers.insert(self.replace_marker(actor));
-        }
-        markers.retain(|marker| self.store.1.is_live(*marker));
-        encoded.markers = markers.into_iter().collect();
-        self.replace_values(encoded, value);
+        // The value also includes what `T` reads of a newer program's values.
+        encoded.has_one_author = self.stored().values().all(Encoded::is_replaceable);
+        encoded
+            .markers
+            .extend(actor.map(|actor| self.replace_marker(actor)));
+        self.replace_values(encoded, |_, old| old.is_replaceable());
+        self.merged.get_or_make(|| Arc::new(value));
         Ok(result)
     }
 
-    fn find_losses(&mut self) {
+    pub(super) fn find_losses(&mut self) {
         for value in self.parts().0.store.0.values_mut() {
             value.loss = value.loss.or_else(|| Some(value.find_loss::<T>().0));
         }
@@ -149,7 +163,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     }
 
     /// Returns the dot of the writer's new marker.
-    fn replace_marker(&mut self, actor: ReplicaId) -> Dot {
+    pub(super) fn replace_marker(&mut self, actor: ReplicaId) -> Dot {
         let mut markers = self.markers();
         let (store, delta, events) = markers.parts();
         let next = events.next_dot();
@@ -162,21 +176,29 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         next
     }
 
-    /// Replaces all values that `value` includes, even those that the change has not observed.
-    fn replace_values(&mut self, mut encoded: Encoded, value: T) {
+    /// Replaces the values that `encoded` includes, even those that the change has not observed.
+    pub(super) fn replace_values(
+        &mut self,
+        mut encoded: Encoded,
+        is_included: impl Fn(Dot, &Encoded) -> bool,
+    ) {
         let (field, delta, events) = self.parts();
         let writer = events.next_dot().replica;
-        encoded.has_one_author = true;
+        let mut markers = BTreeSet::from_iter(encoded.markers);
         field.store.0.retain(|dot, old| {
-            encoded.has_one_author &= dot.replica == writer && old.has_one_author;
-            if old.is_replaceable() {
+            let goes = is_included(dot, old);
+            if goes {
+                encoded.has_one_author &= dot.replica == writer && old.has_one_author;
+                markers.extend(&old.markers);
                 events.supersede(dot);
             }
-            !old.is_replaceable()
+            !goes
         });
         delta.store.0.retain(|dot, _| field.store.0.is_live(dot));
+
+        markers.retain(|marker| field.store.1.is_live(*marker));
+        encoded.markers = markers.into_iter().collect();
         self.stored_values().add(encoded);
-        self.merged.get_or_make(|| Arc::new(value));
     }
 
     pub(super) fn stored_values(&mut self) -> Edit<'_, DotFun<Encoded>> {
@@ -191,8 +213,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     }
 }
 
-/// Derives an ID from a dot that the edit is about to generate.
-fn new_actor(dot: Dot) -> ReplicaId {
-    let bytes = dot.counter.to_le_bytes();
-    ReplicaId(XxHash3_64::oneshot_with_seed(dot.replica.0, &bytes))
+/// Derives a random number from a dot that the edit is about to generate.
+pub(super) fn hash_of(dot: Dot) -> u64 {
+    XxHash3_64::oneshot_with_seed(dot.replica.0, &dot.counter.to_le_bytes())
 }

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{Encoded, Merge, Merged};
+use super::{Encoded, Merge, Merged, merge_of};
 use crate::causal::Edit;
 use crate::laws::{LawViolation, check_equal, check_merge};
 use crate::traits::{Choices, Generate, SampleEdit};
@@ -22,7 +22,7 @@ impl<T: Merge + SampleEdit> Generate for Merged<T> {
 }
 
 impl<T: Merge> Merged<T> {
-    /// Checks the merge laws on the stored values and the empty state.
+    /// Checks the merge laws on the stored values and the empty state, and the last delta edit.
     pub(super) fn check_laws(&self) -> Result<(), LawViolation> {
         // `T` need not be `Clone`, and a copy must not depend on the merge under test.
         let join = |a: &T, b: &T| {
@@ -47,6 +47,14 @@ impl<T: Merge> Merged<T> {
                 check_merge([a, b, c], &join)?;
             }
         }
-        Ok(())
+
+        self.scratch.as_ref().map_or(Ok(()), |scratch| {
+            check_equal(
+                "a delta includes the whole change",
+                &[],
+                ("the closure's copy", &*scratch.value),
+                ("join(before, delta)", &merge_of(scratch.basis.values())),
+            )
+        })
     }
 }

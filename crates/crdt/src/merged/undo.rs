@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Encoded, Merge, Merged};
+use super::{Encoded, Merge, Merged, missing_from};
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
 use crate::traits::undo::{Inverse, Undo, is_untouched};
 
@@ -11,8 +11,8 @@ impl<T: Merge + 'static> Undo for Merged<T> {
         if is_untouched([old.stored(), self.stored()], dots) {
             return Inverse::default();
         }
-        let is_undo = self.missing_from(old).any(|(_, value)| value.is_restored);
-        if !is_undo && self.includes(old) {
+        let is_undo = missing_from(self.stored(), old.stored()).any(|(_, value)| value.is_restored);
+        if !is_undo && !self.stored().is_empty() && self.includes(old.stored()) {
             return Inverse::default();
         }
         self.reversal(old, false)
@@ -34,32 +34,17 @@ impl<T: Merge + 'static> Undo for Merged<T> {
 }
 
 impl<T: Merge + 'static> Merged<T> {
-    /// Iterates over the values of this field that `other` does not store.
-    fn missing_from<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (Dot, &'a Encoded)> {
-        let values = self.stored().iter();
-        values.filter(|(dot, _)| !other.stored().is_live(*dot))
-    }
-
-    /// Returns `true` if the change from `old` has lost no value.
-    fn includes(&self, old: &Self) -> bool {
-        if self.stored().is_empty() {
-            return false;
-        }
-        let mut both = T::default();
-        for (_, value) in old.missing_from(self) {
-            both.merge(&value.decode());
-        }
-        both.merge(self);
-        both == **self
-    }
-
     /// Returns the edit that removes the values of the change from `old`, and restores the values
     /// that the change removed. With `takes_edits`, the user's later edits go too, unless they
     /// include an edit of another user.
     fn reversal(&self, old: &Self, takes_edits: bool) -> Inverse<Self> {
         let owned = |(dot, value): (Dot, &Encoded)| (dot, value.clone());
-        let added: Vec<_> = self.missing_from(old).map(owned).collect();
-        let removed: Vec<_> = old.missing_from(self).map(owned).collect();
+        let added: Vec<_> = missing_from(self.stored(), old.stored())
+            .map(owned)
+            .collect();
+        let removed: Vec<_> = missing_from(old.stored(), self.stored())
+            .map(owned)
+            .collect();
         let takes_edits = takes_edits && (old.is_bottom() || !added.is_empty());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let local = edit.parts().2.next_dot().replica;

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_types, reason = "users store hash tables")]
 
 mod actors;
+mod deltas;
 mod laws;
 mod undo;
 mod upgrades;

@@ -96,10 +96,10 @@ fn copy_by_an_older_program_keeps_a_newer_field() {
 }
 
 #[test]
-fn upgrade_check_rejects_a_new_field_or_variant_in_the_elements_of_a_set() {
+fn upgrade_check_rejects_a_new_field_of_an_element_and_a_new_variant() {
     for result in [
         check_upgrade::<Merged<GSet<OldItem>>, Merged<GSet<Item>>>(),
-        check_upgrade::<Merged<GSet<OldRole>>, Merged<GSet<Role>>>(),
+        check_upgrade::<Merged<Max<OldRole>>, Merged<Max<Role>>>(),
     ] {
         let violation = result.unwrap_err();
         assert!(violation.law.contains("leaves newer data"), "{violation}");
@@ -134,4 +134,17 @@ fn upgrade_check_rejects_a_wider_integer() {
     }
     let violation = check_upgrade::<Register<Narrow>, Register<Wide>>().unwrap_err();
     assert!(violation.states.contains("expected u32"), "{violation}");
+}
+
+#[test]
+fn delta_edits_of_an_older_program_never_fold_a_newer_value() {
+    let mut expected = set([(String::new(), Role::Admin)]);
+    let mut old = opened_as::<GSet<(String, OldRole)>, _>(&expected);
+    for user in 0..100 {
+        let add = |users: &mut GSet<_>| users.insert((user.to_string(), OldRole::User));
+        let _delta = old.change(|field| field.update_delta(add).unwrap());
+        let _delta = expected.insert((user.to_string(), Role::User));
+    }
+    assert!(old.dots().count() < 40);
+    assert_eq!(*recoded::<Merged<GSet<_>>>(old.state().store()), expected);
 }
