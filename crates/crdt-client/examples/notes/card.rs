@@ -1,6 +1,6 @@
 //! A type that nodes, Rust devices and browsers share. `web/tests/card` exports it.
 
-use crdt::{Crdt, Merge, Merged, Register, Text};
+use crdt::{Crdt, Merge, Merged, Register, Text, Unknown};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -10,11 +10,13 @@ pub(crate) struct Card {
     pub(crate) body: Text,
     pub(crate) stars: Register<u8>,
     pub(crate) guests: Merged<Guests>,
+    pub(crate) rest: Unknown,
 }
 
 #[derive(Crdt)]
 pub(crate) struct Header {
     pub(crate) title: Text,
+    pub(crate) rest: Unknown,
 }
 
 /// A two-phase set: a guest who was banned never returns.
