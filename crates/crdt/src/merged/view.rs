@@ -16,7 +16,12 @@ impl<T: Merge> View for Merged<T> {
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         let mut value = Encoded::from_plain(json).map_err(ViewError::new)?;
         if let Err(error) = value.check::<T>() {
-            let (_, tree) = restored::<T>(json, ViewError::new(error))?;
+            let (read, tree) = restored::<T>(json, ViewError::new(error))?;
+            if read.ne(&read) {
+                return Err(ViewError::new(
+                    "it does not equal itself; use `Float` for a NaN",
+                ));
+            }
             value = Encoded::from_plain(&tree).map_err(ViewError::new)?;
         }
         if value.has_ignored_field::<T>().map_err(ViewError::new)? {

@@ -1,7 +1,7 @@
 //! The JSON form of the values that JSON lacks.
 //!
 //! A key that is no string becomes its JSON text. An integer beyond 64 bits becomes a string of
-//! digits, and the other floats become `"inf"`, `"-inf"` and `"NaN"`. Only the reader's type tells
+//! digits, and a non-finite float `"inf"`, `"-inf"` or `"NaN"`. Only the reader's type tells
 //! such a string from an ordinary one.
 
 use alloc::string::{String, ToString as _};
@@ -14,7 +14,16 @@ use super::tree::{self, Readable, SKIPPED, Tree, Visited};
 use crate::codec::envelope::depth::Limit;
 use crate::collections::sort::collect_tree;
 
+/// Inside this many keys, a map becomes a list of pairs. The text of each key escapes the keys in it
+/// again, so its length would grow exponentially.
+const MAX_KEY_DEPTH: usize = 3;
+
 pub(crate) fn from_tree(tree: &Tree) -> Value {
+    convert(tree, 0)
+}
+
+fn convert(tree: &Tree, key_depth: usize) -> Value {
+    let inner = |tree| convert(tree, key_depth);
     match tree {
         Tree::Bool(flag) => (*flag).into(),
         Tree::Text(text) => text.as_str().into(),
@@ -23,12 +32,16 @@ pub(crate) fn from_tree(tree: &Tree) -> Value {
         Tree::Float(f64::NEG_INFINITY) => "-inf".into(),
         Tree::Float(number) if number.is_nan() => "NaN".into(),
         Tree::Float(number) => (*number).into(),
-        Tree::Array(items) => items.iter().map(from_tree).collect(),
+        Tree::Array(items) => items.iter().map(inner).collect(),
+        Tree::Map(entries) if key_depth == MAX_KEY_DEPTH => {
+            let pairs = entries.iter().map(|(key, value)| [key, value].map(inner));
+            pairs.map(Value::from_iter).collect()
+        }
         Tree::Map(entries) => {
             let mut object = serde_json::Map::new();
             for (key, value) in entries {
                 if !matches!(value, Tree::Tag(SKIPPED, _)) {
-                    object.insert(key_name(from_tree(key)), from_tree(value));
+                    object.insert(key_name(convert(key, key_depth + 1)), inner(value));
                 }
             }
             object.into()

@@ -145,3 +145,23 @@ fn value_whose_serialisation_fails_is_reported_with_its_place() {
     });
     assert_eq!(safe.to_json().unwrap_err().pointer, "/boxes/7/0");
 }
+
+#[test]
+fn view_of_maps_that_are_nested_as_keys_stays_small() {
+    #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    struct Nest(BTreeMap<Self, u8>);
+    let nest = (0..20).fold(Nest::default(), |inner, _| Nest([(inner, 0)].into()));
+    let mut register =
+        crdt::CausalReplica::<Register<Cbor<Nest>>>::new(ObjectId(1), crdt::ReplicaId(1));
+    let _delta = register.change(|register| register.set(Cbor::new(&nest).unwrap()));
+    assert!(register.to_json().unwrap().to_string().len() < 1_000);
+}
+
+#[test]
+fn fill_refuses_a_nan_that_would_make_every_update_fail() {
+    let [mut bank] = copies::<Bank, 1>();
+    let mut plain = json!(Ledger::default());
+    plain["bound"] = "NaN".into();
+    let filled = bank.change(|bank| Merged::fill(&mut bank.merged(), &plain));
+    assert!(filled.unwrap_err().reason.contains("NaN"));
+}
