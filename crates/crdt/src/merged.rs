@@ -114,25 +114,26 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 ///
 /// **Undo.** Edits are not undone, because the value only grows. That includes the first edit under
 /// a key of an `OrMap`. Undo reverts `clear`, and the removal or creation of a record around the
-/// field. The undo of a creation leaves a value that includes another user's edit.
+/// field. The undo of a creation leaves the field if another user has edited it.
 ///
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
 /// needs `#[serde(default)]`. An older program's `update` keeps the newer value, and writes its own
 /// copy without that field beside it. The new field must therefore merge on its own, and not be
-/// part of a set's element or of a key. `laws::check_upgrade` tests that. `update` fails while a
+/// part of a set's element or of a key. `laws::check_upgrade` tests that. An edit fails while a
 /// value has a variant that `T` reads as `#[serde(other)]`. A value that does not decode as `T` is
 /// refused.
 ///
 /// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics, unless it
 /// was built with `panic = "abort"`. A copy can still get two values whose merge panics: its own
 /// and another, or those of two nodes. It then opens, syncs and serves its other fields, but
-/// reading this field or the JSON view panics until a writer calls `clear`.
+/// reading this field or the JSON view panics until a writer calls `clear`. Measuring the
+/// document's size also runs the merge, and catches its panic only with the feature `std`.
 ///
 /// **Cost.** `update` encodes and sends the whole value. A delta edit costs a small multiple of its
-/// delta on average, and its writer keeps one more copy of the value. The first read after a remote
-/// change decodes the whole value, and so does a node for each change that it accepts. A patch also
-/// holds the whole value. A node keeps a second copy of an open document in which a device edits
-/// such a field.
+/// delta on average, and its writer keeps one more copy of the value. A delta edit in `try_change`
+/// decodes the whole value. So does the first read after a remote change, and a node for each
+/// change that it accepts. A patch also holds the whole value. A node keeps a second copy of an
+/// open document in which a device edits such a field.
 ///
 /// **When not to use it.** If large data changes often, split it into an [`OrMap`](crate::OrMap) of
 /// such fields.
@@ -160,13 +161,13 @@ impl<T> Merged<T> {
 
 impl<T: Merge> Merged<T> {
     /// Returns `true` if this field has lost nothing of the values that it stored `earlier`.
-    fn includes(&self, earlier: &DotFun<Encoded>) -> bool {
+    fn includes(&self, earlier: &DotFun<Encoded>, is_equal: fn(&T, &T) -> bool) -> bool {
         let removed = || missing_from(earlier, self.stored()).map(|(_, value)| value);
         let added = || missing_from(self.stored(), earlier).map(|(_, value)| value);
         let is_within = |value: &T| {
             let mut both: T = merge_of(removed());
             both.merge(value);
-            both == *value
+            is_equal(&both, value)
         };
         // A fold of small values must not cost a pass over the large one.
         let is_partial = added().count() < self.stored().len();
@@ -185,9 +186,9 @@ impl<T: Merge> Merged<T> {
                 .filter(|len| len > SHORT.end())
         };
         let mut merged_bytes = sizes().max().unwrap_or(0);
-        if merges && sizes().count() > 1 {
+        if merges && merged_bytes > 0 && self.stored().len() > 1 {
             let merged = Encoded::from_plain(&merge_of::<T>(self.stored().values()));
-            merged_bytes = merged.map_or(usize::MAX, |value| value.len().max(merged_bytes));
+            merged_bytes = merged.map_or(usize::MAX, |value| value.len());
         }
         sizes().sum::<usize>().saturating_sub(merged_bytes)
     }

@@ -55,7 +55,10 @@ pub(crate) enum Outcome {
     Violation(&'static str, String),
     /// The bytes of the value, and whether it would replace all stored values.
     #[cfg(feature = "json")]
-    Rewritten(Vec<u8>, bool),
+    Rewritten {
+        bytes: Vec<u8>,
+        replaces_all: bool,
+    },
 }
 
 /// Inspects each such field of `store` that has an event in `dots`.

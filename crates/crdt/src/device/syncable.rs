@@ -83,7 +83,7 @@ impl<T: DocumentType> Syncable for Document<T> {
     }
 
     fn sizes(&self) -> Sizes {
-        // Syncing must go on if the application's merge panics. The node has the last word.
+        // Syncing must go on if the application's merge panics. The node measures exactly.
         let state = self.replica.state();
         let encoded = Sizes::encode(state);
         encoded.map_or(content(usize::MAX), |(_, sizes)| {

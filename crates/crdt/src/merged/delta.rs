@@ -3,7 +3,7 @@
 //! # Invariant
 //!
 //! **A reader sees only the merge of the stored values.** The closure of an edit changes a separate
-//! [`Scratch`], so a change that its delta omits never shows.
+//! [`Scratch`], so a change that no delta includes never shows.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -38,7 +38,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// The closure gets a copy of the value. It may change the copy, as the mutators of this
     /// crate's lattices do, but the delta must then include the whole change, because the next
     /// delta edit gets the same copy. [`Harness::with_deltas`](crate::laws::Harness::with_deltas)
-    /// tests that. Return `T::default()` to write nothing.
+    /// tests that. To write nothing, leave the copy as it is and return `T::default()`.
     ///
     /// ```
     /// use crdt::{Document, GSet, Merged};
@@ -55,8 +55,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// `RecordMap` or `RecordList`, where the removal wins.
     ///
     /// # Errors
-    /// [`EnvelopeError::InvalidValue`] if the delta does not survive encoding and decoding. The
-    /// field is then unchanged.
+    /// The error of [`update`](Self::update), for the delta. The field is then unchanged.
     pub fn update_delta(&mut self, change: impl FnOnce(&mut T) -> T) -> Result<(), EnvelopeError> {
         self.write_delta(change, None)
     }
@@ -90,14 +89,18 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         change: impl FnOnce(&mut T) -> T,
         actor: Option<ReplicaId>,
     ) -> Result<(), EnvelopeError> {
+        self.refuse_unknown_variants()?;
+
         // An error or a panic drops the scratch copy, which the closure may have changed.
         let (mut value, mut marker) = self.take_scratch();
         let (encoded, delta) = Encoded::exactly(&change(&mut value))?;
 
-        if !is_empty(&encoded, &delta) {
+        if !is_identical(&delta, &T::default()) {
             value.merge(&delta);
             let read = self.take_read_value(&delta);
-            let (mut encoded, replaced) = self.folded(&encoded).unwrap_or((encoded, Vec::new()));
+            let (mut encoded, replaced) = self
+                .folded(&encoded, &value)
+                .unwrap_or((encoded, Vec::new()));
             encoded.has_one_author = true;
 
             marker = actor.map(|actor| self.replace_marker(actor)).or(marker);
@@ -118,7 +121,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     /// Returns the current value, and the last marker unless the field has lost data since.
     fn take_scratch(&mut self) -> (T, Option<Dot>) {
         let scratch = self.parts().0.scratch.take();
-        let Some(scratch) = scratch.filter(|scratch| self.includes(&scratch.basis)) else {
+        let Some(scratch) = scratch.filter(|scratch| self.includes(&scratch.basis, is_identical))
+        else {
             return (merge_of(self.stored().values()), None);
         };
         let Some(mut value) = Arc::into_inner(scratch.value) else {
@@ -138,15 +142,15 @@ impl<T: Merge> Edit<'_, Merged<T>> {
     }
 
     /// Returns the merge of `delta` and the values that are due, with their dots in ascending order.
-    fn folded(&mut self, delta: &Encoded) -> Option<(Encoded, Vec<Dot>)> {
-        self.find_losses();
+    fn folded(&mut self, delta: &Encoded, merged: &T) -> Option<(Encoded, Vec<Dot>)> {
         let next = self.parts().2.next_dot();
         let values = self
             .stored()
             .iter()
             .filter(|(_, value)| value.is_replaceable());
         let sizes = values.map(|(dot, value)| (value.len(), dot));
-        let dots = folding::due(sizes.collect(), delta.len(), next)?;
+        let merged_bytes = || Encoded::from_plain(merged).map_or(usize::MAX, |value| value.len());
+        let dots = folding::due(sizes.collect(), delta.len(), next, merged_bytes)?;
 
         let due = dots.iter().filter_map(|dot| self.stored().value(*dot));
         let (folded, _) = Encoded::exactly(&merge_of::<T>(due.chain([delta]))).ok()?;
@@ -155,7 +159,6 @@ impl<T: Merge> Edit<'_, Merged<T>> {
 }
 
 /// Compares the bytes too, because `==` may ignore a part of the data, such as a tombstone.
-fn is_empty<T: Merge>(encoded: &Encoded, delta: &T) -> bool {
-    let empty = T::default();
-    *delta == empty && Encoded::from_plain(&empty).is_ok_and(|empty| empty.bytes == encoded.bytes)
+pub(super) fn is_identical<T: Merge>(a: &T, b: &T) -> bool {
+    a == b && matches!([a, b].map(Encoded::from_plain), [Ok(a), Ok(b)] if a.is_reordering_of(&b))
 }

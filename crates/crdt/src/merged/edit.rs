@@ -16,6 +16,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use twox_hash::XxHash3_64;
 
+use super::delta::is_identical;
 use super::loss::Loss;
 use super::{Encoded, Merge, Merged};
 use crate::causal::{Dot, DotFun, DotStore as _, Edit, ReplicaId};
@@ -86,7 +87,9 @@ impl<T: Merge> Edit<'_, Merged<T>> {
 
     fn includes_edits_of(&self, marker: Dot) -> bool {
         match &self.scratch {
-            Some(scratch) if scratch.marker == Some(marker) => self.includes(&scratch.basis),
+            Some(scratch) if scratch.marker == Some(marker) => {
+                self.includes(&scratch.basis, is_identical)
+            }
             _ => self
                 .stored()
                 .values()
@@ -99,7 +102,6 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         change: impl FnOnce(&mut T) -> R,
         actor: Option<ReplicaId>,
     ) -> Result<R, EnvelopeError> {
-        self.find_losses();
         self.refuse_unknown_variants()?;
 
         let (result, value) = self.edited(change);
@@ -118,13 +120,12 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         Ok(result)
     }
 
-    pub(super) fn find_losses(&mut self) {
+    /// Finds the [`Loss`] of each value, and fails if `T` reads a variant as another.
+    pub(super) fn refuse_unknown_variants(&mut self) -> Result<(), EnvelopeError> {
         for value in self.parts().0.store.0.values_mut() {
             value.loss = value.loss.or_else(|| Some(value.find_loss::<T>().0));
         }
-    }
 
-    fn refuse_unknown_variants(&self) -> Result<(), EnvelopeError> {
         let mut values = self.stored().values();
         let Some(newer) = values.find(|value| value.loss == Some(Loss::Variant)) else {
             return Ok(());

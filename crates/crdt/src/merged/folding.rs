@@ -1,7 +1,8 @@
 //! Decides which stored values a delta edit folds into its delta.
 //!
 //! A value is due once all smaller values together outweigh it. As in a log-structured merge tree,
-//! the field then has few values, and each byte is written again only a few times.
+//! the field then has few values, and each byte is written again only a few times. A small delta can
+//! also overwrite a large value, so some edits measure whether the field has shrunk.
 //!
 //! If all writers folded a value at once, each would receive the others' large copies and fold
 //! again, for as long as they edit. Only one writer therefore folds a value as soon as it is due: of
@@ -24,11 +25,12 @@ const SLACK_BYTES: usize = 192;
 const EFFORT: u64 = 8;
 
 /// Returns the ascending dots of the values to fold, given the bytes and the dot of each value.
-/// `next` is the dot that the edit generates next.
+/// `next` is the dot that the edit generates next, and `merged_bytes` measures the new value.
 pub(super) fn due(
     mut values: Vec<(usize, Dot)>,
     delta_bytes: usize,
     next: Dot,
+    merged_bytes: impl FnOnce() -> usize,
 ) -> Option<Vec<Dot>> {
     sort_by(&mut values, |a, b| b.cmp(a));
     let (candidates, slack) = match values.len() {
@@ -43,12 +45,15 @@ pub(super) fn due(
         similar.map(|(_, dot)| dot.replica).min() == Some(next.replica)
     };
 
-    let mut smaller = delta_bytes + values.iter().map(|(bytes, _)| bytes).sum::<usize>();
-    let first = (0..values.len()).take(candidates).find(|&index| {
+    let total = delta_bytes + values.iter().map(|(bytes, _)| bytes).sum::<usize>();
+    let has_shrunk = total > 2 * SLACK_BYTES && is_drawn(total) && merged_bytes() < total / 3;
+    let mut smaller = total;
+    let outweighed = (0..values.len()).take(candidates).find(|&index| {
         let (bytes, _) = values[index];
         smaller -= bytes;
         smaller >= bytes.max(slack) && (is_drawn(bytes) || is_responsible(&values[index..]))
-    })?;
+    });
+    let first = if has_shrunk { 0 } else { outweighed? };
 
     let mut dots = Vec::from_iter(values[first..].iter().map(|(_, dot)| *dot));
     sort_by(&mut dots, Ord::cmp);

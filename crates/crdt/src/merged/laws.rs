@@ -13,10 +13,17 @@ const MAX_VALUES: usize = 3;
 
 impl<T: Merge + SampleEdit> Generate for Merged<T> {
     fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
-        if choices.pick(12) == 0 {
-            return edit.clear();
-        }
-        let edited = edit.update_as(|value, actor| value.sample_edit(actor, choices));
+        let edited = match choices.pick(12) {
+            0 => return edit.clear(),
+            // The edit of a `Sample` replaces the copy with a small delta.
+            1..4 => edit.update_delta_as(|value, actor| {
+                let mut delta = T::default();
+                delta.merge(value);
+                delta.sample_edit(actor, choices);
+                delta
+            }),
+            _ => edit.update_as(|value, actor| value.sample_edit(actor, choices)),
+        };
         edited.expect("a sample must be storable");
     }
 }

@@ -14,7 +14,7 @@ use twox_hash::XxHash3_64;
 use super::Merge;
 use crate::codec::cbor::tree::{self, Tree};
 
-/// The most places that are tried, in all and for one name. Each try decodes the whole value.
+/// The most places that are tried, in all and for one name. Each try decodes the value again.
 const MAX_TRIES: usize = 24;
 const MAX_TRIES_PER_NAME: usize = 2;
 
@@ -38,25 +38,33 @@ struct Name<'a> {
 
 /// Returns the worst loss of `value`, which was read from `stored`, with the name that is lost.
 pub(super) fn find<T: Merge>(stored: &Tree, value: &T) -> Result<(Loss, String), String> {
-    let reads_the_same = |mut position: usize, replacement: Tree| {
+    let reads_the_same = |replacements: &[&(usize, Tree)]| {
         let mut changed = stored.clone();
-        if let Some(node) = node_at(&mut changed, &mut position) {
-            *node = replacement;
+        for (position, replacement) in replacements {
+            if let Some(node) = node_at(&mut changed, &mut { *position }) {
+                node.clone_from(replacement);
+            }
         }
         tree::read_counting::<T>(&changed).is_ok_and(|(read, _)| read == *value)
     };
 
     let mut worst = (Loss::Nothing, String::new());
     for (position, name) in missing_names(stored, &tree::write(value)?) {
-        if !reads_the_same(position, "\0unknown".into()) {
+        let renamed = (position, "\0unknown".into());
+        if !reads_the_same(&[&renamed]) {
             continue;
         }
+
         // A field that is ignored can hold anything. A key's value has the next position.
         let anything = Tree::Array(vec![Tree::Null, true.into(), Tree::Bytes(Vec::new())]);
-        if !reads_the_same(position + usize::from(name.is_key), anything) {
+        let spoiled = (position + usize::from(name.is_key), anything);
+        // A known field that holds its default also reads the same under another name.
+        let is_known_field = || name.is_key && reads_the_same(&[&renamed, &spoiled]);
+        if reads_the_same(&[&spoiled]) {
+            worst = (Loss::Field, name.text.into());
+        } else if !is_known_field() {
             return Ok((Loss::Variant, name.text.into()));
         }
-        worst = (Loss::Field, name.text.into());
     }
     Ok(worst)
 }
@@ -99,7 +107,7 @@ fn visit<'a>(
 ) -> bool {
     *next += 1;
     match tree {
-        Tree::Text(text) => return each(*next - 1, Name { path, is_key, text }),
+        Tree::Text(text) if is_name(text) => return each(*next - 1, Name { path, is_key, text }),
         Tree::Array(items) => {
             for item in items {
                 visit(item, (path, false), next, each);
@@ -107,7 +115,10 @@ fn visit<'a>(
         }
         Tree::Map(entries) => {
             for (key, value) in entries {
-                let text = key.as_text().unwrap_or_default();
+                let text = key
+                    .as_text()
+                    .filter(|text| is_name(text))
+                    .unwrap_or_default();
                 let inner = (XxHash3_64::oneshot_with_seed(path, text.as_bytes()), false);
                 if visit(key, (path, true), next, each) {
                     visit(value, inner, next, each);
@@ -119,6 +130,11 @@ fn visit<'a>(
         _ => {}
     }
     true
+}
+
+/// `fill` stores an integer key as a string, and the type writes it as a number.
+fn is_name(text: &str) -> bool {
+    text.parse::<i128>().is_err()
 }
 
 /// Returns the node at `position` in pre-order, or subtracts the number of nodes from `position`.

@@ -12,7 +12,7 @@ impl<T: Merge + 'static> Undo for Merged<T> {
             return Inverse::default();
         }
         let is_undo = missing_from(self.stored(), old.stored()).any(|(_, value)| value.is_restored);
-        if !is_undo && !self.stored().is_empty() && self.includes(old.stored()) {
+        if !is_undo && !self.stored().is_empty() && self.includes(old.stored(), T::eq) {
             return Inverse::default();
         }
         self.reversal(old, false)
@@ -23,8 +23,10 @@ impl<T: Merge + 'static> Undo for Merged<T> {
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
-        if edit.stored().is_empty() {
-            edit.reversal(self, false).apply(edit);
+        if edit.stored().is_empty() || !edit.includes(self.stored(), T::eq) {
+            // The later edits stay, but a removal has taken the values of the version.
+            let lost = self.unknown_to(&edit.dots().collect::<CausalContext>());
+            Self::default().reversal(&lost, false).apply(edit);
         }
         // A marker can be all that keeps the enclosing entry present.
         if let Some(actor) = self.store.1.values().next().filter(|_| edit.is_bottom()) {
@@ -35,8 +37,8 @@ impl<T: Merge + 'static> Undo for Merged<T> {
 
 impl<T: Merge + 'static> Merged<T> {
     /// Returns the edit that removes the values of the change from `old`, and restores the values
-    /// that the change removed. With `takes_edits`, the user's later edits go too, unless they
-    /// include an edit of another user.
+    /// that the change removed. With `takes_edits`, the user's later edits go too, but nothing
+    /// goes once another user has edited the field, because a delta builds on the other values.
     fn reversal(&self, old: &Self, takes_edits: bool) -> Inverse<Self> {
         let owned = |(dot, value): (Dot, &Encoded)| (dot, value.clone());
         let added: Vec<_> = missing_from(self.stored(), old.stored())
@@ -46,6 +48,7 @@ impl<T: Merge + 'static> Merged<T> {
             .map(owned)
             .collect();
         let takes_edits = takes_edits && (old.is_bottom() || !added.is_empty());
+        let earlier: CausalContext = old.stored().dots().collect();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let local = edit.parts().2.next_dot().replica;
             let mut matched: Vec<Dot> = Vec::new();
@@ -63,7 +66,9 @@ impl<T: Merge + 'static> Merged<T> {
                 let is_own_edit = dot.replica == local && value.has_one_author;
                 matched.contains(&dot) || (takes_edits && is_own_edit)
             };
-            if edit.stored().iter().any(|it| is_reverted(it.0, it.1)) {
+            let is_others = |(dot, value)| !is_reverted(dot, value) && !earlier.contains(dot);
+            let is_shared = takes_edits && edit.stored().iter().any(is_others);
+            if !is_shared && edit.stored().iter().any(|it| is_reverted(it.0, it.1)) {
                 let mut values = edit.stored_values();
                 let (store, delta, events) = values.parts();
                 store.retain(|dot, value| !(is_reverted(dot, value) && events.make_obsolete(dot)));

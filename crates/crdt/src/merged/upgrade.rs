@@ -14,18 +14,32 @@ const LAW: &str = "an edit in the old version leaves newer data as it is";
 impl<T: Merge> Merged<T> {
     /// Returns the value that this version writes in an `update` that changes nothing.
     pub(super) fn rewritten(&self) -> Outcome {
-        let mut values = self.stored().values();
-        let replaces_all = values.all(|value| value.find_loss::<T>().0 == Loss::Nothing);
+        let mut replaces_all = true;
+        for value in self.stored().values() {
+            let (loss, name) = value.find_loss::<T>();
+            if loss == Loss::Variant {
+                let cause = format!(
+                    "  the old version reads `{name}` as another variant, so its edits fail"
+                );
+                return Outcome::Violation(LAW, cause);
+            }
+            replaces_all &= loss == Loss::Nothing;
+        }
         let bytes = tree::encode(&**self, Keys::All);
-        bytes.map_or(Outcome::Found, |bytes| {
-            Outcome::Rewritten(bytes, replaces_all)
+        bytes.map_or(Outcome::Found, |bytes| Outcome::Rewritten {
+            bytes,
+            replaces_all,
         })
     }
 
     /// Checks that this field reads the same after an older version has written it again.
     pub(super) fn check_rewrite(&self, of_old_version: &[Finding]) -> Result<(), LawViolation> {
         let found = of_old_version.iter().find(|old| has_any(self, &old.dots));
-        let Some(Outcome::Rewritten(bytes, replaces_all)) = found.map(|old| &old.outcome) else {
+        let Some(Outcome::Rewritten {
+            bytes,
+            replaces_all,
+        }) = found.map(|old| &old.outcome)
+        else {
             return Ok(());
         };
 

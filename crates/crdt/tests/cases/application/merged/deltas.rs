@@ -269,3 +269,104 @@ fn undo_of_a_clearing_restores_all_deltas() {
     assert!(doc.redo());
     assert_eq!(doc.0, [(100, 1)].into());
 }
+
+#[test]
+fn large_value_that_a_delta_has_overwritten_goes() {
+    type Latest = Merged<crdt::LwwRegister<String>>;
+    let mut writer = CausalReplica::<Latest>::new(ObjectId(1), ReplicaId(1));
+    for time in 1..1_000 {
+        let text = "a".repeat(if time == 1 { 20_000 } else { 10 });
+        let write = |latest: &mut crdt::LwwRegister<_>| latest.write(crdt::Timestamp(time), text);
+        let _delta = writer.change(|field| field.update_delta(write).unwrap());
+    }
+    assert!(bytes(writer.state()) < 500);
+}
+
+fn invite_by_delta(guests: &mut Edit<'_, Merged<Guests>>, guest: u8) {
+    let delta = Guests {
+        invited: [guest].into(),
+        ..Guests::default()
+    };
+    guests.update_delta(|_| delta).unwrap();
+}
+
+#[test]
+fn restore_brings_back_the_value_that_a_delta_has_outlived() {
+    let [mut a, mut b]: [Doc; 2] = copies();
+    a.change(|party| invite(&mut party.guests(), 1));
+    let version = a.save().unwrap();
+    send(&a, &mut b);
+    a.change(|party| party.guests().clear());
+    b.change(|party| invite_by_delta(&mut party.guests(), 2));
+    send(&b, &mut a);
+
+    a.restore_version(&version).unwrap();
+    assert_eq!(invited(&a.guests), [1, 2]);
+}
+
+#[test]
+fn undo_of_a_creation_keeps_the_value_that_another_users_delta_builds_on() {
+    let [mut a, mut b]: [Doc; 2] = copies();
+    let mut history = crdt::undo::History::new(&a).unwrap();
+    history.change(&mut a, |party| {
+        party.cards().push(|card| invite(&mut card.guests(), 1))
+    });
+    send(&a, &mut b);
+    let edit = |card: &mut Edit<'_, Card>| invite_by_delta(&mut card.guests(), 2);
+    b.change(|party| party.cards().update(0, edit)).unwrap();
+    send(&b, &mut a);
+
+    history.undo(&mut a);
+    assert_eq!(invited(&a.cards[0].guests), [1, 2]);
+}
+
+#[test]
+fn writer_takes_a_new_actor_after_losing_data_that_equality_ignores() {
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    struct Clock(BTreeSet<ReplicaId>);
+    impl PartialEq for Clock {
+        fn eq(&self, _: &Self) -> bool {
+            true
+        }
+    }
+    impl Merge for Clock {
+        fn merge(&mut self, other: &Self) {
+            self.0.extend(&other.0);
+        }
+    }
+    let [mut a, mut b] =
+        [1, 2].map(|id| CausalReplica::<Merged<Clock>>::new(ObjectId(1), ReplicaId(id)));
+    let mut actors = BTreeSet::new();
+    let mut tick = |field: &mut Edit<'_, Merged<Clock>>, tag| {
+        let edit = |_: &mut Clock, actor| {
+            actors.insert(actor);
+            Clock([ReplicaId(tag)].into())
+        };
+        field.update_delta_as(edit).unwrap();
+    };
+    a.join(&b.change(|field| tick(field, 1))).unwrap();
+    let _delta = b.change(|field| tick(field, 2));
+    b.join(&a.change(|field| field.clear())).unwrap();
+    let _delta = b.change(|field| tick(field, 3));
+    assert_eq!(actors.len(), 2);
+}
+
+/// Version 0.1.3 has opened the file after the first two edits, and added 100 with `update_as`.
+#[test]
+fn edit_of_a_released_program_between_delta_edits_loses_nothing() {
+    let document = Document::<Merged<GCounter>>::new_with_random(ObjectId(7), 1);
+    let mut document = document.with_format(Format::Compact);
+    let add = |document: &mut Document<Merged<GCounter>>, amount| {
+        let increment = |count: &mut GCounter, actor| count.increment(actor, amount).unwrap();
+        document
+            .change(|field| field.update_delta_as(increment))
+            .unwrap();
+    };
+    add(&mut document, 1);
+    add(&mut document, 10);
+    document
+        .merge(include_bytes!("edited_by_0_1_3.crdt"))
+        .unwrap();
+    add(&mut document, 1_000);
+    assert_eq!((document.value(), document.iter().count()), (1_111, 2));
+}

@@ -138,13 +138,59 @@ fn upgrade_check_rejects_a_wider_integer() {
 
 #[test]
 fn delta_edits_of_an_older_program_never_fold_a_newer_value() {
-    let mut expected = set([(String::new(), Role::Admin)]);
-    let mut old = opened_as::<GSet<(String, OldRole)>, _>(&expected);
-    for user in 0..100 {
-        let add = |users: &mut GSet<_>| users.insert((user.to_string(), OldRole::User));
+    let item = |name: u8, qty| Item {
+        name: name.to_string(),
+        qty,
+    };
+    let mut expected = set([item(0, 3)]);
+    let mut old = opened_as::<GSet<OldItem>, _>(&expected);
+    for number in 1..100 {
+        let name = number.to_string();
+        let add = |items: &mut GSet<_>| items.insert(OldItem { name });
         let _delta = old.change(|field| field.update_delta(add).unwrap());
-        let _delta = expected.insert((user.to_string(), Role::User));
+        let _delta = expected.insert(item(number, 0));
     }
     assert!(old.dots().count() < 40);
     assert_eq!(*recoded::<Merged<GSet<_>>>(old.state().store()), expected);
+}
+
+#[test]
+fn field_that_was_renamed_with_an_alias_is_edited_while_it_has_its_default() {
+    elements! {
+        struct Amount { name: String, #[serde(default, alias = "qty")] amount: u8 }
+    }
+    let name = || "tea".to_owned();
+    let mut renamed = opened_as::<GSet<Amount>, _>(&set([Item {
+        name: name(),
+        qty: 0,
+    }]));
+    let add = |items: &mut GSet<_>| {
+        items.insert(Amount {
+            name: name(),
+            amount: 1,
+        })
+    };
+    let _delta = renamed.change(|field| drop(field.update(add).unwrap()));
+    assert_eq!((renamed.len(), renamed.dots().count()), (2, 1));
+}
+
+#[test]
+fn newer_variant_in_a_filled_map_refuses_a_delta_edit_too() {
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Roles(std::collections::BTreeMap<u32, OldRole>);
+    impl Merge for Roles {
+        fn merge(&mut self, other: &Self) {
+            for (user, role) in &other.0 {
+                let held = self.0.entry(*user).or_insert(OldRole::User);
+                *held = role.max(held).clone();
+            }
+        }
+    }
+    let mut old = opened_as::<Roles, _>(&Roles::default());
+    let _delta = old.change(|field| {
+        field.clear();
+        Merged::fill(field, &json!({"1": "Admin"})).unwrap();
+        let refusal = field.update_delta(|roles| Roles(roles.0.clone()));
+        assert!(refusal.unwrap_err().to_string().contains("Admin"));
+    });
 }
