@@ -71,9 +71,11 @@ mod document;
 mod generate;
 #[cfg(feature = "json")]
 mod growth;
-mod harness;
+pub(crate) mod harness;
 mod history;
 mod lattices;
+#[cfg(feature = "cluster")]
+pub(crate) mod recording;
 mod report;
 mod run;
 mod script;

@@ -1,12 +1,15 @@
 //! A field with the application's own merge function, in a cluster and in the simulator.
 
+use crdt::counter::GCounter;
 use crdt::laws::Sample;
-use crdt::{Crdt, Edit, Merge, Merged, Register, Text};
+use crdt::{Crdt, Edit, Merge, Merged, Register, ReplicaId, Text};
 use crdt_client::{Client, SharedDocument, SyncError};
 use replica::sim::DocumentTest;
 use replica_runtime::{Documents, sync::Access, testing::Cluster};
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -70,6 +73,7 @@ struct Party {
     notes: Text,
     guests: Merged<Guests>,
     host: Register<Lossy>,
+    visits: Merged<GCounter>,
 }
 
 #[derive(Debug, Clone, Copy, Sample)]
@@ -157,6 +161,58 @@ fn simulator_rejects_operations_that_do_nothing() {
     let test = DocumentTest::<Party, Op>::new(|_, _| ());
     let failure = test.check(0..1).unwrap_err();
     assert!(failure.violation.contains("no operation"), "{failure}");
+}
+
+/// Counts each operation with a delta edit, under the ID that `id` makes of the actor's.
+fn counting(id: fn(ReplicaId) -> ReplicaId) -> DocumentTest<Party, Op> {
+    DocumentTest::new(move |party: &mut Edit<'_, Party>, _| {
+        let increment = |count: &mut GCounter, actor| count.increment(id(actor), 1).unwrap();
+        party.visits().update_delta_as(increment).unwrap();
+    })
+}
+
+fn with_specification(test: DocumentTest<Party, Op>) -> DocumentTest<Party, Op> {
+    test.specification(
+        |party| party.visits.value(),
+        |history| history.events().count() as u128,
+    )
+}
+
+fn with_model(test: DocumentTest<Party, Op>) -> DocumentTest<Party, Op> {
+    test.some_order(|party| party.visits.value(), |count, _| *count += 1)
+}
+
+#[test]
+fn simulator_accepts_a_counter_with_delta_edits_under_both_kinds_of_model() -> TestResult {
+    let test = with_model(with_specification(counting(|actor| actor)));
+    Ok(test.check(0..super::sample(1, 20))?)
+}
+
+#[test]
+fn simulator_finds_the_lost_increments_of_writers_that_share_an_id() {
+    let shared = || counting(|_| ReplicaId(1));
+    for (test, check) in [
+        (with_specification(shared()), "specification"),
+        (with_model(shared()), "some order"),
+    ] {
+        let failure = test.check(0..1).unwrap_err();
+        assert!(failure.violation.contains(check), "{failure}");
+        assert!(failure.schedule.len() <= 20, "{failure}");
+    }
+}
+
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn simulator_shortens_a_failure_in_a_large_state_within_its_budget() {
+    let operations = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&operations);
+    let test = DocumentTest::new(move |party: &mut Edit<'_, Party>, _: Op| {
+        counted.set(counted.get() + 1);
+        party.notes().push_str("a");
+    });
+    let test = test.invariant("short", |party| party.notes.len() < 100);
+    assert!(test.check(0..1).unwrap_err().violation.contains("short"));
+    assert!(operations.get() < 3_000, "{operations:?}");
 }
 
 /// Runs `test` with the URLs of three nodes, whose threads have the name `node`.

@@ -6,7 +6,7 @@ mod driver;
 mod exhaustive;
 mod large;
 mod messages;
-mod orders;
+pub(crate) mod orders;
 mod summary;
 
 use alloc::boxed::Box;

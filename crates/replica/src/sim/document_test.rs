@@ -1,10 +1,12 @@
 //! The simulator for a user's own document type.
 
 use crdt::document::cluster::DocumentType;
-use crdt::laws::Sample;
+use crdt::document::cluster::internal::check_some_order;
+use crdt::laws::{Event, History, Sample};
 use crdt::{Edit, Text};
 use std::cell::RefCell;
 use std::fmt::{self, Debug};
+use std::io::Write as _;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -21,8 +23,13 @@ use super::workload::{Documents, Log, Own};
 /// The most runs that shrinking a failure may take.
 const SHRINKING_RUNS: usize = 300;
 
+/// The most operations in all of those runs, which are about as many as in ten whole runs.
+const SHRINKING_OPERATIONS: usize = 2_000;
+
 type Apply<T, Op> = dyn Fn(&mut Edit<'_, T>, Op);
 type Invariant<T> = (&'static str, Rc<dyn Fn(&T) -> bool>);
+/// Checks a copy against its history. Returns `false` if it cannot decide.
+type Model<T, Op> = dyn Fn(&T, &History<'_, Op>) -> Result<bool, String>;
 
 /// Runs your document type on simulated devices and a cluster, under random faults.
 ///
@@ -31,9 +38,14 @@ type Invariant<T> = (&'static str, Rc<dyn Fn(&T) -> bool>);
 /// run the sync protocol that ships. Each run checks that:
 ///
 /// - The copies converge once the faults have ended.
-/// - No edit that was confirmed as stored is lost, and no encoding has changed it.
+/// - Each edit that was confirmed as stored reaches every copy, and no encoding has changed it.
 /// - Each invariant holds in every copy that a device or server code reads.
-/// - The merge function of each `Merged` field obeys the merge laws.
+/// - The merge function of each `Merged` field obeys the merge laws, and each delta edit of such a
+///   field returns its whole change.
+///
+/// An edit can arrive and still have no effect, because your merge or a register discards it. To
+/// find such lost updates, add a [`specification`](Self::specification) or
+/// [`some_order`](Self::some_order).
 ///
 /// ```
 /// use crdt::{AddWinsSet, Edit};
@@ -53,6 +65,7 @@ type Invariant<T> = (&'static str, Rc<dyn Fn(&T) -> bool>);
 pub struct DocumentTest<T, Op> {
     pub(super) apply: Rc<Apply<T, Op>>,
     pub(super) invariants: Vec<Invariant<T>>,
+    pub(super) models: Vec<Rc<Model<T, Op>>>,
     pub(super) launch: Launch<Own<T, Op>, (T, Text)>,
 }
 
@@ -65,6 +78,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
         Self {
             apply: Rc::new(apply),
             invariants: Vec::new(),
+            models: Vec::new(),
             launch: program::current(),
         }
     }
@@ -72,6 +86,48 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
     /// Adds an invariant, which must hold in the empty document and after any merge of edits.
     pub fn invariant(mut self, name: &'static str, holds: impl Fn(&T) -> bool + 'static) -> Self {
         self.invariants.push((name, Rc::new(holds)));
+        self
+    }
+
+    /// Adds a check like [`Harness::specification`](crdt::laws::Harness::specification): in each
+    /// copy, `value` must equal what `expected` computes from the operations that the copy has seen.
+    ///
+    /// The history includes the operations that changed nothing, and those of old versions. With
+    /// this check or [`some_order`](Self::some_order), a run performs at most 512 operations.
+    pub fn specification<V: PartialEq + Debug>(
+        mut self,
+        value: impl Fn(&T) -> V + 'static,
+        expected: impl Fn(&History<'_, Op>) -> V + 'static,
+    ) -> Self {
+        self.models.push(Rc::new(move |copy, history| {
+            let (value, expected) = (value(copy), expected(history));
+            (value == expected).then_some(true).ok_or_else(|| {
+                format!(
+                    "the value differs from the specification\n  value(copy) = {value:?}\n  \
+                     expected(history) = {expected:?}"
+                )
+            })
+        }));
+        self
+    }
+
+    /// Adds a check like [`Harness::some_order`](crdt::laws::Harness::some_order), which says which
+    /// types it suits. In each copy, some causal order of the operations must lead the sequential
+    /// model from the `value` of an empty document to that of the copy.
+    ///
+    /// A search gives up if a history has too many orders, so the check can miss a loss late in a
+    /// run. [`check`](Self::check) then prints a warning. A
+    /// [`specification`](Self::specification) has no such limit.
+    pub fn some_order<V: Clone + PartialEq + Debug>(
+        mut self,
+        value: impl Fn(&T) -> V + 'static,
+        apply: impl Fn(&mut V, &Event<Op>) + 'static,
+    ) -> Self {
+        self.models.push(Rc::new(move |copy, history| {
+            check_some_order(copy, history, value(&T::default()), &apply, &value(copy)).map_err(
+                |error| format!("the law \"{}\" does not hold\n{}", error.law, error.states),
+            )
+        }));
         self
     }
 
@@ -85,6 +141,9 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
 
     /// Runs one simulation for each seed. A seed gives the same run as long as your type, its
     /// operations and the version of this crate stay the same.
+    ///
+    /// A violation and its seed go to standard error at once. Shortening its schedule then performs
+    /// at most about 2,000 operations.
     ///
     /// # Errors
     /// The first failure, with its seed and a shortened schedule. It is also a failure if no
@@ -100,7 +159,15 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
             let (report, schedule) = play(schedule, steps, self.workload(&log));
             let log = conclude(&log, report);
             if let Some(violation) = log.violation {
+                let headline = violation.lines().next().unwrap_or_default();
+                announce(seed, format_args!("{headline}; shortening the schedule"));
                 return Err(self.explain(&schedule, violation));
+            }
+            if let undecided @ 1.. = log.undecided {
+                announce(
+                    seed,
+                    format_args!("`some_order` could not decide {undecided} copies"),
+                );
             }
             has_effect |= log.has_effect;
         }
@@ -118,6 +185,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
         let test = Self {
             apply: Rc::clone(&self.apply),
             invariants: self.invariants.clone(),
+            models: self.models.clone(),
             launch: Rc::clone(&self.launch),
         };
         Documents::new(Own::new(test, Rc::clone(log)))
@@ -126,10 +194,14 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
     /// Shrinks a schedule for as long as it has the same kind of violation.
     fn explain(&self, schedule: &Schedule, violation: String) -> DocumentFailure {
         let original = kind(&violation);
-        let fails = |it: &Schedule| {
-            self.replay(it)
-                .violation
-                .is_some_and(|it| kind(&it) == original)
+        let mut operations = 0;
+        let fails = |candidate: &Schedule| {
+            if operations >= SHRINKING_OPERATIONS {
+                return false;
+            }
+            let log = self.replay(candidate);
+            operations += log.operations;
+            log.violation.is_some_and(|found| kind(&found) == original)
         };
         let short = shrink_with(schedule, SHRINKING_RUNS, fails);
         let log = self.replay(short.as_ref().unwrap_or(schedule));
@@ -158,6 +230,12 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
         });
         conclude(&log, report)
     }
+}
+
+/// Writes to standard error. A test would hold back the output of `eprintln!` until it ends.
+fn announce(seed: u64, news: fmt::Arguments<'_>) {
+    // The result of the test does not depend on this line.
+    let _ = writeln!(std::io::stderr(), "DocumentTest, seed {seed}: {news}");
 }
 
 /// Returns the log of a run that has ended, with its first violation of any kind.

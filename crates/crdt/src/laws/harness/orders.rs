@@ -52,17 +52,35 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
                 if !history.is_transitive() {
                     return Ok(());
                 }
-                let value = value(state);
-                match search(history, start.clone(), &apply, &value) {
-                    Outcome::Found => {}
-                    Outcome::Undecided => undecided(),
-                    Outcome::Only(values) => {
-                        return Err(violation(state, history, &value, &values));
-                    }
+                if !check_some_order(state, history, start.clone(), &apply, &value(state))? {
+                    undecided();
                 }
                 Ok(())
             }));
         self
+    }
+}
+
+/// Checks that some order of `history` leads a model from `start` to `value`, the value of `state`.
+/// Returns `false` if the search gives up.
+///
+/// # Errors
+/// If no order does.
+#[cfg_attr(
+    not(feature = "cluster"),
+    expect(unreachable_pub, reason = "`cluster::internal` exports it")
+)]
+pub fn check_some_order<V: Clone + PartialEq + Debug, Op: Debug>(
+    state: &dyn Debug,
+    history: &History<'_, Op>,
+    start: V,
+    apply: &dyn Fn(&mut V, &Event<Op>),
+    value: &V,
+) -> Result<bool, LawViolation> {
+    match search(history, start, apply, value) {
+        Outcome::Found => Ok(true),
+        Outcome::Undecided => Ok(false),
+        Outcome::Only(values) => Err(violation(state, history, value, &values)),
     }
 }
 

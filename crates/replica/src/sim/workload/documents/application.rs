@@ -2,17 +2,17 @@
 
 use crdt::causal::CausalContext;
 use crdt::document::cluster::DocumentType;
-use crdt::document::cluster::internal::find_violation;
+use crdt::document::cluster::internal::{Recording, find_violation};
 use crdt::laws::{Choice, Sample};
 use crdt::{Edit, Lattice as _, Text, Timestamp};
 use rand::RngExt as _;
 use rand::rngs::ChaCha8Rng;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::rc::Rc;
 
-use super::ledger::Edits;
+use super::ledger::{Edits, edits_in};
 use super::program::{Launch, current};
 use crate::sim::DocumentTest;
 
@@ -71,6 +71,9 @@ pub(in crate::sim) struct Log {
     pub(in crate::sim) violation: Option<String>,
     /// Whether any operation has changed the document.
     pub(in crate::sim) has_effect: bool,
+    pub(in crate::sim) operations: usize,
+    /// The checks of a model that could not decide.
+    pub(in crate::sim) undecided: usize,
 }
 
 /// A user's type, with the user's operations and invariants.
@@ -79,12 +82,43 @@ pub(in crate::sim) struct Own<T, Op> {
     log: Rc<RefCell<Log>>,
     /// The new events and the touched dots of each edit, by its mark. They were never encoded.
     deltas: BTreeMap<u32, (T, CausalContext)>,
+    /// The operations for the models, and their numbers by their marks.
+    recording: Recording<Op>,
+    numbers: BTreeMap<u32, usize>,
+    /// The histories that the models have seen. Most reads repeat one.
+    modelled: RefCell<BTreeSet<Vec<usize>>>,
 }
 
 impl<T, Op> Own<T, Op> {
-    pub(in crate::sim) const fn new(test: DocumentTest<T, Op>, log: Rc<RefCell<Log>>) -> Self {
-        let deltas = BTreeMap::new();
-        Self { test, log, deltas }
+    pub(in crate::sim) fn new(test: DocumentTest<T, Op>, log: Rc<RefCell<Log>>) -> Self {
+        Self {
+            test,
+            log,
+            deltas: BTreeMap::new(),
+            recording: Recording::default(),
+            numbers: BTreeMap::new(),
+            modelled: RefCell::default(),
+        }
+    }
+
+    /// Returns the numbers of the recorded operations that a copy has.
+    fn seen_in(&self, marks: &Text) -> Vec<usize> {
+        let number = |mark| self.numbers.get(&mark).copied();
+        edits_in(marks).into_iter().filter_map(number).collect()
+    }
+
+    fn check_models(&self, reader: &str, copy: &T, marks: &Text) {
+        let seen = self.seen_in(marks);
+        let history = self.recording.history(&seen);
+        if !self.modelled.borrow_mut().insert(seen) {
+            return;
+        }
+        for model in &self.test.models {
+            match model(copy, &history) {
+                Ok(is_decided) => self.log.borrow_mut().undecided += usize::from(!is_decided),
+                Err(violation) => self.fail(format!("{violation}\n  in the copy of {reader}")),
+            }
+        }
     }
 
     /// Ends the run at once, which shortens its log and the shrinking. The player catches the
@@ -101,7 +135,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Own<T, Op> {
         &mut self,
         writer: &str,
         mark: u32,
-        document: &mut Edit<'_, V>,
+        document: &mut Edit<'_, (V, Text)>,
         rng: &mut ChaCha8Rng,
         apply: &dyn Fn(&mut Edit<'_, V>, Op),
         upgrade: fn(&V) -> T,
@@ -111,6 +145,17 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Own<T, Op> {
             which: rng.random(),
             time: Timestamp(0),
         };
+        let has_model = !self.test.models.is_empty();
+        if has_model {
+            let id = document.parts().2.next_dot().replica;
+            let seen = self.seen_in(&document.1);
+            let Some(number) = self.recording.push(choice.sample(), id, &seen) else {
+                return;
+            };
+            self.numbers.insert(mark, number);
+        }
+
+        let document = &mut document.first();
         let op: Op = choice.sample();
         self.note(writer, &format!("performs {op:?}"));
         let before: CausalContext = document.dot_ranges().collect();
@@ -118,11 +163,11 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Own<T, Op> {
         let after: CausalContext = document.dot_ranges().collect();
         let touched = after.difference(&before).joined(&before.difference(&after));
         let mut log = self.log.borrow_mut();
-        if touched.is_empty() {
+        log.operations += 1;
+        log.has_effect |= !touched.is_empty();
+        if touched.is_empty() && !has_model {
             // The line was written first in case the operation panics.
             log.lines.pop();
-        } else {
-            log.has_effect = true;
         }
         let added = upgrade(&document.unknown_to(&before));
         self.deltas.insert(mark, (added, touched));
@@ -157,10 +202,10 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
         rng: &mut ChaCha8Rng,
     ) {
         let apply = Rc::clone(&self.test.apply);
-        self.perform(writer, mark, &mut document.first(), rng, &*apply, T::clone);
+        self.perform(writer, mark, document, rng, &*apply, T::clone);
     }
 
-    fn check(&self, reader: &str, (copy, _): &(T, Text)) {
+    fn check(&self, reader: &str, (copy, marks): &(T, Text)) {
         if let Some((law, states)) = find_violation(copy) {
             self.fail(format!(
                 "the law \"{law}\" does not hold\n{states}\n  in the copy of {reader}"
@@ -172,6 +217,9 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
                     "the invariant \"{name}\" does not hold\n  {reader} reads {copy:?}"
                 ));
             }
+        }
+        if !self.test.models.is_empty() {
+            self.check_models(reader, copy, marks);
         }
     }
 

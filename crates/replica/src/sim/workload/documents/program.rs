@@ -96,7 +96,7 @@ where
         self.open.borrow_mut().document.change(|it| {
             let mark = ledger.mark(&mut it.second(), rng);
             let application = &mut ledger.application;
-            application.perform(&writer, mark, &mut it.first(), rng, &self.apply, upgraded);
+            application.perform(&writer, mark, it, rng, &self.apply, upgraded);
             mark
         })
     }
