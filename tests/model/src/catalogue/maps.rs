@@ -67,6 +67,13 @@ pub(super) struct LwwMap {
     stored: BTreeSet<Put>,
 }
 
+impl LwwMap {
+    fn merge(&mut self, other: &Self) {
+        self.present.merge(&other.present);
+        self.stored.extend(&other.stored);
+    }
+}
+
 /// A concurrent put keeps a key present, but a removed value with a later timestamp hides the put.
 ///
 /// Report: <https://github.com/ipfs/go-ds-crdt/issues/238>
@@ -82,10 +89,7 @@ pub(super) fn removed_value_still_wins(is_faulty: bool) -> Harness<LwwMap, Op> {
     };
     Harness::new(
         |_| LwwMap::default(),
-        |map, other| {
-            map.present.merge(&other.present);
-            map.stored.extend(&other.stored);
-        },
+        LwwMap::merge,
         |map, event| match event.op {
             Op::Put { key, value } => {
                 map.present.add(event.dot, (key, event.time(), value));

@@ -1,5 +1,7 @@
 //! Bugs in last-writer-wins registers.
 
+use std::cmp::max_by_key;
+
 use crdt::laws::{Event, Harness, Sample};
 use serde::{Deserialize, Serialize};
 
@@ -59,20 +61,24 @@ pub(super) struct Expiring {
     expiry: u32,
 }
 
+fn merge_expiring(cell: &mut (u64, Expiring), other: &(u64, Expiring)) {
+    *cell = max_by_key(*cell, *other, |&(time, it)| (time, it.expiry, it.value));
+}
+
 /// The larger value wins a tie even if it expires first. The merge still obeys all lattice laws.
 ///
 /// Report: <https://github.com/scylladb/scylladb/issues/14182>
 pub(super) fn tie_ignores_expiry(is_faulty: bool) -> Harness<(u64, Expiring), Expiring> {
-    let rank = move |&(time, cell): &(u64, Expiring)| {
+    let merge = move |cell: &mut (u64, Expiring), other: &(u64, Expiring)| {
         if is_faulty {
-            (time, cell.value.into(), cell.expiry)
+            *cell = max_by_key(*cell, *other, |&(time, it)| (time, it.value, it.expiry));
         } else {
-            (time, cell.expiry, cell.value.into())
+            merge_expiring(cell, other);
         }
     };
     Harness::new(
         |_| (0, Expiring::default()),
-        move |cell, other| *cell = std::cmp::max_by_key(*cell, *other, rank),
+        merge,
         |cell, event| *cell = (event.time().0, event.op),
     )
     .specification(
@@ -103,6 +109,10 @@ pub(super) fn two_writes_share_a_timestamp(is_faulty: bool) -> Harness<Register,
     Harness::new(|_| Register::default(), Register::merge, write).hostile_clocks()
 }
 
+fn merge_greatest<T: Copy + Ord>(register: &mut T, other: &T) {
+    *register = *other.max(register);
+}
+
 /// The wall clock steps back, so a write loses to an earlier write of the same replica.
 ///
 /// Report: <https://github.com/NOFireAI/ravel/issues/1307>
@@ -110,7 +120,7 @@ pub(super) fn clock_steps_back(is_faulty: bool) -> Harness<(u64, u64, Value), Va
     // The register has one writer. A sequence number orders its writes at one clock reading.
     Harness::new(
         |_| (0, 0, None),
-        |register, other| *register = *other.max(register),
+        merge_greatest,
         move |register, event| {
             let (previous, sequence, _) = *register;
             let time = if is_faulty {

@@ -163,17 +163,22 @@ pub(super) fn delete_discards_context(is_faulty: bool) -> Harness<Set, ObjectOp>
 
 type TimedSet = BTreeSet<(u8, Timestamp)>;
 
+fn merge_latest(set: &mut TimedSet, other: &TimedSet) {
+    let latest: BTreeMap<_, _> = set.union(other).copied().collect();
+    *set = latest.into_iter().collect();
+}
+
 /// The merge keeps an element once per timestamp. The twin keeps only the latest timestamp.
 ///
 /// Report: <https://github.com/anshulahuja98/python3-crdt/issues/6>
 pub(super) fn merge_duplicates_element(is_faulty: bool) -> Harness<TimedSet, u8> {
-    let latest = |set: &TimedSet| set.iter().copied().collect::<BTreeMap<_, _>>();
     Harness::new(
         |_| TimedSet::new(),
         move |set, other| {
-            set.extend(other);
-            if !is_faulty {
-                *set = latest(set).into_iter().collect();
+            if is_faulty {
+                set.extend(other);
+            } else {
+                merge_latest(set, other);
             }
         },
         |set, event| {
@@ -182,8 +187,8 @@ pub(super) fn merge_duplicates_element(is_faulty: bool) -> Harness<TimedSet, u8>
             }
         },
     )
-    .invariant("each element occurs once", move |set| {
-        latest(set).len() == set.len()
+    .invariant("each element occurs once", |set| {
+        set.iter().is_sorted_by(|a, b| a.0 < b.0)
     })
 }
 
