@@ -124,4 +124,8 @@ pub(super) fn float_sum_depends_on_order(is_faulty: bool) -> Harness<Ledger<f64>
         },
         move |ledger, event: &Event<f64>| add(ledger, event.dot, event.op),
     )
+    .specification(
+        |ledger| ledger.increments.clone(),
+        |history| history.events().map(|it| (it.dot, it.op)).collect(),
+    )
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crdt::laws::{Harness, Sample};
+use crdt::laws::{Harness, History, Sample};
 
 /// Mixes the bits of an item.
 const fn hash(item: u32) -> u64 {
@@ -57,6 +57,32 @@ impl HyperLogLog {
             merge,
             |sketch, event| sketch.merge(&Self::Listed([event.op].into())),
         )
+        .specification(Self::clone, Self::expected)
+        // The specification shares `hash`, so it accepts a hash that spreads nothing.
+        .invariant(
+            "the items fill over a quarter of the registers",
+            |sketch| match sketch {
+                Self::Listed(_) => true,
+                Self::Ranks(ranks) => {
+                    ranks.iter().filter(|rank| **rank > 0).count() > REGISTERS / 4
+                }
+            },
+        )
+    }
+
+    /// Builds the sketch of all items at once, without the methods under test.
+    fn expected(history: &History<'_, u32>) -> Self {
+        let items: BTreeSet<u32> = history.events().map(|event| event.op).collect();
+        if items.len() <= MAX_LISTED {
+            return Self::Listed(items);
+        }
+        let hashes: Vec<u64> = items.into_iter().map(hash).collect();
+        Self::Ranks(std::array::from_fn(|register| {
+            let own = hashes
+                .iter()
+                .filter(|it| **it as usize % REGISTERS == register);
+            own.min().map_or(0, |least| 1 + least.leading_zeros() as u8)
+        }))
     }
 }
 
@@ -126,6 +152,19 @@ impl TopList {
             },
             |list, event| list.merge_entry(&event.op.player, event.op.score),
         )
+        .specification(Self::clone, Self::expected)
+    }
+
+    /// Fills the places from the best game down.
+    fn expected(history: &History<'_, Game>) -> Self {
+        let games = history.events().map(|it| (it.op.score, &it.op.player));
+        let mut best = BTreeMap::new();
+        for (score, player) in BTreeSet::from_iter(games).into_iter().rev() {
+            if best.len() < PLACES {
+                best.entry(player.clone()).or_insert(score);
+            }
+        }
+        Self(best)
     }
 }
 
