@@ -4,6 +4,9 @@
 //! Both have the same checks, and take their operations from derived or built-in [`Sample`]s.
 //! An entry models the kind of bug that its report describes, not the reported code. The entries
 //! of `escrow` and `summaries` are planted in textbook types, and have no report.
+//!
+//! `tests/mutants laws` mutates the correct merges, and finds them by name. Put each in a function
+//! called `merge` or `merge_*` that has no `is_faulty`, and add its callees to `tests/laws/mutate`.
 
 mod counters;
 mod escrow;
