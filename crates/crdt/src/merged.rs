@@ -114,7 +114,8 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 ///
 /// **Undo.** Edits are not undone, because the value only grows. That includes the first edit under
 /// a key of an `OrMap`. Undo reverts `clear`, and the removal or creation of a record around the
-/// field. The undo of a creation leaves the field if another user has edited it.
+/// field. In an `OrMap` or `List`, the undo of a creation leaves a field that another user has
+/// edited.
 ///
 /// **Changing `T`.** Values are stored as CBOR, with the names of fields and variants. A new field
 /// needs `#[serde(default)]`. An older program's `update` keeps the newer value, and writes its own
@@ -126,14 +127,15 @@ impl<L: Lattice + Serialize + DeserializeOwned> Merge for L {
 /// **Panics in `T`.** A node refuses an edit on which the decoder or the merge panics, unless it
 /// was built with `panic = "abort"`. A copy can still get two values whose merge panics: its own
 /// and another, or those of two nodes. It then opens, syncs and serves its other fields, but
-/// reading this field or the JSON view panics until a writer calls `clear`. Measuring the
-/// document's size also runs the merge, and catches its panic only with the feature `std`.
+/// reading this field or the JSON view, or restoring a version, panics until a writer calls
+/// `clear`. Measuring the document's size also runs the merge, and catches its panic only with the
+/// feature `std`.
 ///
 /// **Cost.** `update` encodes and sends the whole value. A delta edit costs a small multiple of its
-/// delta on average, and its writer keeps one more copy of the value. A delta edit in `try_change`
-/// decodes the whole value. So does the first read after a remote change, and a node for each
-/// change that it accepts. A patch also holds the whole value. A node keeps a second copy of an
-/// open document in which a device edits such a field.
+/// delta on average, and its writer keeps one more copy of the value. A patch holds the whole
+/// value. The whole value is decoded for a delta edit in `try_change`, for the first read after a
+/// remote change, and on a node for each change. A node keeps a second copy of an open document in
+/// which a device edits such a field.
 ///
 /// **When not to use it.** If large data changes often, split it into an [`OrMap`](crate::OrMap) of
 /// such fields.
@@ -200,6 +202,12 @@ fn missing_from<'a>(
     other: &'a DotFun<Encoded>,
 ) -> impl Iterator<Item = (Dot, &'a Encoded)> {
     values.iter().filter(|(dot, _)| !other.is_live(*dot))
+}
+
+fn copy_of<T: Merge>(value: &T) -> T {
+    let mut copy = T::default();
+    copy.merge(value);
+    copy
 }
 
 fn merge_of<'a, T: Merge>(values: impl Iterator<Item = &'a Encoded>) -> T {

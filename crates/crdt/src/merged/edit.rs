@@ -18,7 +18,7 @@ use twox_hash::XxHash3_64;
 
 use super::delta::is_identical;
 use super::loss::Loss;
-use super::{Encoded, Merge, Merged};
+use super::{Encoded, Merge, Merged, copy_of};
 use crate::causal::{Dot, DotFun, DotStore as _, Edit, ReplicaId};
 use crate::codec::EnvelopeError;
 use crate::codec::cbor::invalid;
@@ -148,16 +148,11 @@ impl<T: Merge> Edit<'_, Merged<T>> {
 
     /// Returns the result of `change`, and the value to store.
     fn edited<R>(&self, change: impl FnOnce(&mut T) -> R) -> (R, T) {
-        let copy = || {
-            let mut copy = T::default();
-            copy.merge(self);
-            copy
-        };
-        let mut edited = copy();
+        let mut edited = copy_of::<T>(self);
         let result = change(&mut edited);
         // A correct merge needs only one direction. With both, the edit also survives a merge that
         // ignores one of its arguments, so that the law kit gets a value that exposes that merge.
-        let mut both = copy();
+        let mut both = copy_of::<T>(self);
         both.merge(&edited);
         edited.merge(&both);
         (result, edited)

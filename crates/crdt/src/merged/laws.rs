@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::{Encoded, Merge, Merged, merge_of};
+use super::{Encoded, Merge, Merged, copy_of, merge_of};
 use crate::causal::Edit;
 use crate::laws::{LawViolation, check_equal, check_merge};
 use crate::traits::{Choices, Generate, SampleEdit};
@@ -17,10 +17,10 @@ impl<T: Merge + SampleEdit> Generate for Merged<T> {
             0 => return edit.clear(),
             // The edit of a `Sample` replaces the copy with a small delta.
             1..4 => edit.update_delta_as(|value, actor| {
-                let mut delta = T::default();
-                delta.merge(value);
-                delta.sample_edit(actor, choices);
-                delta
+                let mut copy = copy_of(value);
+                copy.sample_edit(actor, choices);
+                // Like `update`, let the merge bring a sample into its normal form.
+                copy_of(&copy)
             }),
             _ => edit.update_as(|value, actor| value.sample_edit(actor, choices)),
         };

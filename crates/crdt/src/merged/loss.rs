@@ -5,7 +5,7 @@
 //! A name also goes if the type accepts two spellings, as with `alias`. It counts as unknown only
 //! if the type reads any other name in its place as the same value.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -84,15 +84,28 @@ fn missing_names<'a>(stored: &'a Tree, kept: &Tree) -> Vec<(usize, Name<'a>)> {
     surplus.retain(|name, count| counts.get(name) < Some(count));
 
     let mut missing: Vec<(usize, Name<'a>)> = Vec::new();
+    let mut add = |position, name: Name<'a>| {
+        let tried = missing.iter().filter(|(_, other)| other.text == name.text);
+        let has_tries = missing.len() < MAX_TRIES && tried.count() < MAX_TRIES_PER_NAME;
+        if has_tries && !missing.contains(&(position, name)) {
+            missing.push((position, name));
+        }
+    };
     visit(stored, (0, false), &mut 0, &mut |position, name| {
-        if missing.len() < MAX_TRIES && surplus.contains_key(&name) {
-            let tried = missing.iter().filter(|(_, other)| other.text == name.text);
-            if tried.count() < MAX_TRIES_PER_NAME {
-                missing.push((position, name));
-            }
+        if surplus.contains_key(&name) {
+            add(position, name);
         }
         // All names below a missing key are missing, and would use up the tries.
         counts.contains_key(&name)
+    });
+
+    // Below a key with an alias, only the names that have gone altogether are of interest.
+    let texts = BTreeSet::from_iter(counts.keys().map(|name| name.text));
+    visit(stored, (0, false), &mut 0, &mut |position, name| {
+        if !texts.contains(name.text) {
+            add(position, name);
+        }
+        true
     });
     missing
 }
@@ -107,7 +120,9 @@ fn visit<'a>(
 ) -> bool {
     *next += 1;
     match tree {
-        Tree::Text(text) if is_name(text) => return each(*next - 1, Name { path, is_key, text }),
+        Tree::Text(text) if !is_key || is_name(text) => {
+            return each(*next - 1, Name { path, is_key, text });
+        }
         Tree::Array(items) => {
             for item in items {
                 visit(item, (path, false), next, each);

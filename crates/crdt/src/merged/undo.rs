@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::delta::is_identical;
 use super::{Encoded, Merge, Merged, missing_from};
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
 use crate::traits::undo::{Inverse, Undo, is_untouched};
@@ -23,7 +24,7 @@ impl<T: Merge + 'static> Undo for Merged<T> {
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
-        if edit.stored().is_empty() || !edit.includes(self.stored(), T::eq) {
+        if edit.stored().is_empty() || !edit.includes(self.stored(), is_identical) {
             // The later edits stay, but a removal has taken the values of the version.
             let lost = self.unknown_to(&edit.dots().collect::<CausalContext>());
             Self::default().reversal(&lost, false).apply(edit);
@@ -37,8 +38,9 @@ impl<T: Merge + 'static> Undo for Merged<T> {
 
 impl<T: Merge + 'static> Merged<T> {
     /// Returns the edit that removes the values of the change from `old`, and restores the values
-    /// that the change removed. With `takes_edits`, the user's later edits go too, but nothing
-    /// goes once another user has edited the field, because a delta builds on the other values.
+    /// that the change removed. With `takes_edits`, it also removes the user's later edits.
+    ///
+    /// If any later edit would stay, no value is removed, because a delta builds on the others.
     fn reversal(&self, old: &Self, takes_edits: bool) -> Inverse<Self> {
         let owned = |(dot, value): (Dot, &Encoded)| (dot, value.clone());
         let added: Vec<_> = missing_from(self.stored(), old.stored())
@@ -48,7 +50,7 @@ impl<T: Merge + 'static> Merged<T> {
             .map(owned)
             .collect();
         let takes_edits = takes_edits && (old.is_bottom() || !added.is_empty());
-        let earlier: CausalContext = old.stored().dots().collect();
+        let earlier = old.stored().clone();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let local = edit.parts().2.next_dot().replica;
             let mut matched: Vec<Dot> = Vec::new();
@@ -66,9 +68,10 @@ impl<T: Merge + 'static> Merged<T> {
                 let is_own_edit = dot.replica == local && value.has_one_author;
                 matched.contains(&dot) || (takes_edits && is_own_edit)
             };
-            let is_others = |(dot, value)| !is_reverted(dot, value) && !earlier.contains(dot);
-            let is_shared = takes_edits && edit.stored().iter().any(is_others);
-            if !is_shared && edit.stored().iter().any(|it| is_reverted(it.0, it.1)) {
+            let is_later =
+                |(dot, value)| !is_reverted(dot, value) && earlier.values().all(|old| old != value);
+            let is_built_on = edit.stored().iter().any(is_later);
+            if !is_built_on && edit.stored().iter().any(|it| is_reverted(it.0, it.1)) {
                 let mut values = edit.stored_values();
                 let (store, delta, events) = values.parts();
                 store.retain(|dot, value| !(is_reverted(dot, value) && events.make_obsolete(dot)));

@@ -19,7 +19,7 @@ impl<T: Merge> View for Merged<T> {
             let (read, tree) = restored::<T>(json, ViewError::new(error))?;
             if read.ne(&read) {
                 return Err(ViewError::new(
-                    "it does not equal itself; use `Float` for a NaN",
+                    "a `Merged` value must equal itself, so store a NaN as a `Float`",
                 ));
             }
             value = Encoded::from_plain(&tree).map_err(ViewError::new)?;

@@ -14,8 +14,8 @@ use super::tree::{self, Readable, SKIPPED, Tree, Visited};
 use crate::codec::envelope::depth::Limit;
 use crate::collections::sort::collect_tree;
 
-/// Inside this many keys, a map becomes a list of pairs. The text of each key escapes the keys in it
-/// again, so its length would grow exponentially.
+/// The most keys that nest in each other as text. A deeper map appears as a list of pairs, and is
+/// not read back. Each level escapes the inner keys again, which doubles their backslashes.
 const MAX_KEY_DEPTH: usize = 3;
 
 pub(crate) fn from_tree(tree: &Tree) -> Value {

@@ -271,7 +271,7 @@ fn undo_of_a_clearing_restores_all_deltas() {
 }
 
 #[test]
-fn large_value_that_a_delta_has_overwritten_goes() {
+fn large_value_that_a_delta_has_overwritten_is_freed() {
     type Latest = Merged<crdt::LwwRegister<String>>;
     let mut writer = CausalReplica::<Latest>::new(ObjectId(1), ReplicaId(1));
     for time in 1..1_000 {
@@ -309,7 +309,7 @@ fn undo_of_a_creation_keeps_the_value_that_another_users_delta_builds_on() {
     let [mut a, mut b]: [Doc; 2] = copies();
     let mut history = crdt::undo::History::new(&a).unwrap();
     history.change(&mut a, |party| {
-        party.cards().push(|card| invite(&mut card.guests(), 1))
+        party.cards().push(|card| invite(&mut card.guests(), 1));
     });
     send(&a, &mut b);
     let edit = |card: &mut Edit<'_, Card>| invite_by_delta(&mut card.guests(), 2);
@@ -369,4 +369,17 @@ fn edit_of_a_released_program_between_delta_edits_loses_nothing() {
         .unwrap();
     add(&mut document, 1_000);
     assert_eq!((document.value(), document.iter().count()), (1_111, 2));
+}
+
+#[test]
+fn undo_of_a_restore_keeps_the_value_that_a_later_delta_builds_on() {
+    let mut doc = crdt::Doc::<Merged<Scores>>::new().unwrap();
+    doc.change(|field| score(field, 1, 1));
+    let version = doc.save().unwrap();
+    doc.document_mut().change(|field| field.clear());
+    doc.restore_version(&version).unwrap();
+    doc.change(|field| score(field, 2, 1));
+
+    doc.undo();
+    assert_eq!(doc.0, [(1, 1), (2, 1)].into());
 }

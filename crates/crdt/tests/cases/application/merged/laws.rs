@@ -119,3 +119,18 @@ fn type_with_unique_tags_is_tested_through_its_operations() {
     type ByKey = OrMap<u8, Merged<Logs>>;
     check_seeded(check_document::<ByKey>, check_document_script::<ByKey>);
 }
+
+#[test]
+fn samples_that_only_the_merge_puts_in_order_pass() {
+    #[derive(Debug, Default, PartialEq, Sample, Serialize, Deserialize)]
+    struct Sorted(Vec<u8>);
+
+    impl Merge for Sorted {
+        fn merge(&mut self, other: &Self) {
+            self.0.extend(&other.0);
+            self.0.sort_unstable();
+            self.0.dedup();
+        }
+    }
+    check::<Merged<Sorted>>().unwrap();
+}

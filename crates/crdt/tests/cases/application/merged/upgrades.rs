@@ -194,3 +194,17 @@ fn newer_variant_in_a_filled_map_refuses_a_delta_edit_too() {
         assert!(refusal.unwrap_err().to_string().contains("Admin"));
     });
 }
+
+#[test]
+fn newer_variant_is_found_with_a_numeric_name_and_under_an_alias() {
+    elements! {
+        enum Level { User, #[serde(rename = "2")] Second }
+        struct Member { role: Level }
+        struct OldMember { #[serde(alias = "role")] kind: OldRole }
+    }
+    let members = set([Member {
+        role: Level::Second,
+    }]);
+    let error = updated(&members, &GSet::<OldMember>::default()).unwrap_err();
+    assert!(error.to_string().contains("variant `2`"), "{error}");
+}
