@@ -16,6 +16,7 @@
 //! Inside a value, the data that JSON lacks appears as a string: a key such as a tuple as its JSON
 //! text, an integer beyond 64 bits as its digits, and a float as `"inf"`, `"-inf"` or `"NaN"`.
 //! `to_plain` and `fill` read these strings, except under serde's `flatten`, `tag` and `untagged`.
+//! Two keys with one text, such as `None` and `Some("null")`, appear as one entry.
 //!
 //! ```
 //! use crdt::view::View;

@@ -164,17 +164,16 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
         };
         let decoded = decode(&tree);
         #[cfg(feature = "json")]
-        let decoded = decoded.or_else(|error| {
-            let mut tree = tree;
-            json::restore::<T>(&mut tree).map_err(|_| error)?;
-            decode(&tree)
-        });
+        let decoded = match json::restore::<T>(&tree, decoded.is_ok()) {
+            Ok(Some((_, restored))) => decode(&restored),
+            _ => decoded,
+        };
         decoded.map(|(this, _)| this)
     }
 }
 
 pub(crate) const CHANGED: &str = "it would be read as another value; look for `Some(None)`, a \
-                                  skipped field, or untagged variants that look alike";
+                                  NaN, a skipped field, or untagged variants that look alike";
 
 pub(crate) fn invalid<T>(cause: impl fmt::Display) -> EnvelopeError {
     let reason = alloc::format!("`{}`: {cause}", core::any::type_name::<T>());

@@ -15,8 +15,7 @@ impl<T: Merge> View for Merged<T> {
     /// Stores `json` itself, so that a template with a hash set has the same bytes on every device.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         let mut value = Encoded::from_plain(json).map_err(ViewError::new)?;
-        if let Err(error) = value.check::<T>() {
-            let (read, tree) = restored::<T>(json, ViewError::new(error))?;
+        if let Some((read, tree)) = restored::<T>(json, value.check::<T>().is_ok())? {
             if read.ne(&read) {
                 return Err(ViewError::new(
                     "a `Merged` value must equal itself, so store a NaN as a `Float`",
@@ -24,6 +23,7 @@ impl<T: Merge> View for Merged<T> {
             }
             value = Encoded::from_plain(&tree).map_err(ViewError::new)?;
         }
+        value.check::<T>().map_err(ViewError::new)?;
         if value.has_ignored_field::<T>().map_err(ViewError::new)? {
             return Err(ViewError::new("it has a field that the type lacks"));
         }

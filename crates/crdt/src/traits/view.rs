@@ -136,21 +136,34 @@ fn convert(plain: &impl Serialize) -> Result<(Value, bool), ViewError> {
 }
 
 pub(crate) fn from_json<P: DeserializeOwned>(json: &Value) -> Result<P, ViewError> {
-    P::deserialize(json).or_else(|error| Ok(restored(json, ViewError::new(error))?.0))
+    let plain = P::deserialize(json);
+    match restored(json, plain.is_ok())? {
+        Some((value, _)) => Ok(value),
+        None => plain.map_err(ViewError::new),
+    }
 }
 
-/// Reads a view whose strings stand for other values, after a plain read has failed with `error`.
+/// Reads a view in which strings stand for other values, or returns `None` if there are no such
+/// strings. `is_readable` tells whether a plain read has succeeded.
 pub(crate) fn restored<P: DeserializeOwned>(
     json: &Value,
-    error: ViewError,
-) -> Result<(P, Tree), ViewError> {
-    let Ok(original) = tree::write(json) else {
-        return Err(error);
-    };
-    let mut tree = original.clone();
-    match json::restore(&mut tree) {
-        _ if tree == original => Err(error),
-        result => Ok((result.map_err(ViewError::new)?, tree)),
+    is_readable: bool,
+) -> Result<Option<(P, Tree)>, ViewError> {
+    // Most views need no tree.
+    if is_readable && !has_null_key(json) {
+        return Ok(None);
+    }
+    tree::write(json).map_or(Ok(None), |tree| {
+        json::restore(&tree, is_readable).map_err(ViewError::new)
+    })
+}
+
+/// Returns `true` if a key may stand for `None`, which a plain read can take for `Some("null")`.
+fn has_null_key(json: &Value) -> bool {
+    match json {
+        Value::Array(items) => items.iter().any(has_null_key),
+        Value::Object(fields) => fields.contains_key("null") || fields.values().any(has_null_key),
+        _ => false,
     }
 }
 

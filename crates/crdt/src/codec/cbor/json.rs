@@ -82,8 +82,33 @@ pub(crate) fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
 }
 
 /// Reads a tree that was JSON, and replaces its strings with the values that `T` expects there.
-pub(crate) fn restore<T: DeserializeOwned>(tree: &mut Tree) -> Result<T, Error> {
-    T::deserialize(Limit::default().apply(Restoring::value(tree)))
+/// Returns `None` if there are no such strings.
+///
+/// If a plain read has succeeded, so that the tree `is_readable`, only a key `None` counts. Any
+/// other change would give an existing template other bytes, and so another ID.
+pub(crate) fn restore<T: DeserializeOwned>(
+    original: &Tree,
+    is_readable: bool,
+) -> Result<Option<(T, Tree)>, Error> {
+    if is_readable && !has_key(original, &"null".into()) {
+        return Ok(None);
+    }
+    let mut tree = original.clone();
+    let value = T::deserialize(Limit::default().apply(Restoring::value(&mut tree)));
+    if tree == *original || (is_readable && !has_key(&tree, &Tree::Null)) {
+        return Ok(None);
+    }
+    Ok(Some((value?, tree)))
+}
+
+fn has_key(tree: &Tree, wanted: &Tree) -> bool {
+    match tree {
+        Tree::Array(items) => items.iter().any(|item| has_key(item, wanted)),
+        Tree::Map(entries) => entries
+            .iter()
+            .any(|(key, value)| key == wanted || has_key(value, wanted)),
+        _ => false,
+    }
 }
 
 struct Restoring<'a> {

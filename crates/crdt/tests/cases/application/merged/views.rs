@@ -19,6 +19,7 @@ struct Ledger {
     transfers: BTreeMap<(u64, u64), u64>,
     accounts: BTreeMap<Option<Account>, i128>,
     notes: BTreeMap<String, BTreeMap<u128, bool>>,
+    owners: BTreeMap<Option<String>, u8>,
     total: u128,
     bound: Option<f64>,
 }
@@ -37,6 +38,7 @@ fn ledger(bound: f64) -> Ledger {
         transfers: [((1, 2), 3)].into(),
         accounts: accounts.into_iter().zip([i128::MIN, 0, 7]).collect(),
         notes: [("[1,2]".into(), [(u128::MAX, true)].into())].into(),
+        owners: BTreeMap::new(),
         total: u128::MAX,
         bound: Some(bound),
     }
@@ -86,6 +88,20 @@ fn values_that_json_lacks_appear_as_strings_in_views_and_patches() {
 #[test]
 fn view_with_such_strings_gives_the_same_plain_value_and_fills_the_same_document() {
     let ledger = ledger(f64::INFINITY);
+    let [mut bank, mut filled] = copies::<Bank, 2>();
+    bank.change(|bank| write(bank, &ledger));
+    assert_eq!(bank.merged.to_plain::<Ledger>().unwrap(), ledger);
+
+    filled.fill_template(&bank.to_json().unwrap()).unwrap();
+    assert_holds(&filled, &ledger);
+}
+
+#[test]
+fn key_none_does_not_become_a_string() {
+    let ledger = Ledger {
+        owners: [(None, 1), (Some("Ada".into()), 2)].into(),
+        ..Ledger::default()
+    };
     let [mut bank, mut filled] = copies::<Bank, 2>();
     bank.change(|bank| write(bank, &ledger));
     assert_eq!(bank.merged.to_plain::<Ledger>().unwrap(), ledger);
