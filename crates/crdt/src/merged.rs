@@ -286,9 +286,9 @@ impl<T: Merge> Crdt for Merged<T> {
             #[cfg(feature = "json")]
             Some(Inspection::Rewrite) => Ok(self.rewritten()),
             #[cfg(feature = "json")]
-            Some(Inspection::CheckRewrite) => {
-                self.check_rewrite(&paths.findings).map(|()| Outcome::Found)
-            }
+            Some(Inspection::CheckRewrite(rewriter)) => self
+                .check_rewrite(&paths.findings, rewriter)
+                .map(|()| Outcome::Found),
             _ => return paths.record(),
         };
         let outcome = outcome.unwrap_or_else(|error| Outcome::Violation(error.law, error.states));

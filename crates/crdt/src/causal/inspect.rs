@@ -30,12 +30,20 @@ pub(crate) enum Inspection {
     Rewrite,
     /// Checks that the result of `Rewrite` in another version of the type changes nothing.
     #[cfg(feature = "json")]
-    CheckRewrite,
+    CheckRewrite(Rewriter),
     /// Finds the texts and lists in which a position lacks the one that it was inserted beside.
     #[cfg(feature = "json")]
     Orphans,
     /// Finds unknown fields and variants instead. The function selects the dots to report.
     Unknown(fn(&Field, &CausalContext) -> CausalContext),
+}
+
+/// The version of a type that has written a value again.
+#[cfg(feature = "json")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rewriter {
+    Old,
+    New,
 }
 
 /// A field that an inspection has found.
@@ -87,18 +95,19 @@ pub fn find_violation(store: &impl Crdt) -> Option<(&'static str, String)> {
     ))
 }
 
-/// Returns a `Merged` field of `new` whose value changes when an older program writes it again.
-/// `old` is the same state in that program's type.
+/// Returns a `Merged` field of `original` whose value changes when `rewriter` writes it again.
+/// `converted` is the same state in that version's type.
 #[cfg(feature = "json")]
 pub(crate) fn find_changed_by_rewrite(
-    old: &impl Crdt,
-    new: &impl Crdt,
+    original: &impl Crdt,
+    converted: &impl Crdt,
+    rewriter: Rewriter,
 ) -> Option<(&'static str, String)> {
-    let dots = new.dot_ranges().collect();
+    let dots = original.dot_ranges().collect();
     let mut paths = Paths::default();
-    paths.findings = inspect(old, &dots, Inspection::Rewrite);
-    paths.inspection = Some(Inspection::CheckRewrite);
-    new.locate(&dots, &mut paths);
+    paths.findings = inspect(converted, &dots, Inspection::Rewrite);
+    paths.inspection = Some(Inspection::CheckRewrite(rewriter));
+    original.locate(&dots, &mut paths);
     first_violation(paths.findings)
 }
 

@@ -98,8 +98,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 }
 
-/// Returns the form in which versions up to 0.1.3 stored the numbers of a rich text, if `serde_json`
-/// has its feature `arbitrary_precision`.
+/// Returns the form in which versions up to 0.1.3 stored the numbers of a rich text, if
+/// `serde_json` has its feature `arbitrary_precision`.
 fn with_wrapped_numbers(json: &Value, is_in_operation: bool) -> Value {
     match json {
         Value::Number(number) if is_in_operation && "1e999".parse::<Value>().is_ok() => {

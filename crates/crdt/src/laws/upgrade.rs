@@ -11,7 +11,7 @@ use super::run::Checked;
 use super::shrink::shrinking_steps;
 use super::versions::{check_view, device};
 use super::{Choice, Choices, Generate, LawViolation, Script, Step, check_equal};
-use crate::causal::inspect::{find_changed_by_rewrite, find_unknown};
+use crate::causal::inspect::{Rewriter, find_changed_by_rewrite, find_unknown};
 use crate::causal::{Causal, Crdt, Paths};
 use crate::clock::Timestamp;
 use crate::codec::Shape;
@@ -47,7 +47,7 @@ const WIDE_PROBES: u16 = 1_000;
 ///   `Unknown` field.
 /// - Changes that pass through old replicas give the same state as direct delivery.
 /// - An undo in the old version restores the added fields.
-/// - An old version's `update` of a `Merged` field neither changes nor doubles newer data.
+/// - An `update` of a `Merged` field neither changes nor doubles the other version's data.
 ///
 /// ```
 /// use crdt::{Crdt, Text, Unknown};
@@ -70,13 +70,13 @@ where
     Old: Generate + View + Undo + Shape + Serialize + DeserializeOwned,
     New: Generate + View + Shape + Serialize + DeserializeOwned,
 {
-    probe::<Old>(|delta| upgrade::<New>(delta).map(drop))?;
+    probe::<Old>(|delta| {
+        check_rewrite(delta.store(), upgrade::<New>(delta)?.store(), Rewriter::New)
+    })?;
     probe::<New>(|delta| {
         let old = convert::<Old>(OLD_READS, delta)?;
         recode::<New>(UNDO, &old.store().reissued(REISSUE_OFFSET))?;
-        if let Some((law, states)) = find_changed_by_rewrite(old.store(), delta.store()) {
-            return Err(LawViolation::new(law, states));
-        }
+        check_rewrite(delta.store(), old.store(), Rewriter::Old)?;
         let relayed = upgrade(&old)?;
         check_equal(RELAY, &[], ("relayed", &relayed), ("sent", delta))
     })?;
@@ -222,6 +222,11 @@ fn probe<T: Generate + Stored>(check: fn(&Causal<T>) -> Checked) -> Checked {
         })?;
     }
     Ok(())
+}
+
+fn check_rewrite(original: &impl Crdt, converted: &impl Crdt, rewriter: Rewriter) -> Checked {
+    let changed = find_changed_by_rewrite(original, converted, rewriter);
+    changed.map_or(Ok(()), |(law, states)| Err(LawViolation::new(law, states)))
 }
 
 fn upgrade<New: Crdt + Shape + DeserializeOwned>(

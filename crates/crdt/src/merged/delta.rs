@@ -141,7 +141,7 @@ impl<T: Merge> Edit<'_, Merged<T>> {
         Some(read)
     }
 
-    /// Returns the merge of `delta` and the values that are due, with their dots in ascending order.
+    /// Returns the merge of `delta` and the values that are due, with their sorted dots.
     fn folded(&mut self, delta: &Encoded, merged: &T) -> Option<(Encoded, Vec<Dot>)> {
         let next = self.parts().2.next_dot();
         let values = self

@@ -5,9 +5,9 @@
 //! **A writer uses an actor ID only while the value that it reads includes all of its earlier edits
 //! under that ID.** Otherwise it would issue a count or a tag twice.
 //!
-//! Each such edit replaces the writer's *marker*, an event that holds the ID. A value lists a marker
-//! only if it includes all edits under that ID. A writer keeps its ID if its marker is live and a
-//! live value lists it. That holds after any removal, and for any order of deltas.
+//! Each such edit replaces the writer's *marker*, an event that holds the ID. A value lists a
+//! marker only if it includes all edits under that ID. A writer keeps its ID if its marker is live
+//! and a live value lists it. That holds after any removal, and for any order of deltas.
 //!
 //! No value lists the marker of a delta edit. Its writer remembers the stored values instead, and
 //! keeps its ID while the marker is live and the field includes those values.

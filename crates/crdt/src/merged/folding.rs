@@ -1,13 +1,13 @@
 //! Decides which stored values a delta edit folds into its delta.
 //!
 //! A value is due once all smaller values together outweigh it. As in a log-structured merge tree,
-//! the field then has few values, and each byte is written again only a few times. A small delta can
-//! also overwrite a large value, so some edits measure whether the field has shrunk.
+//! the field then has few values, and each byte is written again only a few times. A small delta
+//! can also overwrite a large value, so some edits measure whether the field has shrunk.
 //!
 //! If all writers folded a value at once, each would receive the others' large copies and fold
-//! again, for as long as they edit. Only one writer therefore folds a value as soon as it is due: of
-//! the writers of values of about that size, the one with the lowest ID. That writer may have left,
-//! so the others fold by chance, at a cost in proportion to their deltas.
+//! again, for as long as they edit. Only one writer therefore folds a value as soon as it is due:
+//! of the writers of values of about that size, the one with the lowest ID. That writer may have
+//! left, so the others fold by chance, at a cost in proportion to their deltas.
 
 use alloc::vec::Vec;
 

@@ -57,7 +57,7 @@ impl<T: Merge> Merged<T> {
 
         self.scratch.as_ref().map_or(Ok(()), |scratch| {
             check_equal(
-                "a delta includes the whole change",
+                "a delta includes the whole change, and deltas merge in any order",
                 &[],
                 ("the closure's copy", &*scratch.value),
                 ("join(before, delta)", &merge_of(scratch.basis.values())),

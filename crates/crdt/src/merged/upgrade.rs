@@ -4,12 +4,12 @@ use alloc::format;
 
 use super::loss::Loss;
 use super::{Merge, Merged};
-use crate::causal::inspect::{Finding, Outcome};
+use crate::causal::inspect::{Finding, Outcome, Rewriter};
 use crate::causal::search::has_any;
 use crate::codec::cbor::tree::{self, Keys};
 use crate::laws::LawViolation;
 
-const LAW: &str = "an edit in the old version leaves newer data as it is";
+const LAW: &str = "an edit leaves the other version's data as it is";
 
 impl<T: Merge> Merged<T> {
     /// Returns the value that this version writes in an `update` that changes nothing.
@@ -18,9 +18,8 @@ impl<T: Merge> Merged<T> {
         for value in self.stored().values() {
             let (loss, name) = value.find_loss::<T>();
             if loss == Loss::Variant {
-                let cause = format!(
-                    "  the old version reads `{name}` as another variant, so its edits fail"
-                );
+                let cause =
+                    format!("  one version reads `{name}` as another variant, so its edits fail");
                 return Outcome::Violation(LAW, cause);
             }
             replaces_all &= loss == Loss::Nothing;
@@ -32,13 +31,17 @@ impl<T: Merge> Merged<T> {
         })
     }
 
-    /// Checks that this field reads the same after an older version has written it again.
-    pub(super) fn check_rewrite(&self, of_old_version: &[Finding]) -> Result<(), LawViolation> {
-        let found = of_old_version.iter().find(|old| has_any(self, &old.dots));
+    /// Checks that this field reads the same after another version has written it again.
+    pub(super) fn check_rewrite(
+        &self,
+        rewrites: &[Finding],
+        rewriter: Rewriter,
+    ) -> Result<(), LawViolation> {
+        let found = rewrites.iter().find(|field| has_any(self, &field.dots));
         let Some(Outcome::Rewritten {
             bytes,
             replaces_all,
-        }) = found.map(|old| &old.outcome)
+        }) = found.map(|field| &field.outcome)
         else {
             return Ok(());
         };
@@ -49,17 +52,27 @@ impl<T: Merge> Merged<T> {
         let before: &T = self;
         let mut after = T::default();
         after.merge(&written);
-        if !replaces_all {
+        // The new version must read all data, and not only keep it.
+        if !replaces_all && rewriter == Rewriter::Old {
             after.merge(before);
         }
         if after == *before {
             return Ok(());
         }
 
+        let (reader, advice) = match rewriter {
+            Rewriter::Old => (
+                "new",
+                "put new data into a new field that merges on its own",
+            ),
+            Rewriter::New => (
+                "old",
+                "keep each field, and its name with `#[serde(rename)]`",
+            ),
+        };
         let states = format!(
-            "  the new version reads {before:?}\n  once the old version has written that back, it \
-             reads {after:?}\n  keep new data in a new field that merges on its own, and not in \
-             the elements, keys or variants that the old version has"
+            "  the {reader} version reads {before:?}\n  with the other version's copy of that \
+             value, it reads {after:?}\n  {advice}"
         );
         Err(LawViolation::new(LAW, states))
     }

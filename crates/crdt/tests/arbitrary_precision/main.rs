@@ -1,5 +1,5 @@
-//! Any crate of a program can turn on the feature `arbitrary_precision` of `serde_json`. These tests
-//! need that feature, so only `.ci/full features` runs them.
+//! Any crate of a program can turn on the feature `arbitrary_precision` of `serde_json`. These
+//! tests need that feature, so only `.ci/full features` runs them.
 
 use crdt::encoding::Cbor;
 use crdt::view::View as _;

@@ -90,7 +90,8 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
     }
 
     /// Adds a check like [`Harness::specification`](crdt::laws::Harness::specification): in each
-    /// copy, `value` must equal what `expected` computes from the operations that the copy has seen.
+    /// copy, `value` must equal what `expected` computes from the operations that the copy has
+    /// seen.
     ///
     /// The history includes the operations that changed nothing, and those of old versions. With
     /// this check or [`some_order`](Self::some_order), a run performs at most 512 operations.

@@ -231,7 +231,10 @@ fn change_that_the_delta_omits_is_never_shown_and_is_reported() {
     };
     let _delta = writer.change(|field| field.update_delta(forgetful).unwrap());
     let (law, _) = find_violation(writer.state().store()).unwrap();
-    assert_eq!(law, "a delta includes the whole change");
+    assert!(
+        law.starts_with("a delta includes the whole change"),
+        "{law}"
+    );
 
     for points in 0..100 {
         assert_eq!(Vec::from_iter(writer.0.keys()), [&0, &7]);

@@ -102,14 +102,18 @@ fn upgrade_check_rejects_a_new_field_of_an_element_and_a_new_variant() {
         check_upgrade::<Merged<Max<OldRole>>, Merged<Max<Role>>>(),
     ] {
         let violation = result.unwrap_err();
-        assert!(violation.law.contains("leaves newer data"), "{violation}");
+        assert!(
+            violation.law.contains("the other version's data"),
+            "{violation}"
+        );
     }
 }
 
 #[test]
-fn upgrade_check_accepts_a_new_field_that_merges_on_its_own() {
+fn upgrade_check_accepts_a_new_field_that_merges_on_its_own_but_no_renamed_field() {
     #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
     struct Old {
+        #[serde(default)]
         names: GSet<String>,
     }
     #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
@@ -118,7 +122,20 @@ fn upgrade_check_accepts_a_new_field_that_merges_on_its_own() {
         #[serde(default)]
         quantities: MapOf<String, Max<u8>>,
     }
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice, Sample, Serialize, Deserialize)]
+    struct Aliased {
+        #[serde(default, alias = "names")]
+        labels: GSet<String>,
+    }
     check_upgrade::<Merged<Old>, Merged<New>>().unwrap();
+
+    for result in [
+        check_upgrade::<Merged<Old>, Merged<Aliased>>(),
+        check_upgrade::<Merged<Aliased>, Merged<Old>>(),
+    ] {
+        let violation = result.unwrap_err();
+        assert!(violation.states.contains("serde(rename)"), "{violation}");
+    }
 }
 
 #[test]
