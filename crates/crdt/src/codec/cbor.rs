@@ -81,6 +81,10 @@ impl<T: Serialize + DeserializeOwned> Cbor<T> {
 impl Cbor<serde_json::Value> {
     /// Wraps a JSON value whose floats are rounded to `f64`, so that every program reads them.
     pub(crate) fn rounded(value: &serde_json::Value) -> Result<Self, EnvelopeError> {
+        if !tree::HAS_ARBITRARY_PRECISION {
+            return Self::new(value);
+        }
+
         // The first encoding checks the depth, before the rounding recurses.
         let bytes = tree::write(value)
             .and_then(|_| tree::encode(&json::with_floats(value, Into::into), Keys::All));

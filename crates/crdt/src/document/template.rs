@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::string::{String, ToString as _};
+use alloc::vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -12,7 +13,7 @@ use super::{Document, DocumentError, Format};
 use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
 use crate::codec::Shape;
 use crate::codec::cbor::json::with_floats;
-use crate::codec::cbor::tree::JSON_NUMBER;
+use crate::codec::cbor::tree::{HAS_ARBITRARY_PRECISION, JSON_NUMBER};
 use crate::collections::sort::collect_tree;
 use crate::traits::view::View;
 
@@ -50,11 +51,13 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let json = with_floats(&written, whole_as_integer);
         let current = self.template_id(&json)?;
         // Version 0.1.2 kept `1.0` in Rust, and misread some numbers from JavaScript.
-        let forms = [written, with_floats(&json, misread)];
-        // An object that only looks like a rich text may not take the wrapped numbers.
-        let wrapped = Some(with_wrapped_numbers(&json, false));
-        let wrapped = wrapped.filter(|form| *form != json && self.template_id(form).is_ok());
-        for form in forms.into_iter().chain(wrapped) {
+        let mut forms = vec![written, with_floats(&json, misread)];
+        if HAS_ARBITRARY_PRECISION {
+            // An object that only looks like a rich text may not take the wrapped numbers.
+            let wrapped = with_wrapped_numbers(&json, false);
+            forms.extend(self.template_id(&wrapped).is_ok().then_some(wrapped));
+        }
+        for form in forms {
             if form == json {
                 continue;
             }
@@ -102,12 +105,10 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
 /// `serde_json` has its feature `arbitrary_precision`.
 fn with_wrapped_numbers(json: &Value, is_in_operation: bool) -> Value {
     match json {
-        Value::Number(number) if is_in_operation && "1e999".parse::<Value>().is_ok() => {
-            Value::Object(collect_tree([(
-                JSON_NUMBER.into(),
-                number.to_string().into(),
-            )]))
-        }
+        Value::Number(number) if is_in_operation => Value::Object(collect_tree([(
+            JSON_NUMBER.into(),
+            number.to_string().into(),
+        )])),
         Value::Array(items) => {
             let wrap = |item: &Value| {
                 with_wrapped_numbers(item, is_in_operation || item.get("insert").is_some())

@@ -7,6 +7,7 @@ mod patch_json;
 pub use error::ViewError;
 pub use patch::{Action, Patch, Patches};
 
+use alloc::string::String;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -122,11 +123,11 @@ pub(crate) fn input_to_json(plain: &impl Serialize) -> Result<Value, ViewError> 
 }
 
 /// Returns the JSON form of `plain`, and whether `plain` has a float that is not finite.
-fn convert(plain: &impl Serialize) -> Result<(Value, bool), ViewError> {
+fn convert<P: Serialize>(plain: &P) -> Result<(Value, bool), ViewError> {
     let limit = Limit::default();
     match serde_json::to_value(limit.apply(plain)) {
-        Ok(json) if !limit.has_non_finite.get() => return Ok((json, false)),
-        Err(error) if limit.is_exceeded() => return Err(ViewError::new(error)),
+        Ok(json) if is_json::<P>() || !limit.has_non_finite.get() => return Ok((json, false)),
+        Err(error) if is_json::<P>() || limit.is_exceeded() => return Err(ViewError::new(error)),
         _ => {}
     }
 
@@ -150,12 +151,19 @@ pub(crate) fn restored<P: DeserializeOwned>(
     is_readable: bool,
 ) -> Result<Option<(P, Tree)>, ViewError> {
     // Most views need no tree.
-    if is_readable && !has_null_key(json) {
+    if is_json::<P>() || (is_readable && !has_null_key(json)) {
         return Ok(None);
     }
     tree::write(json).map_or(Ok(None), |tree| {
         json::restore(&tree, is_readable).map_err(ViewError::new)
     })
+}
+
+/// Returns `true` for the types that the browser's modules convert, which need no fallback. The
+/// compiler then leaves that code out.
+#[inline(always)]
+fn is_json<P>() -> bool {
+    typeid::of::<P>() == typeid::of::<Value>() || typeid::of::<P>() == typeid::of::<String>()
 }
 
 /// Returns `true` if a key may stand for `None`, which a plain read can take for `Some("null")`.

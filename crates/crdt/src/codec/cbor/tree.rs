@@ -26,6 +26,11 @@ pub(crate) const SKIPPED: u64 = 31;
 /// field has this name and holds the digits.
 pub(crate) const JSON_NUMBER: &str = "$serde_json::private::Number";
 
+/// Whether that feature is on, so that a number holds a string. The constant keeps the code for
+/// such numbers out of other programs, such as the browser's modules.
+#[cfg(feature = "json")]
+pub(crate) const HAS_ARBITRARY_PRECISION: bool = core::mem::needs_drop::<serde_json::Number>();
+
 /// Returns the tree of `value`, including its [`SKIPPED`] fields.
 pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
     write_within(value, &Limit::for_tree())
@@ -36,7 +41,7 @@ pub(crate) fn write_within(value: &impl Serialize, limit: &Limit) -> Result<Tree
     let tree = Tree::serialized(&limit.apply(value));
     #[cfg(feature = "json")]
     let tree = tree.map(|mut tree| {
-        if limit.has_json_number.get() {
+        if HAS_ARBITRARY_PRECISION && limit.has_json_number.get() {
             unwrap_numbers(&mut tree);
         }
         tree
