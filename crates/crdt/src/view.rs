@@ -16,7 +16,7 @@
 //! Inside a value, the data that JSON lacks appears as a string: a key such as a tuple as its JSON
 //! text, an integer beyond 64 bits as its digits, and a float as `"inf"`, `"-inf"` or `"NaN"`.
 //! `to_plain` and `fill` read these strings, except under serde's `flatten`, `tag` and `untagged`.
-//! Two keys with one text, such as `None` and `Some("null")`, appear as one entry.
+//! The key `None` is `"$null"`. Untagged keys with one text, such as 1 and "1", appear as one.
 //!
 //! ```
 //! use crdt::view::View;

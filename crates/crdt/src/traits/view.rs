@@ -166,11 +166,13 @@ fn is_json<P>() -> bool {
     typeid::of::<P>() == typeid::of::<Value>() || typeid::of::<P>() == typeid::of::<String>()
 }
 
-/// Returns `true` if a key may stand for `None`, which a plain read can take for `Some("null")`.
+/// Returns `true` if a key may stand for `None`, which a plain read can take for a string.
 fn has_null_key(json: &Value) -> bool {
     match json {
         Value::Array(items) => items.iter().any(has_null_key),
-        Value::Object(fields) => fields.contains_key("null") || fields.values().any(has_null_key),
+        Value::Object(fields) => {
+            fields.contains_key(json::NULL_KEY) || fields.values().any(has_null_key)
+        }
         _ => false,
     }
 }

@@ -18,6 +18,9 @@ use crate::collections::sort::collect_tree;
 /// not read back. Each level escapes the inner keys again, which doubles their backslashes.
 const MAX_KEY_DEPTH: usize = 3;
 
+/// The name of the key `None`. In stored templates and JSON files, `"null"` is `Some("null")`.
+pub(crate) const NULL_KEY: &str = "$null";
+
 pub(crate) fn from_tree(tree: &Tree) -> Value {
     convert(tree, 0)
 }
@@ -41,7 +44,11 @@ fn convert(tree: &Tree, key_depth: usize) -> Value {
             let mut object = serde_json::Map::new();
             for (key, value) in entries {
                 if !matches!(value, Tree::Tag(SKIPPED, _)) {
-                    object.insert(key_name(convert(key, key_depth + 1)), inner(value));
+                    let name = match key {
+                        Tree::Null => NULL_KEY.into(),
+                        _ => key_name(convert(key, key_depth + 1)),
+                    };
+                    object.insert(name, inner(value));
                 }
             }
             object.into()
@@ -90,7 +97,7 @@ pub(crate) fn restore<T: DeserializeOwned>(
     original: &Tree,
     is_readable: bool,
 ) -> Result<Option<(T, Tree)>, Error> {
-    if is_readable && !has_key(original, &"null".into()) {
+    if is_readable && !has_key(original, &NULL_KEY.into()) {
         return Ok(None);
     }
     let mut tree = original.clone();
@@ -128,7 +135,10 @@ impl<'a> Restoring<'a> {
 
     /// Replaces a string that `parse` accepts, or a key that is JSON text.
     fn parsed(self, parse: fn(&str) -> Option<Tree>) -> Self {
-        let key = |text: &str| tree::write(&text.parse::<Value>().ok()?).ok();
+        let key = |text: &str| match text {
+            NULL_KEY => Some(Tree::Null),
+            _ => tree::write(&text.parse::<Value>().ok()?).ok(),
+        };
         if let Some(text) = self.tree.as_text().or_else(|| tree::json_digits(self.tree))
             && let Some(parsed) = parse(text).or_else(|| self.is_key.then(|| key(text))?)
         {
@@ -187,7 +197,7 @@ impl<'de> Deserializer<'de> for Restoring<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
-        if self.tree.is_null() || (self.is_key && self.tree.as_text() == Some("null")) {
+        if self.tree.is_null() || (self.is_key && self.tree.as_text() == Some(NULL_KEY)) {
             *self.tree = Tree::Null;
             return visitor.visit_none();
         }

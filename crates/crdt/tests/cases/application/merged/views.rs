@@ -99,7 +99,7 @@ fn view_with_such_strings_gives_the_same_plain_value_and_fills_the_same_document
 #[test]
 fn key_none_does_not_become_a_string() {
     let ledger = Ledger {
-        owners: [(None, 1), (Some("Ada".into()), 2)].into(),
+        owners: [(None, 1), (Some("null".into()), 2)].into(),
         ..Ledger::default()
     };
     let [mut bank, mut filled] = copies::<Bank, 2>();
