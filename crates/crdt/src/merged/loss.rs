@@ -5,7 +5,7 @@
 //! A name also goes if the type accepts two spellings, as with `alias`. It counts as unknown only
 //! if the type reads any other name in its place as the same value.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -99,10 +99,16 @@ fn missing_names<'a>(stored: &'a Tree, kept: &Tree) -> Vec<(usize, Name<'a>)> {
         counts.contains_key(&name)
     });
 
-    // Below a key with an alias, only the names that have gone altogether are of interest.
-    let texts = BTreeSet::from_iter(counts.keys().map(|name| name.text));
+    // Below a key with an alias, all paths differ, so only the texts can be counted.
+    let mut balance: BTreeMap<&str, isize> = BTreeMap::new();
+    for (tree, step) in [(stored, 1), (kept, -1)] {
+        visit(tree, (0, false), &mut 0, &mut |_, name| {
+            *balance.entry(name.text).or_default() += step;
+            true
+        });
+    }
     visit(stored, (0, false), &mut 0, &mut |position, name| {
-        if !texts.contains(name.text) {
+        if balance[name.text] > 0 && surplus.contains_key(&name) {
             add(position, name);
         }
         true

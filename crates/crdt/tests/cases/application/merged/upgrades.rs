@@ -216,10 +216,11 @@ fn newer_variant_in_a_filled_map_refuses_a_delta_edit_too() {
 fn newer_variant_is_found_with_a_numeric_name_and_under_an_alias() {
     elements! {
         enum Level { User, #[serde(rename = "2")] Second }
-        struct Member { role: Level }
-        struct OldMember { #[serde(alias = "role")] kind: OldRole }
+        struct Member { name: String, role: Level }
+        struct OldMember { name: String, #[serde(alias = "role")] kind: OldRole }
     }
     let members = set([Member {
+        name: "2".into(),
         role: Level::Second,
     }]);
     let error = updated(&members, &GSet::<OldMember>::default()).unwrap_err();
