@@ -71,11 +71,11 @@ mod document;
 mod generate;
 #[cfg(feature = "json")]
 mod growth;
-pub(crate) mod harness;
+mod harness;
 mod history;
 mod lattices;
 #[cfg(feature = "cluster")]
-pub(crate) mod recording;
+mod recording;
 mod report;
 mod run;
 mod script;
@@ -113,6 +113,14 @@ pub use upgrade::{check_upgrade, check_upgrade_script};
 pub use versions::{check_versions, check_versions_script};
 pub use violation::LawViolation;
 pub(crate) use violation::check_equal;
+
+/// Only for the other crates of this project. Any release may change it.
+#[cfg(feature = "cluster")]
+#[doc(hidden)]
+pub mod internal {
+    pub use super::harness::orders::check_some_order;
+    pub use super::recording::Recording;
+}
 use violation::{Inputs, check_below, check_specified, violated};
 
 use core::cmp::Ordering;

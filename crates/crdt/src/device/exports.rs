@@ -32,7 +32,5 @@ pub mod internal {
         max_message_bytes_2, object_id,
     };
     pub use crate::document::sketch::{Difference, Sketch};
-    pub use crate::laws::harness::orders::check_some_order;
-    pub use crate::laws::recording::Recording;
     pub use bytes::Bytes;
 }

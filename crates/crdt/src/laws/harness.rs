@@ -6,7 +6,7 @@ mod driver;
 mod exhaustive;
 mod large;
 mod messages;
-pub(crate) mod orders;
+pub(super) mod orders;
 mod summary;
 
 use alloc::boxed::Box;

@@ -1,7 +1,7 @@
 //! The simulator for a user's own document type.
 
 use crdt::document::cluster::DocumentType;
-use crdt::document::cluster::internal::check_some_order;
+use crdt::laws::internal::check_some_order;
 use crdt::laws::{Event, History, Sample};
 use crdt::{Edit, Text};
 use std::cell::RefCell;

@@ -12,7 +12,6 @@ use serde_json::Value;
 
 use super::tree::{self, Readable, SKIPPED, Tree, Visited};
 use crate::codec::envelope::depth::Limit;
-use crate::collections::sort::collect_tree;
 
 /// The most keys that nest in each other as text. A deeper map appears as a list of pairs, and is
 /// not read back. Each level escapes the inner keys again, which doubles their backslashes.
@@ -78,8 +77,11 @@ pub(crate) fn with_floats(json: &Value, convert: fn(f64) -> Value) -> Value {
     match json {
         Value::Array(items) => items.iter().map(|it| with_floats(it, convert)).collect(),
         Value::Object(fields) => {
-            let field = |(key, it): (&String, _)| (key.clone(), with_floats(it, convert));
-            Value::Object(collect_tree(fields.iter().map(field)))
+            let mut object = serde_json::Map::new();
+            for (key, field) in fields {
+                object.insert(key.clone(), with_floats(field, convert));
+            }
+            object.into()
         }
         _ => json
             .as_f64()

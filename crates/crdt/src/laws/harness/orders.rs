@@ -68,7 +68,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 /// If no order does.
 #[cfg_attr(
     not(feature = "cluster"),
-    expect(unreachable_pub, reason = "`cluster::internal` exports it")
+    expect(unreachable_pub, reason = "`laws::internal` exports it")
 )]
 pub fn check_some_order<V: Clone + PartialEq + Debug, Op: Debug>(
     state: &dyn Debug,

@@ -2,7 +2,8 @@
 
 use crdt::causal::CausalContext;
 use crdt::document::cluster::DocumentType;
-use crdt::document::cluster::internal::{Recording, find_violation};
+use crdt::document::cluster::internal::find_violation;
+use crdt::laws::internal::Recording;
 use crdt::laws::{Choice, Sample};
 use crdt::{Edit, Lattice as _, Text, Timestamp};
 use rand::RngExt as _;
