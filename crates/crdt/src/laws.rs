@@ -54,8 +54,9 @@
 //! ```
 //!
 //! To fuzz, run `cargo fuzz init --target laws`, and add the dependency line to `fuzz/Cargo.toml`.
-//! Put this in `fuzz/fuzz_targets/laws.rs`, and run `cargo fuzz run laws -s none`. Without a
-//! sanitizer, stable Rust is enough.
+//! Put this in `fuzz/fuzz_targets/laws.rs`, and run
+//! `cargo fuzz run laws -s none -- -len_control=0 -max_len=128`. Without a sanitizer, stable Rust
+//! is enough. The other flags allow long scripts from the start.
 //!
 //! ```text
 //! #![no_main]
