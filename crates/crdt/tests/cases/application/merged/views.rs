@@ -85,29 +85,26 @@ fn values_that_json_lacks_appear_as_strings_in_views_and_patches() {
     assert_eq!(view["total"], u128::MAX.to_string());
 }
 
-#[test]
-fn view_with_such_strings_gives_the_same_plain_value_and_fills_the_same_document() {
-    let ledger = ledger(f64::INFINITY);
+fn assert_survives_its_view(ledger: &Ledger) {
     let [mut bank, mut filled] = copies::<Bank, 2>();
-    bank.change(|bank| write(bank, &ledger));
-    assert_eq!(bank.merged.to_plain::<Ledger>().unwrap(), ledger);
+    bank.change(|bank| write(bank, ledger));
+    assert_eq!(bank.merged.to_plain::<Ledger>().unwrap(), *ledger);
 
     filled.fill_template(&bank.to_json().unwrap()).unwrap();
-    assert_holds(&filled, &ledger);
+    assert_holds(&filled, ledger);
+}
+
+#[test]
+fn view_with_such_strings_gives_the_same_plain_value_and_fills_the_same_document() {
+    assert_survives_its_view(&ledger(f64::INFINITY));
 }
 
 #[test]
 fn key_none_does_not_become_a_string() {
-    let ledger = Ledger {
+    assert_survives_its_view(&Ledger {
         owners: [(None, 1), (Some("null".into()), 2)].into(),
         ..Ledger::default()
-    };
-    let [mut bank, mut filled] = copies::<Bank, 2>();
-    bank.change(|bank| write(bank, &ledger));
-    assert_eq!(bank.merged.to_plain::<Ledger>().unwrap(), ledger);
-
-    filled.fill_template(&bank.to_json().unwrap()).unwrap();
-    assert_holds(&filled, &ledger);
+    });
 }
 
 #[test]
