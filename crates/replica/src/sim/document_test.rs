@@ -101,7 +101,8 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
         expected: impl Fn(&History<'_, Op>) -> V + 'static,
     ) -> Self {
         self.models.push(Rc::new(move |copy, history| {
-            let (value, expected) = (value(copy), expected(history));
+            let value = value(copy);
+            let expected = expected(history);
             (value == expected).then_some(true).ok_or_else(|| {
                 format!(
                     "the value differs from the specification\n  value(copy) = {value:?}\n  \
