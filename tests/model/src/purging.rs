@@ -26,6 +26,9 @@ struct Member {
     replica: Replica,
     /// The writes that this member has made, or has taken from a message.
     writes: BTreeSet<Write>,
+    /// The removals that messages have offered. A member can take a purged removal of a key that it
+    /// lacks, which shows only when an older write of that key arrives.
+    offered_removals: BTreeSet<Write>,
 }
 
 struct Sent {
@@ -33,6 +36,7 @@ struct Sent {
     message: LwwMessage<u8, u64>,
     /// The writes that the sender had.
     writes: BTreeSet<Write>,
+    offered_removals: BTreeSet<Write>,
 }
 
 struct World {
@@ -88,6 +92,7 @@ impl World {
         let empty = |id| Member {
             replica: Replica::new(id, ids.clone()).expect("valid members"),
             writes: BTreeSet::new(),
+            offered_removals: BTreeSet::new(),
         };
         Self {
             members: ids.clone().map(empty).collect(),
@@ -101,7 +106,9 @@ impl World {
 
     /// Writes with a clock that jumps back and forth.
     fn write(&mut self, member: usize, choice: u8, value: Option<u64>) {
-        let Member { replica, writes } = &mut self.members[member];
+        let Member {
+            replica, writes, ..
+        } = &mut self.members[member];
         let key = choice % KEYS;
         let now_ms = self.start_unix_ms + self.step + u64::from(choice / KEYS);
         let result = match value {
@@ -135,6 +142,7 @@ impl World {
             to,
             message: through_bytes(&message),
             writes: saved.writes.clone(),
+            offered_removals: saved.offered_removals.clone(),
         });
     }
 
@@ -151,6 +159,9 @@ impl World {
         if !self.has_lost_state {
             member.writes.extend(&sent.writes);
         }
+        let removals = sent.writes.iter().filter(|write| write.value.is_none());
+        member.offered_removals.extend(removals);
+        member.offered_removals.extend(&sent.offered_removals);
         member.check(&sent.writes);
     }
 
@@ -179,17 +190,17 @@ impl World {
 
     /// Syncs around a ring, and compares every member with the writes that any member has.
     fn heal(&mut self) {
+        let count = self.members.len();
+        for from in (0..count).cycle().take(10 * count) {
+            self.sync(from, (from + 1) % count);
+            self.members[from].replica.purge();
+        }
+
         let writes = self.members.iter().flat_map(|member| &member.writes);
         let writes: BTreeSet<Write> = writes.copied().collect();
         let mut expected = BTreeMap::new();
         for write in writes {
             expected.insert(write.key, write.value);
-        }
-
-        let count = self.members.len();
-        for from in (0..count).cycle().take(10 * count) {
-            self.sync(from, (from + 1) % count);
-            self.members[from].replica.purge();
         }
 
         for Member { replica, .. } in &mut self.members {
@@ -221,7 +232,12 @@ impl Member {
                     && (timestamp.is_none() || timestamp == write.map(|write| write.timestamp))
             };
             if !is_shown(own) {
-                let newest = own.max(latest(offered));
+                let mut newest = own.max(latest(offered));
+                if !is_shown(newest) {
+                    let mut removals = self.offered_removals.iter().copied();
+                    let is_later = |removal: &Write| removal.key == key && Some(*removal) > newest;
+                    newest = removals.find(is_later).or(newest);
+                }
                 assert!(is_shown(newest), "key {key} is {value:?} after {newest:?}");
                 self.writes.extend(newest);
             }

@@ -48,6 +48,18 @@ fn no_removed_key_returns_and_no_write_is_dropped() {
 }
 
 #[test]
+fn purged_removal_outlives_the_rollback_of_every_member() {
+    // Member 0 writes and removes a key. Member 1 loses its disk and recovers from the purged map.
+    // Member 0 then returns to a backup that has the key.
+    let script = [
+        216, 226, 198, 108, 168, 130, 204, 38, 248, 212, 135, 69, 20, 63, 217, 219, 89, 131, 151,
+        215, 54, 185, 221, 206, 181, 221, 213, 148, 231, 161, 55, 212, 235, 9, 122, 250, 86, 142,
+        106, 3, 153, 107, 196, 222, 4, 224, 168, 142, 219, 119, 220, 217, 148, 106, 161, 24,
+    ];
+    assert_eq!(crdt_model::purging(&script), 1);
+}
+
+#[test]
 fn member_that_is_away_holds_back_the_purge_and_keeps_its_writes() -> Result {
     let mut replicas = three();
     replicas[2].insert(1, 10, NOW)?;
