@@ -31,8 +31,8 @@ impl crate::codec::Shape for Unknown {
 mod editing {
     use serde_json::Value;
 
-    use crate::causal::{CausalContext, DotRange, DotStore as _, Edit, Unknown, remove_observed};
-    use crate::traits::undo::{Inverse, REISSUE_OFFSET, Undo, is_untouched, live, reissue};
+    use crate::causal::{CausalContext, DotStore as _, Edit, Unknown, remove_observed};
+    use crate::traits::undo::{Inverse, Undo, is_untouched, live, reissue, without_copies};
     use crate::traits::view::{View, ViewError};
 
     impl View for Unknown {
@@ -78,17 +78,5 @@ mod editing {
             remove_observed(edit, &equal);
             reissue(edit, self.unknown_to(&equal));
         }
-    }
-
-    /// Returns `dots` without the events of `others`, however often either was reissued.
-    fn without_copies(dots: &CausalContext, others: &CausalContext) -> CausalContext {
-        let copies = dots.replicas().flat_map(|replica| {
-            let related = others.ranges().filter(move |range| {
-                let distance = range.replica.0.wrapping_sub(replica.0).cast_signed();
-                distance.unsigned_abs().is_multiple_of(REISSUE_OFFSET)
-            });
-            related.map(move |range| DotRange { replica, ..range })
-        });
-        dots.difference(&copies.collect())
     }
 }

@@ -1,15 +1,20 @@
 //! The [`Undo`] trait, and helpers for its implementations.
 
+mod copies;
+mod overwrite;
+
 use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
-use core::hash::Hash;
 
-use crate::causal::dot_store::digest_of_range;
 use crate::causal::search::joined_ranges;
-use crate::causal::{CausalContext, Crdt, DotFun, DotStore, Edit, Events, remove_observed};
+use crate::causal::{CausalContext, Crdt, DotStore, Edit, remove_observed};
 use crate::lattice::Lattice as _;
+#[cfg(feature = "derive")]
+pub(crate) use copies::without_copies;
+pub(crate) use copies::{REISSUE_OFFSET, reissue};
+pub(crate) use overwrite::Overwrite;
 
 /// A CRDT whose changes a [`History`](crate::undo::History) can revert.
 ///
@@ -147,10 +152,6 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
     }
 }
 
-/// The distance between the ID of a writer and that of its reissued events. It is small, so the
-/// writers almost always keep their order. All versions must agree on it.
-pub(crate) const REISSUE_OFFSET: u64 = 0x9_e377_9b97;
-
 pub(crate) fn live(store: &impl DotStore) -> CausalContext {
     joined_ranges(store).into_iter().collect()
 }
@@ -190,38 +191,6 @@ pub(crate) fn restore_sequence<T: DotStore>(
     }
 }
 
-/// Writes removed events again under derived writer IDs, so that they exist once if several
-/// replicas do this concurrently.
-pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
-    let (store, delta, events) = edit.parts();
-    let original = live(&removed);
-    let mut offset = 0_u64;
-    let mut skipped = CausalContext::default();
-    if let Some(known) = &events.known {
-        // A counter would read only one of two totals that get the same writer.
-        let writers = live(store);
-        let is_taken = |dots: &CausalContext| {
-            known.intersects(dots) || dots.replicas().any(|it| writers.last_counter(it) > 0)
-        };
-        while is_taken(&original.reissued(offset)) {
-            skipped.join(&original.reissued(offset).difference(known));
-            offset = offset.wrapping_add(REISSUE_OFFSET);
-        }
-    } else {
-        // Without the context, only a random offset avoids the dots that are taken.
-        let unique = events.mint();
-        events.supersede(unique);
-        offset = digest_of_range(unique.into()) as u64;
-    }
-    removed = removed.reissued(offset);
-    let dots = live(&removed);
-    // Another replica may use a skipped offset, and its copies must not count too.
-    events.claim_unused(&skipped.difference(&dots), false);
-    events.claim_unused(&dots, true);
-    store.join(&CausalContext::default(), &removed, &dots);
-    delta.join(&CausalContext::default(), &removed, &dots);
-}
-
 impl<A: Undo, B: Undo> Undo for (A, B) {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         both(self.0.inverse(&old.0, dots), self.1.inverse(&old.1, dots))
@@ -252,48 +221,4 @@ fn both<A: Undo, B: Undo>(first: Inverse<A>, second: Inverse<B>) -> Inverse<(A, 
         first.in_field(|pair: &mut (A, B)| &mut pair.0),
         second.in_field(|pair: &mut (A, B)| &mut pair.1),
     ])
-}
-
-/// The writes that a place had before and after a change.
-pub(crate) struct Overwrite<V>(pub(crate) [DotFun<V>; 2]);
-
-impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
-    /// Reverts the change in `now`, unless another replica has replaced its result.
-    ///
-    /// Old writes are reissued in the order of their dots, so a register keeps its winner. A write
-    /// that another replica has reissued counts only if its payload `is_distinctive`.
-    pub(crate) fn revert(
-        &self,
-        now: &mut DotFun<V>,
-        events: &mut Events,
-        is_distinctive: fn(&V) -> bool,
-    ) {
-        let [old, new] = &self.0;
-        let local = events.next_dot().replica;
-        let mut others = now.clone();
-        let mut added = Vec::new();
-        for (dot, value) in new.iter() {
-            let equal = others
-                .iter()
-                .filter(|it| !new.is_live(it.0) && it.1 == value);
-            let reissued = equal
-                .map(|(dot, _)| dot)
-                .filter(|dot| dot.replica == local || is_distinctive(value))
-                .min_by_key(|dot| dot.replica != local);
-            let live = others.is_live(dot).then_some(dot).or(reissued);
-            others.retain(|dot, _| Some(dot) != live);
-            added.extend((!old.is_live(dot)).then_some(live));
-        }
-        let stands = if added.is_empty() {
-            others.is_empty()
-        } else {
-            added.iter().any(Option::is_some)
-        };
-        if stands {
-            now.retain(|dot, _| !(added.contains(&Some(dot)) && events.make_obsolete(dot)));
-            for (_, value) in old.iter().filter(|(dot, _)| !new.is_live(*dot)) {
-                now.insert(events.mint(), value.clone());
-            }
-        }
-    }
 }
