@@ -72,6 +72,10 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
                 fn variant(fields: &#this, index: usize) -> &Self {
                     &fields.0[index]
                 }
+
+                fn events_of(fields: &#this, variant: &str) -> #krate::causal::CausalContext {
+                    #krate::derived::store::events_of(fields, variant)
+                }
             }
         };
     })

@@ -51,10 +51,34 @@ pub struct Events {
     /// The format of the document that is changed, which limits what the change may write.
     #[cfg(feature = "postcard")]
     pub(crate) format: crate::codec::Format,
-    /// The replica's context with the claimed dots, if this change may [claim](Self::claim) dots.
+    /// The replica's context with the claimed dots, in an undo or a restore.
     #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "for undo"))]
     pub(crate) known: Option<Box<CausalContext>>,
     has_claims: bool,
+    pub(crate) author: Author,
+    #[cfg(feature = "json")]
+    pub(crate) undo: UndoState,
+}
+
+/// Who makes a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "json"), expect(dead_code, reason = "for documents"))]
+pub(crate) enum Author {
+    /// A bare replica or a template.
+    Replica,
+    /// A user, in a change that a history records.
+    UndoStep,
+}
+
+/// What a history and the inverse of one step tell each other.
+#[cfg(feature = "json")]
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct UndoState {
+    /// The undo has passed over a later step, so the user may not mean this one.
+    pub(crate) has_skipped: bool,
+    /// The undo ends at this step even without an effect: another user has brought back what the
+    /// step removed, or has written in a record that it created.
+    pub(crate) is_used_up: bool,
 }
 
 /// A range of dots that a change generated or made obsolete.
@@ -76,6 +100,9 @@ impl Events {
             needs_delta: true,
             known: None,
             has_claims: false,
+            author: Author::Replica,
+            #[cfg(feature = "json")]
+            undo: UndoState::default(),
             #[cfg(feature = "postcard")]
             format: crate::codec::Format::default(),
         }
@@ -194,26 +221,10 @@ impl Events {
         });
     }
 
-    /// Takes a dot that several replicas can derive for one and the same event. The caller stores
-    /// that event if `is_live`, and otherwise cancels it in advance.
-    ///
-    /// Returns `Some(false)` if the dot is taken, and `None` if this change cannot know that.
+    /// Takes derived dots that the replica has not seen. The caller stores their events if
+    /// `is_live`, and otherwise cancels them in advance.
     #[cfg(feature = "json")]
-    pub(crate) fn claim(&mut self, dot: Dot, is_live: bool) -> Option<bool> {
-        let known = self.known.as_mut()?;
-        if known.contains(dot) {
-            return Some(false);
-        }
-        let range = dot.into();
-        known.insert_range(range);
-        self.has_claims = true;
-        self.touched.push(Touched { range, is_live });
-        Some(true)
-    }
-
-    /// [Claims](Self::claim) dots that the replica has not seen.
-    #[cfg(feature = "json")]
-    pub(crate) fn claim_unused(&mut self, dots: &CausalContext, is_live: bool) {
+    pub(crate) fn claim(&mut self, dots: &CausalContext, is_live: bool) {
         if let Some(known) = &mut self.known {
             known.join(dots);
         }

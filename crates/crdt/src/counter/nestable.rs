@@ -1,6 +1,8 @@
 //! A counter that can be removed from its container, with one running total per writer.
 
 #[cfg(feature = "json")]
+mod chain;
+#[cfg(feature = "json")]
 mod undo;
 
 use core::fmt;
@@ -128,6 +130,10 @@ impl Edit<'_, Counter> {
     #[doc(alias("increment", "decrement"))]
     pub fn add(&mut self, amount: i64) {
         if amount == 0 {
+            return;
+        }
+        #[cfg(feature = "json")]
+        if self.add_to_chain(amount) {
             return;
         }
         let sum = self.take_own_total();

@@ -63,6 +63,16 @@ pub fn is_bottom<S: Struct>(this: &S) -> bool {
         |field: Crdt| *all = *all && field.of(this).is_bottom())
 }
 
+/// Returns the live events in the fields of one variant.
+pub fn events_of<S: Struct>(this: &S, variant: &str) -> CausalContext {
+    fold!(StructVisitor, [this: &'a S, variant: &'a str],
+        events: CausalContext = CausalContext::default(),
+        |field: Crdt| if field.variant == *variant {
+            events.join(&field.of(this).dot_ranges().collect());
+        }
+    )
+}
+
 /// Iterates over the live dots.
 pub fn dots<S: Struct>(this: &S) -> impl Iterator<Item = Dot> + use<S> {
     dot_ranges(this).flat_map(|run| (run.first..=run.last).map(move |n| Dot::new(run.replica, n)))

@@ -29,10 +29,16 @@ impl crate::codec::Shape for Unknown {
 
 #[cfg(feature = "json")]
 mod editing {
+    use alloc::collections::BTreeSet;
     use serde_json::Value;
 
+    use crate::causal::unknown::Key;
     use crate::causal::{CausalContext, DotStore as _, Edit, Unknown, remove_observed};
-    use crate::traits::undo::{Inverse, Undo, is_untouched, live, reissue, without_copies};
+    use crate::collections::sort::collect_tree;
+    use crate::lattice::Lattice as _;
+    use crate::traits::undo::{
+        Inverse, Undo, is_untouched, live, missing_from, reissue, without_copies,
+    };
     use crate::traits::view::{View, ViewError};
 
     impl View for Unknown {
@@ -54,21 +60,38 @@ mod editing {
     }
 
     impl Undo for Unknown {
+        /// Reverts only the fields that are as the step left them. This version cannot tell how the
+        /// old events of another field would merge with its later edits.
         fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-            if is_untouched([old, self], dots) {
-                return Inverse::default();
-            }
-            let added = self.live_of(dots);
-            let removed = old.unknown_to(&live(old).difference(dots));
-            Inverse::new(move |edit: &mut Edit<'_, Self>| {
-                remove_observed(edit, &without_copies(&live(&**edit), &added));
-                // Another user's undo may have restored some events already.
-                let missing = without_copies(&live(&removed), &live(&**edit));
-                reissue(
-                    edit,
-                    removed.unknown_to(&live(&removed).difference(&missing)),
-                );
-            })
+            let touched = old
+                .fields
+                .iter()
+                .chain(&self.fields)
+                .filter(|field| field.live.intersects(dots));
+            let keys: BTreeSet<&Key> = collect_tree(touched.map(|field| &field.key));
+            let inverse_of_field = |key: &Key| {
+                let left = self.events_in(key);
+                let dots = old.events_in(key).joined(&left).intersection(dots);
+                let key = key.clone();
+                self.reversal(old, &dots)
+                    .nested(move |reversal, edit: &mut Edit<'_, Self>| {
+                        let now = edit.events_in(&key);
+                        if without_copies(&now, &left).is_empty()
+                            && without_copies(&left, &now).is_empty()
+                        {
+                            reversal.apply(edit);
+                        }
+                    })
+            };
+            keys.into_iter().map(inverse_of_field).collect()
+        }
+
+        fn inverse_of_creation(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+            self.reversal(old, dots)
+        }
+
+        fn inverse_of_removal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+            self.reversal(old, dots)
         }
 
         /// Replaces each changed field as a whole, which keeps the order of its writers.
@@ -77,6 +100,26 @@ mod editing {
             let equal: CausalContext = equal.flat_map(|it| it.live.ranges()).collect();
             remove_observed(edit, &equal);
             reissue(edit, self.unknown_to(&equal));
+        }
+    }
+
+    impl Unknown {
+        fn events_in(&self, key: &Key) -> CausalContext {
+            let field = self.fields.iter().find(|field| field.key == *key);
+            field.map(|field| field.live.clone()).unwrap_or_default()
+        }
+
+        fn reversal(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+            if is_untouched([old, self], dots) {
+                return Inverse::default();
+            }
+            let added = self.live_of(dots);
+            let removed = old.unknown_to(&live(old).difference(dots));
+            Inverse::new(move |edit: &mut Edit<'_, Self>| {
+                remove_observed(edit, &without_copies(&live(&**edit), &added));
+                // Another user's undo may have restored some events already.
+                reissue(edit, missing_from(&**edit, &removed));
+            })
         }
     }
 }

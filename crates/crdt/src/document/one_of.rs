@@ -107,6 +107,9 @@ pub trait Enum: Sized {
 
     /// Returns the variant `index`.
     fn variant(fields: &Self::Fields, index: usize) -> &Self;
+
+    /// Returns the live events in the fields of the variant with this name in Rust.
+    fn events_of(fields: &Self::Fields, variant: &str) -> CausalContext;
 }
 
 /// Switches the enum to the variant at position `index`, unless that variant is already selected.

@@ -1,11 +1,15 @@
 //! Reverts the changes to a JSON document.
 
+use alloc::boxed::Box;
+
 use super::Json;
 use super::assign::discard;
 use super::node::{Head, Node, NodeEdit, edit_array, edit_object, edit_text, register};
 use crate::causal::{CausalContext, Edit};
 use crate::sequence::{List, Text};
-use crate::traits::undo::{Inverse, Undo, inverse_of, restore_field};
+use crate::traits::undo::{
+    Inverse, Undo, has_own_event, inverse_of, live, may_remove, restore_field,
+};
 
 impl Undo for Json {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -38,7 +42,21 @@ impl Undo for Node {
         let container = after.or(before).filter(|_| !is_replaced).cloned();
         let is_removed = after.is_none();
         let had = [Head::Array, Head::Text].map(|kind| old.heads().contains(&&kind));
+        let is_container = matches!(after, Some(Head::Object | Head::Array | Head::Text));
+        let created = (is_replaced && is_container).then(|| Box::new(self.clone()));
         Inverse::new(move |node: &mut NodeEdit<'_>| {
+            let (now, _, events) = node.parts();
+            if let Some(left) = created.filter(|left| left.head() == now.head())
+                && !may_remove(
+                    now,
+                    || inverse_of([None, Some(&*left)], &live(&*left)),
+                    has_own_event(&now.parts.0, events),
+                    events,
+                )
+            {
+                return;
+            }
+
             // Another replica may have replaced the container with a value of another type.
             let is_current = container.is_some_and(|it| node.heads().contains(&&it))
                 || is_removed && node.head().is_none();

@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
-use crate::causal::{CausalContext, Dot, DotStore, Edit, remove_observed};
+use crate::causal::{CausalContext, Dot, DotFun, DotStore, Edit, remove_observed};
 use crate::collections::sort::collect_tree;
 use crate::map::{DotMap, Optional, RecordMap};
-use crate::traits::undo::{Inverse, Undo, inverse_of};
+use crate::traits::undo::{Inverse, Undo, inverse_of, live, may_remove};
 
 impl<K, T: Undo> Undo for DotMap<K, T>
 where
@@ -67,38 +67,39 @@ impl<T: Undo> Undo for Optional<T> {
             // A hidden update can be all that kept the enclosing entry present.
             self.is_bottom() || markers.any(|it| !it.live_of(dots).is_empty())
         });
-        let edits = after.map_or_else(Inverse::default, |generation| {
-            let entries = [old, self].map(|it| it.store.get(&generation));
-            inverse_of(entries, dots).in_entry(generation)
-        });
         if !is_marked && before != after {
             // The value was replaced as a whole, outside the scope of the history.
             return Inverse::default();
         }
         if !is_marked || before.is_some() && before == after {
+            let edits = after.map_or_else(Inverse::default, |generation| {
+                let entries = [old, self].map(|optional| optional.store.get(&generation));
+                inverse_of(entries, dots).in_entry(generation)
+            });
             return edits.nested(move |edits, edit: &mut Edit<'_, Self>| {
                 if edit.generation() == after {
                     edits.apply(&mut edit.generations());
                 }
             });
         }
+
         let restoration = old.restoration(self, dots);
-        let creators = self.creators().count();
+        if let Some(generation) = after.filter(|generation| !old.is_created(*generation)) {
+            let content = inverse_of([old.value_of(generation), self.value_of(generation)], dots);
+            let creator_count = self.creator_count(generation);
+            return Inverse::new(move |edit: &mut Edit<'_, Self>| {
+                if edit.revert_creation(generation, creator_count, content) {
+                    restoration.apply(edit);
+                }
+            });
+        }
         let was_dropped = self.is_bottom();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            if edit.generation() != after || edit.is_bottom() && !was_dropped {
-                return;
+            if edit.generation() != after {
+                edit.parts().2.undo.is_used_up |= before.is_some();
+            } else if was_dropped || !edit.is_bottom() {
+                restoration.apply(edit);
             }
-            // Generations start again after a removal of the enclosing entry.
-            let local = edit.parts().2.next_dot().replica;
-            if after.is_some() && edit.creators().all(|dot| dot.replica != local) {
-                return;
-            }
-            if edit.creators().count() > creators {
-                return edits.apply(&mut edit.generations());
-            }
-            edit.remove();
-            restoration.apply(edit);
         })
     }
 
@@ -127,25 +128,37 @@ impl<T: Undo> Optional<T> {
         self.current().map(|(generation, _)| generation)
     }
 
-    /// Iterates over the events that created the value. There are several if they were concurrent.
-    fn creators(&self) -> impl Iterator<Item = Dot> {
-        let entry = self.generation().and_then(|it| self.store.get(&it));
-        let markers = entry.into_iter().flat_map(|(markers, _)| markers.iter());
-        markers.filter_map(|(dot, is_created)| is_created.then_some(dot))
+    /// Returns whether `generation` exists, even if a later, concurrent one hides it.
+    pub(crate) fn is_created(&self, generation: u64) -> bool {
+        self.creator_count(generation) > 0
+    }
+
+    /// Returns the value of `generation` if it has events, even if it is hidden.
+    fn value_of(&self, generation: u64) -> Option<&T> {
+        let (_, value) = self.store.get(&generation)?;
+        (!value.is_bottom()).then_some(value)
+    }
+
+    fn creator_count(&self, generation: u64) -> usize {
+        self.store
+            .get(&generation)
+            .map_or(0, |(markers, _)| creators(markers).count())
     }
 
     /// Returns the edit that restores this value after its removal. The value keeps its generation,
     /// so the updates that were concurrent with the removal appear in it.
     fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
         // The undo of a shared creation can hide the value without clearing it.
-        let rest = self.generation().and_then(|it| new.store.get(&it));
-        let rest = rest.map(|(_, value)| value).filter(|it| !it.is_bottom());
+        let rest = self
+            .generation()
+            .and_then(|generation| new.value_of(generation));
         let value = inverse_of([self.get(), rest], dots);
         let generation = self.generation();
-        let creators = self.creators().count();
+        let creators = generation.map_or(0, |generation| self.creator_count(generation));
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            if let Some(generation) = generation {
+            if let Some(generation) = generation.filter(|generation| !edit.is_created(*generation))
+            {
                 edit.generations().update(generation, |entry| {
                     entry.first().clear();
                     (0..creators).for_each(|_| entry.first().add(true));
@@ -157,6 +170,48 @@ impl<T: Undo> Optional<T> {
             }
         })
     }
+}
+
+impl<T: Undo> Edit<'_, Optional<T>> {
+    /// Reverts a step that created `generation` with `creator_count` markers, and wrote `content`.
+    /// Returns `false` if the generation stays, or was gone already.
+    fn revert_creation(
+        &mut self,
+        generation: u64,
+        creator_count: usize,
+        content: Inverse<T>,
+    ) -> bool {
+        if !self.is_created(generation) {
+            return false;
+        }
+        self.generations().update(generation, |entry| {
+            let ((markers, value), _, events) = entry.parts();
+            // Generations start again after a removal of the enclosing entry.
+            let own = creators(markers).filter(|dot| dot.replica == events.next_dot().replica);
+            let own: CausalContext = own.take(creator_count).collect();
+
+            if !own.is_empty() && creators(markers).count() > creator_count {
+                let others = live(markers).difference(&own);
+                remove_observed(&mut entry.first(), &others);
+                content.apply(&mut entry.second());
+                return false;
+            }
+
+            let is_removed = may_remove(value, || content, !own.is_empty(), events);
+            if is_removed {
+                remove_observed(entry, &CausalContext::default());
+                entry.first().add(false);
+            }
+            is_removed
+        })
+    }
+}
+
+/// Iterates over the events that created a generation. There are several if they were concurrent.
+fn creators(markers: &DotFun<bool>) -> impl Iterator<Item = Dot> {
+    markers
+        .iter()
+        .filter_map(|(dot, is_created)| is_created.then_some(dot))
 }
 
 impl<T: DotStore + 'static> Inverse<T> {

@@ -57,11 +57,8 @@ impl<T: Merge + 'static> Merged<T> {
             for (own, value) in &added {
                 // Undo rewrites a value under a new dot, and a separate edit can have equal bytes.
                 let values = edit.stored().iter();
-                let equal = values.filter(|(dot, it)| {
-                    let is_same = dot == own || (dot.replica == local && it.is_restored);
-                    is_same && *it == value && !matched.contains(dot)
-                });
-                let best = equal.min_by_key(|(dot, _)| dot != own);
+                let equal = values.filter(|(dot, held)| *held == value && !matched.contains(dot));
+                let best = equal.min_by_key(|(dot, held)| (dot != own, !held.is_restored));
                 matched.extend(best.map(|(dot, _)| dot));
             }
             let is_reverted = |dot: Dot, value: &Encoded| {

@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
 use crate::causal::search::joined_ranges;
-use crate::causal::{CausalContext, Crdt, DotStore, Edit, remove_observed};
+use crate::causal::{CausalContext, Crdt, DotStore, Edit, Events, remove_observed};
 use crate::lattice::Lattice as _;
+pub(crate) use copies::{REISSUE_OFFSET, revive, without_copies};
 #[cfg(feature = "derive")]
-pub(crate) use copies::without_copies;
-pub(crate) use copies::{REISSUE_OFFSET, reissue};
+pub(crate) use copies::{missing_from, reissue};
 pub(crate) use overwrite::Overwrite;
 
 /// A CRDT whose changes a [`History`](crate::undo::History) can revert.
@@ -33,8 +33,8 @@ pub trait Undo: Crdt + 'static {
     /// container, `self` is empty.
     ///
     /// The edit runs on a later state, and should leave other users' changes in place. In that
-    /// state, an event of `self` can have a new dot of the local replica, because a later change
-    /// removed the event and was undone.
+    /// state, an event of `self` can have a new dot of any replica, because an undo or a restore
+    /// has written it again.
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self>;
 
     /// Edits the value of `edit` so that it reads like `self`, which is a saved version of it.
@@ -150,6 +150,53 @@ pub(crate) fn inverse_of<T: Undo>(values: [Option<&T>; 2], dots: &CausalContext)
         [None, Some(new)] => new.inverse_of_creation(&Box::default(), dots),
         [None, None] => Inverse::default(),
     }
+}
+
+/// Returns whether the undo of a record's creation removes that record, which now reads as `now`.
+/// `content` gives the inverse of what the step wrote in it.
+///
+/// Other users' content goes with the record only if the user means it: the creation `is_own`, and
+/// the undo has skipped no step.
+pub(crate) fn may_remove<T: Undo>(
+    now: &T,
+    content: impl FnOnce() -> Inverse<T>,
+    is_own: bool,
+    events: &mut Events,
+) -> bool {
+    if is_own && !events.undo.has_skipped {
+        return true;
+    }
+
+    let mut trial = events.trial();
+    trial.undo.has_skipped = true;
+    let mut rest = Box::new(now.clone());
+    content().apply(&mut Edit::new(&mut rest, &mut Box::default(), &mut trial));
+    events.undo.is_used_up |= rest.is_visible();
+    !rest.is_visible()
+}
+
+pub(crate) fn has_own_event(store: &impl DotStore, events: &Events) -> bool {
+    store
+        .dots()
+        .any(|dot| dot.replica == events.next_dot().replica)
+}
+
+/// Extends the inverse of a removal, so that a value that has overwritten the removed one is
+/// written again instead. Its writer may be removing the enclosing record too, which would leave
+/// the restored record without either value.
+pub(crate) fn or_rewrite<T: Undo>(restoration: Inverse<T>) -> Inverse<T> {
+    restoration.nested(|restoration, value: &mut Edit<'_, T>| {
+        if !restoration.takes_effect(value) && value.is_visible() {
+            rewrite(value);
+        }
+    })
+}
+
+/// Removes and restores a value, so that a concurrent removal has not seen its events.
+pub(crate) fn rewrite<T: Undo>(value: &mut Edit<'_, T>) {
+    let restoration = inverse_of([Some(&**value), None], &value.dot_ranges().collect());
+    remove_observed(value, &CausalContext::default());
+    restoration.apply(value);
 }
 
 pub(crate) fn live(store: &impl DotStore) -> CausalContext {

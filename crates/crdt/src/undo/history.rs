@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::watch::Watch;
 use super::{Inverse, Undo};
+use crate::causal::edit::Author;
 use crate::causal::inspect::{Inspection, find_unknown, inspect};
 use crate::causal::{Causal, CausalContext, Crdt, Edit};
 use crate::codec::{Format, Shape};
@@ -188,7 +189,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<R, E> {
         self.is_open = false;
-        self.record(document, |document| document.try_change(change))
+        self.record(document, |document| document.try_change(as_step(change)))
     }
 
     /// Edits the document and adds the change to the last undo step, for example so that one undo
@@ -201,7 +202,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         document: &mut Document<T>,
         change: impl FnOnce(&mut Edit<'_, T>) -> R,
     ) -> R {
-        self.record(document, |document| document.change(change))
+        self.record(document, |document| document.change(as_step(change)))
     }
 
     /// Restores a version like [`Document::restore_version`], and records that as one undo step.
@@ -287,7 +288,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     }
 
     /// Undoes or redoes the last of the steps whose ID `chooses` accepts, and further ones until one
-    /// has an effect. Returns the ID of that step.
+    /// has an effect or is used up. Returns the ID of that step.
     pub(crate) fn travel(
         &mut self,
         document: &mut Document<T>,
@@ -298,6 +299,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         self.is_open = false;
         let is_chosen = |step: &Step<T>| chooses(step.id);
         let mut inverses = Vec::new();
+        let mut has_skipped = false;
         let id = loop {
             let step = if is_redo {
                 self.undone.remove(self.undone.iter().rposition(is_chosen)?)
@@ -306,9 +308,12 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             };
             let inverse = Inverse::from_iter(step.inverses.into_iter().rev());
             let known = Box::new(self.seen.state.context().clone());
-            document.change(|edit| {
-                edit.parts().2.known = Some(known);
+            let is_used_up = document.change(|edit| {
+                let events = edit.parts().2;
+                events.known = Some(known);
+                events.undo.has_skipped = has_skipped;
                 inverse.apply(edit);
+                edit.parts().2.undo.is_used_up
             });
             let missing = self.seen.missing(document);
             let has_effect = missing
@@ -316,9 +321,10 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
                 .any(|it| self.has_effect(document, it.context()));
             inverses.extend(self.inverse(document, missing.as_deref(), None));
             self.advance(document, missing.as_deref());
-            if has_effect {
+            if has_effect || is_used_up {
                 break step.id;
             }
+            has_skipped = true;
         };
         if is_redo {
             self.done.push_back(Step { id, inverses });
@@ -357,6 +363,15 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     fn drop_oldest(&mut self) {
         let excess = self.done.len().saturating_sub(self.limit);
         self.done.drain(..excess);
+    }
+}
+
+fn as_step<T: Crdt, R>(
+    change: impl FnOnce(&mut Edit<'_, T>) -> R,
+) -> impl FnOnce(&mut Edit<'_, T>) -> R {
+    |edit| {
+        edit.parts().2.author = Author::UndoStep;
+        change(edit)
     }
 }
 

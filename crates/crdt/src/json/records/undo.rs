@@ -2,9 +2,9 @@
 
 use super::RecordJson;
 use super::node::{Node, Object, edit_optional, entries, scalar};
-use crate::causal::{CausalContext, DotStore as _, Edit, remove_observed};
+use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::map::undo::{restore_records, touched_entries};
-use crate::traits::undo::{Inverse, Undo, inverse_of, restore_field};
+use crate::traits::undo::{Inverse, Undo, restore_field, rewrite};
 
 impl Undo for RecordJson {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -74,10 +74,19 @@ impl Node {
         let scalar = self.parts.0.get().cloned();
         inverse.nested(move |inverse, node: &mut Edit<'_, Self>| {
             // Another user may have replaced a container with a scalar, or the reverse.
-            let is_current = generation.is_some() || node.parts.0.get() == scalar.as_ref();
-            if is_current && node.generation() == generation {
-                inverse.apply(node);
-            } else if is_dropped {
+            let is_current = match generation {
+                Some(generation) => node
+                    .parts
+                    .1
+                    .get()
+                    .is_some_and(|all| all.is_created(generation)),
+                None => node.generation().is_none() && node.parts.0.get() == scalar.as_ref(),
+            };
+            if is_current {
+                return inverse.apply(node);
+            }
+            node.parts().2.undo.is_used_up |= generation.is_none() && scalar.is_none();
+            if is_dropped {
                 restore_beneath(inverse, node);
             }
         })
@@ -104,11 +113,4 @@ fn restore_beneath(inverse: Inverse<Node>, node: &mut Edit<'_, Node>) {
     } else {
         rewrite(&mut scalar(node));
     }
-}
-
-/// Removes and restores a value, so that a concurrent removal has not seen its events.
-fn rewrite<T: Undo>(value: &mut Edit<'_, T>) {
-    let restoration = inverse_of([Some(&**value), None], &value.dot_ranges().collect());
-    remove_observed(value, &CausalContext::default());
-    restoration.apply(value);
 }

@@ -11,13 +11,15 @@ use crate::map::undo::{differing_keys, inverse_of_entry, touched_entries};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
-use crate::traits::undo::{Inverse, Undo, restore_sequence};
+use crate::traits::undo::{Inverse, Undo, inverse_of, may_remove, restore_sequence};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {
     id: Dot,
     from: Option<Run>,
     to: Option<Dot>,
+    /// The items before and after the new position.
+    neighbours: Option<[Option<Dot>; 2]>,
 }
 
 impl Move {
@@ -35,21 +37,28 @@ impl<T: Undo> Undo for List<T> {
         let mut inverses = Vec::from([self.inverse_of_positions(old, dots)]);
         for (id, entries) in touched_entries([&old.store.1, &self.store.1], dots) {
             let [was_present, is_present] = [old, self].map(|list| list.by_id(id).is_some());
+            let is_inserted = is_present && !was_present;
+            if is_inserted && self.removal_wins {
+                inverses.push(Self::inverse_of_record(
+                    id,
+                    inverse_of([None, self.by_id(id)], dots),
+                ));
+                continue;
+            }
+
             let needs_position = !is_present && old.position(id).is_some();
             let content = inverse_of_entry(entries, dots).in_entry(id);
             inverses.push(content.nested(move |content, list: &mut Edit<'_, Self>| {
+                let is_listed = list.by_id(id).is_some();
+                list.parts().2.undo.is_used_up |= is_listed && !is_present;
                 // The position is gone if another replica has removed the whole list.
                 if needs_position && list.position(id).is_none()
-                    || list.removal_wins && list.by_id(id).is_some() != is_present
+                    || list.removal_wins && is_listed != is_present
                 {
                     return;
                 }
-                let is_inserted = is_present && !was_present;
-                if !(is_inserted && list.removal_wins) {
-                    content.apply(&mut list.items());
-                }
-                if is_inserted && (list.removal_wins || !list.by_id(id).is_some_and(T::is_visible))
-                {
+                content.apply(&mut list.items());
+                if is_inserted && !list.by_id(id).is_some_and(T::is_visible) {
                     list.items().remove(&id);
                 }
                 list.parts().0.refresh(id);
@@ -79,6 +88,25 @@ impl<T: Undo> Undo for RecordList<T> {
 }
 
 impl<T: Undo> List<T> {
+    /// Returns the edit that removes a record, which a step has inserted with `content`.
+    fn inverse_of_record(id: Dot, content: Inverse<T>) -> Inverse<Self> {
+        Inverse::new(move |edit: &mut Edit<'_, Self>| {
+            let (list, _, events) = edit.parts();
+            if list
+                .by_id(id)
+                .is_some_and(|now| may_remove(now, || content, true, events))
+            {
+                edit.items().remove(&id);
+                edit.parts().0.refresh(id);
+            }
+        })
+    }
+
+    fn neighbours(&self, id: Dot) -> Option<[Option<Dot>; 2]> {
+        let index = self.index_of(id)?;
+        Some([index.checked_sub(1), Some(index + 1)].map(|index| self.id_at(index?)))
+    }
+
     /// Returns the edit that gives items their old nodes again. A new node beside the old one would
     /// have no fixed order with an item that another replica inserts there concurrently.
     fn inverse_of_positions(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -94,7 +122,13 @@ impl<T: Undo> List<T> {
             let [from, to] = [old, self].map(|list| list.position(id));
             if from != to && (from.is_some() || old.by_id(id).is_some()) {
                 let from = from.and_then(|node| removed.get(&node).copied().cloned());
-                moves.push(Move { id, from, to });
+                let neighbours = self.neighbours(id);
+                moves.push(Move {
+                    id,
+                    from,
+                    to,
+                    neighbours,
+                });
             }
         }
         // Removing the list from its container leaves no tombstones.
@@ -102,7 +136,14 @@ impl<T: Undo> List<T> {
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let runs = &edit.store.0;
             let positions = &edit.index().positions;
-            moves.retain(|it| it.is_in_effect(positions));
+            moves.retain_mut(|moved| {
+                if moved.is_in_effect(positions) {
+                    return true;
+                }
+                // Another user may have moved the item away and back.
+                moved.to = positions.current(moved.id);
+                moved.neighbours.is_some() && moved.neighbours == edit.neighbours(moved.id)
+            });
             // The position of a concurrent move stays, and wins.
             let left = moves.iter().flat_map(|it| {
                 (positions.of(it.id))
@@ -125,7 +166,7 @@ impl<T: Undo> List<T> {
 
     fn restore_positions(&self, edit: &mut Edit<'_, Self>) {
         let runs = &self.store.0;
-        if *runs == edit.store.0 {
+        if *runs == edit.store.0 || (!edit.store.0.is_bottom() && self.ids().eq(edit.ids())) {
             return;
         }
         let positions = &edit.index().positions;

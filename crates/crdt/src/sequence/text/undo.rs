@@ -31,8 +31,10 @@ impl Undo for Text {
             let deleted = text.declared_of(&hidden.difference(&dropped));
             let deleted = deleted.difference(&text.visible_of(&deleted));
             let restored = deleted.joined(&absent.intersection(&hidden));
+            let has_returned = !text.visible_of(&hidden).is_empty();
             text.remove_nodes(&shown);
             let events = text.parts().2;
+            events.undo.is_used_up |= has_returned;
             let mut runs = before.redeclare(&restored, true, events);
             runs.extend(before.redeclare(&absent.difference(&hidden), false, events));
             text.add_runs(runs);

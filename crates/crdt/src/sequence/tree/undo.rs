@@ -8,7 +8,9 @@ use super::index::{Placement, Position};
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
 use crate::sequence::Text;
 use crate::sequence::run::plus;
-use crate::traits::undo::{Inverse, Undo, inverse_of, is_untouched, live, restore_sequence};
+use crate::traits::undo::{
+    Inverse, Undo, inverse_of, is_untouched, live, may_remove, restore_sequence,
+};
 
 /// A node that a change has moved or removed.
 struct Departure {
@@ -17,7 +19,11 @@ struct Departure {
     /// order of siblings exactly.
     before: Placement,
     after: Option<Position>,
+    surroundings: Option<Surroundings>,
 }
+
+/// The parent of a node, and its siblings on both sides.
+type Surroundings = [Option<Dot>; 3];
 
 impl<T: Undo> Undo for Tree<T> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -30,7 +36,7 @@ impl<T: Undo> Undo for Tree<T> {
         for &id in &ids {
             let both = [old, self].map(|tree| tree.store.1.get(&id).map(|(_, value)| value));
             match [old, self].map(|tree| tree.get(id).is_some()) {
-                [false, true] => inserted.push(id),
+                [false, true] => inserted.push((id, inverse_of([None, both[1]], dots))),
                 [_, is_present] => values.push((id, is_present, inverse_of(both, dots))),
             }
         }
@@ -43,6 +49,22 @@ impl<T: Undo> Undo for Tree<T> {
                 // Another replica has removed the whole tree.
                 return;
             }
+            let mut doomed = Vec::new();
+            for (id, content) in inserted {
+                let (nodes, _, events) = tree.parts();
+                match nodes
+                    .get(id)
+                    .map(|now| may_remove(now, || content, true, events))
+                {
+                    Some(true) => doomed.push(id),
+                    Some(false) => return,
+                    None => {}
+                }
+            }
+
+            let has_returned =
+                |node: &Departure| node.after.is_none() && tree.get(node.id).is_some();
+            tree.parts().2.undo.is_used_up |= departures.iter().any(has_returned);
             departures.retain(|it| it.is_in_effect(tree));
             if !slots.is_empty() {
                 slots.apply(&mut tree.store().first().first());
@@ -54,11 +76,10 @@ impl<T: Undo> Undo for Tree<T> {
                 }
             }
             departures.iter().for_each(|it| it.revert(tree));
-            inserted.retain(|id| tree.get(*id).is_some());
-            if !inserted.is_empty() {
+            if !doomed.is_empty() {
                 tree.pin_displaced();
             }
-            inserted.into_iter().rev().for_each(|id| tree.discard(id));
+            doomed.into_iter().rev().for_each(|id| tree.discard(id));
             // Hidden events can be all that kept the enclosing entry present.
             if had_events && tree.is_bottom() {
                 tree.new_slot(0);
@@ -85,12 +106,16 @@ impl<T: Undo> Tree<T> {
         inverse_of([Some(self.slots()), None], &dropped).apply(&mut tree.store().first().first());
         tree.parts().0.index.forget();
         tree.pin_displaced();
+        let is_in_order = self.descendants(None).eq(tree.descendants(None))
+            && self
+                .descendants(None)
+                .all(|id| self.parent(id) == tree.parent(id));
         for (id, value) in self.iter() {
             let target = self.index().position(id).expect("the node is present");
             match tree.index().position(id) {
                 // With the old time, a concurrent move wins.
                 None => tree.place(id, self.pinned(id, target)),
-                Some(position) if position == target => {}
+                Some(position) if position == target || is_in_order => {}
                 Some(_) => tree.place(id, tree.placement(id, target, tree.index().next_time())),
             }
             if tree.get(id) != Some(value) {
@@ -120,6 +145,7 @@ impl<T: Undo> Tree<T> {
                 id,
                 before: old.pinned(id, old.index().position(id)?),
                 after: self.index().position(id),
+                surroundings: surroundings(self, id),
             })
         };
         let ids = old.index().top_down(&self.repositioned(old, ids));
@@ -128,14 +154,18 @@ impl<T: Undo> Tree<T> {
 }
 
 impl Departure {
-    /// Returns `false` if another change has moved or restored the node since.
+    /// Returns `false` if another change has since restored the node, or moved it elsewhere.
     fn is_in_effect<T>(&self, tree: &Tree<T>) -> bool {
         let target = Placement::of(&tree.store.0, self.id).target;
-        tree.index().position(self.id) == self.after || Some(target) == self.after
+        tree.index().position(self.id) == self.after
+            || Some(target) == self.after
+            || surroundings(tree, self.id) == self.surroundings
     }
 
     fn revert<T: Undo>(&self, tree: &mut Edit<'_, Tree<T>>) {
-        let Self { id, before, after } = *self;
+        let Self {
+            id, before, after, ..
+        } = *self;
         let held = Placement::of(&tree.store.0, id);
         if after.is_none() {
             // A move that was concurrent with the removal takes effect now.
@@ -148,6 +178,17 @@ impl Departure {
             );
         }
     }
+}
+
+fn surroundings<T>(tree: &Tree<T>, id: Dot) -> Option<Surroundings> {
+    let index = tree.index_of(id)?;
+    let parent = tree.parent(id);
+    let sibling = |index| Some(tree.index().children(parent).iter().nth(index)?.id);
+    Some([
+        parent,
+        index.checked_sub(1).and_then(sibling),
+        sibling(index + 1),
+    ])
 }
 
 /// Reverts the removal of slots with the whole tree, and their restoration. Both can change

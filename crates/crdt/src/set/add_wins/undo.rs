@@ -1,5 +1,6 @@
 //! Reverts the changes to the elements of a set.
 
+use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
@@ -22,6 +23,18 @@ impl<E: Clone + Eq + Debug + Hash + Send + Sync + 'static> Undo for AddWinsSet<E
         });
         inverses.collect()
     }
+
+    fn restore_into(&self, edit: &mut Edit<'_, Self>) {
+        let later = edit.iter().filter(|element| !self.contains(element));
+        for element in Vec::from_iter(later.cloned()) {
+            edit.remove(&element);
+        }
+        for element in self {
+            if !edit.contains(element) {
+                edit.add(element.clone());
+            }
+        }
+    }
 }
 
 fn revert<E: Clone + Eq + Debug + Hash>(
@@ -32,7 +45,9 @@ fn revert<E: Clone + Eq + Debug + Hash>(
     let (set, delta, events) = edit.parts();
     let before = set.adds_of(element);
     let mut after = before.clone();
-    change.revert(&mut after, events, |()| false);
+    for _ in change.take_back(&mut after, events, <()>::eq).dots() {
+        after.insert(events.mint(), ());
+    }
     for set in [set, delta] {
         for dot in before.dots().filter(|dot| !after.is_live(*dot)) {
             set.drop_add(dot);

@@ -1,4 +1,9 @@
 //! Copies of removed events, under dots that every replica derives alike.
+//!
+//! A copy keeps its event's counter, and adds a multiple of [`REISSUE_OFFSET`] to the writer's ID.
+//!
+//! **Invariant.** Whoever writes a copy has seen or cancelled all copies with a smaller offset. At
+//! most one copy of an event is therefore live, however many replicas restore it.
 
 use super::live;
 use crate::causal::dot_store::digest_of_range;
@@ -9,10 +14,29 @@ use crate::lattice::Lattice as _;
 /// writers almost always keep their order. All versions must agree on it.
 pub(crate) const REISSUE_OFFSET: u64 = 0x9_e377_9b97;
 
-/// Writes removed events again under derived writer IDs, so that they exist once if several
-/// replicas do this concurrently.
+/// Writes a copy of each event of `removed`, unless that event or a copy of it is live.
+pub(crate) fn revive<S: DotStore>(edit: &mut Edit<'_, S>, removed: &S) {
+    let mut missing = missing_from(&**edit, removed);
+    while !missing.is_bottom() {
+        let Some(known) = &edit.parts().2.known else {
+            return reissue(edit, missing);
+        };
+        missing = missing.reissued(REISSUE_OFFSET);
+        let copies = missing.unknown_to(&**known);
+        missing = missing.unknown_to(&live(&copies));
+        add_claimed(edit, &copies);
+    }
+}
+
+/// Returns the events of `removed` of which `store` has no copy.
+pub(crate) fn missing_from<S: DotStore>(store: &S, removed: &S) -> S {
+    let all = live(removed);
+    removed.unknown_to(&all.difference(&without_copies(&all, &live(store))))
+}
+
+/// Writes copies of all events of `removed` with one offset, which keeps the order of their writers.
 pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
-    let (store, delta, events) = edit.parts();
+    let (store, _, events) = edit.parts();
     let original = live(&removed);
     let mut offset = 0_u64;
     let mut skipped = CausalContext::default();
@@ -33,12 +57,17 @@ pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
         offset = digest_of_range(unique.into()) as u64;
     }
     removed = removed.reissued(offset);
-    let dots = live(&removed);
     // Another replica may use a skipped offset, and its copies must not count too.
-    events.claim_unused(&skipped.difference(&dots), false);
-    events.claim_unused(&dots, true);
-    store.join(&CausalContext::default(), &removed, &dots);
-    delta.join(&CausalContext::default(), &removed, &dots);
+    events.claim(&skipped.difference(&live(&removed)), false);
+    add_claimed(edit, &removed);
+}
+
+fn add_claimed<S: DotStore>(edit: &mut Edit<'_, S>, copies: &S) {
+    let (store, delta, events) = edit.parts();
+    let dots = live(copies);
+    events.claim(&dots, true);
+    store.join(&CausalContext::default(), copies, &dots);
+    delta.join(&CausalContext::default(), copies, &dots);
 }
 
 /// Returns `dots` without the events of `others`, however often either was reissued.

@@ -1,6 +1,5 @@
 //! Reverts the writes to one place.
 
-use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
@@ -10,42 +9,45 @@ use crate::causal::{DotFun, DotStore as _, Events};
 pub(crate) struct Overwrite<V>(pub(crate) [DotFun<V>; 2]);
 
 impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
-    /// Reverts the change in `now`, unless another replica has replaced its result.
+    /// Removes the change's writes from `now`, and returns the old writes that must replace them.
+    /// Returns none if another user has replaced the change's result.
     ///
-    /// Old writes are reissued in the order of their dots, so a register keeps its winner. A write
-    /// that another replica has reissued counts only if its payload `is_distinctive`.
-    pub(crate) fn revert(
+    /// A write that is still live stands only for itself, so an equal concurrent write stays. Once
+    /// it is gone, every write that `reads_alike` stands for it, whoever has made that one.
+    pub(crate) fn take_back(
         &self,
         now: &mut DotFun<V>,
         events: &mut Events,
-        is_distinctive: fn(&V) -> bool,
-    ) {
+        reads_alike: fn(&V, &V) -> bool,
+    ) -> DotFun<V> {
         let [old, new] = &self.0;
-        let local = events.next_dot().replica;
-        let mut others = now.clone();
-        let mut added = Vec::new();
-        for (dot, value) in new.iter() {
-            let equal = others
-                .iter()
-                .filter(|it| !new.is_live(it.0) && it.1 == value);
-            let reissued = equal
-                .map(|(dot, _)| dot)
-                .filter(|dot| dot.replica == local || is_distinctive(value))
-                .min_by_key(|dot| dot.replica != local);
-            let live = others.is_live(dot).then_some(dot).or(reissued);
-            others.retain(|dot, _| Some(dot) != live);
-            added.extend((!old.is_live(dot)).then_some(live));
+        let added = without(new, old);
+        let gone = without(&added, now);
+
+        let mut later = without(now, new);
+        for kept in without(&without(new, &added), now).values() {
+            let alike = later.iter().filter(|(_, value)| reads_alike(value, kept));
+            let copy = alike
+                .min_by_key(|(_, value)| *value != kept)
+                .map(|(dot, _)| dot);
+            later.retain(|dot, _| Some(dot) != copy);
         }
-        let stands = if added.is_empty() {
-            others.is_empty()
-        } else {
-            added.iter().any(Option::is_some)
-        };
-        if stands {
-            now.retain(|dot, _| !(added.contains(&Some(dot)) && events.make_obsolete(dot)));
-            for (_, value) in old.iter().filter(|(dot, _)| !new.is_live(*dot)) {
-                now.insert(events.mint(), value.clone());
-            }
+
+        let len = now.len();
+        now.retain(|dot, value| {
+            let is_copy = later.is_live(dot) && gone.values().any(|own| reads_alike(own, value));
+            !((added.is_live(dot) || is_copy) && events.make_obsolete(dot))
+        });
+        if now.len() < len || (added.is_empty() && later.is_empty()) {
+            return without(old, new);
         }
+        events.undo.is_used_up |= added.is_empty();
+        DotFun::default()
     }
+}
+
+fn without<V: Clone + Ord + Debug + Hash>(writes: &DotFun<V>, others: &DotFun<V>) -> DotFun<V> {
+    let mut rest = writes.clone();
+    rest.retain(|dot, _| !others.is_live(dot));
+    rest
 }
