@@ -1,7 +1,7 @@
 //! Initial content that several devices can write without duplicating it.
 
-use alloc::format;
-use alloc::string::{String, ToString as _};
+mod numbers;
+
 use alloc::vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,9 +13,9 @@ use super::{Document, DocumentError, Format};
 use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
 use crate::codec::Shape;
 use crate::codec::cbor::json::with_floats;
-use crate::codec::cbor::tree::{HAS_ARBITRARY_PRECISION, JSON_NUMBER};
-use crate::collections::sort::collect_tree;
+use crate::codec::cbor::tree::HAS_ARBITRARY_PRECISION;
 use crate::traits::view::View;
+use numbers::{misread, whole_as_integer, with_wrapped_numbers};
 
 /// Stands for every document in the hash of a template, because a cluster that imports a document
 /// changes its ID. The value is arbitrary, and frozen.
@@ -99,63 +99,4 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let events = Format::Compact.encode::<File<Causal<T>>>(&file)?;
         Ok(ReplicaId(XxHash3_64::oneshot(&events)))
     }
-}
-
-/// Returns the form in which versions up to 0.1.3 stored the numbers of a rich text, if
-/// `serde_json` has its feature `arbitrary_precision`.
-fn with_wrapped_numbers(json: &Value, is_in_operation: bool) -> Value {
-    match json {
-        Value::Number(number) if is_in_operation => Value::Object(collect_tree([(
-            JSON_NUMBER.into(),
-            number.to_string().into(),
-        )])),
-        Value::Array(items) => {
-            let wrap = |item: &Value| {
-                with_wrapped_numbers(item, is_in_operation || item.get("insert").is_some())
-            };
-            items.iter().map(wrap).collect()
-        }
-        Value::Object(fields) => {
-            let wrap = |(key, field): (&String, _)| {
-                (key.clone(), with_wrapped_numbers(field, is_in_operation))
-            };
-            Value::Object(collect_tree(fields.iter().map(wrap)))
-        }
-        _ => json.clone(),
-    }
-}
-
-/// Writes a number as JavaScript does.
-fn whole_as_integer(number: f64) -> Value {
-    // Beyond 2^53, both languages pad the shortest digits with zeros.
-    let text = format!("{number}");
-    if let Ok(whole) = text.parse::<i64>() {
-        return whole.into();
-    }
-    if let Ok(whole) = text.parse::<u64>() {
-        return whole.into();
-    }
-    number.into()
-}
-
-/// Reads a number's digits as `serde_json` does without its feature `float_roundtrip`: it rounds
-/// them to a float, and then scales that by a power of ten.
-fn misread(number: f64) -> Value {
-    let read = || {
-        let text = format!("{number:e}");
-        let (digits, exponent) = text.split_once('e')?;
-        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        let exponent = exponent.parse::<i32>().ok()? - fraction.len() as i32;
-        let digits = format!("{whole}{fraction}").parse::<i64>().ok()? as f64;
-        // `f64::from_str` would add a second parser, of 13 KB, to a WebAssembly module.
-        let scale: Value = format!("1e{}", exponent.abs()).parse().ok()?;
-        let scale = scale.as_f64()?;
-        let scaled = if exponent < 0 {
-            digits / scale
-        } else {
-            digits * scale
-        };
-        scaled.is_normal().then_some(scaled)
-    };
-    read().unwrap_or(number).into()
 }
