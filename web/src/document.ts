@@ -115,6 +115,11 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     this.#slot.write("local", "fillTemplate", [template]);
   }
 
+  /** Adds a template once, from the bytes of Rust's `Doc::freeze_template`. */
+  fillFrozenTemplate(frozen: Uint8Array): void {
+    this.#slot.write("local", "fillFrozenTemplate", [[...frozen]]);
+  }
+
   /** Returns the whole document as bytes, to keep as a version. */
   save(): Uint8Array {
     return withCode("incompatible", () => this.#slot.content.save());

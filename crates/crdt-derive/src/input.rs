@@ -31,6 +31,8 @@ pub(crate) struct Field {
     /// The name in Rust, without `r#`.
     pub(crate) name: String,
     pub(crate) stored_name: String,
+    /// The argument of `#[crdt(rename)]`.
+    rename: Option<String>,
     pub(crate) ty: Type,
     /// Whether the field has `#[crdt(recursive)]`.
     is_marked_recursive: bool,
@@ -48,6 +50,7 @@ impl Field {
             position: input.fields.len(),
             name: "unknown".into(),
             stored_name: char::MAX.into(),
+            rename: None,
             ty: parse_quote!(#krate::Unknown),
             is_marked_recursive: false,
             has_view: false,
@@ -108,6 +111,7 @@ impl<'a> Input<'a> {
                 member,
                 position,
                 stored_name: options.stored_name(&name),
+                rename: options.rename,
                 name,
                 ty: syn::parse2(replace_self(field.ty.to_token_stream(), &this))?,
                 is_marked_recursive: options.is_recursive,
@@ -198,9 +202,14 @@ impl<'a> Input<'a> {
             .map(|it| unraw(&it.1))
             .unwrap_or_default();
         let [get, get_mut] = [quote!(&), quote!(&mut)].map(|it| self.accessor(field, &it));
+        let rename = field
+            .rename
+            .as_ref()
+            .map_or_else(|| quote!(None), |name| quote!(Some(#name)));
         quote!(#krate::derived::Field::<Self, _> {
             variant: #variant,
             name: #name,
+            rename: ::core::option::Option::#rename,
             position: #position,
             get: #get,
             get_mut: #get_mut,

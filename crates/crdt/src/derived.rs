@@ -79,6 +79,8 @@ pub struct Field<S, F> {
     pub variant: &'static str,
     /// The name in Rust, without `r#`. The only field of a variant can have the name `""`.
     pub name: &'static str,
+    /// The argument of `#[crdt(rename)]`.
+    pub rename: Option<&'static str>,
     /// The position in the declaration of the struct.
     pub position: usize,
     /// Borrows the field.

@@ -23,7 +23,7 @@ use crate::undo::History;
 /// |---|---|
 /// | create a document | `new` |
 /// | get it on a second device | `open` with a saved file, or `with_id` and then sync |
-/// | add initial content once | [`fill_template`](Self::fill_template) |
+/// | add initial content once | [`fill_template`](Self::fill_template), [`freeze_template`](Self::freeze_template) |
 /// | edit it | [`change`](Self::change), [`amend`](Self::amend), [`try_change`](Self::try_change) |
 /// | revert this user's edits | [`undo`](Self::undo), [`redo`](Self::redo) |
 /// | follow it in a user interface | [`patches`](Self::patches) |
@@ -226,12 +226,44 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     ///
     /// Never change a template that is in use, because a different template is added again. To add
     /// content in a later release, keep the first call, and make a second one with only the new
-    /// keys or fields.
+    /// keys or fields. A change of `T` can also make it a different template, unless it is
+    /// [frozen](Self::freeze_template). A renamed field must keep its stored name in `plain`.
     ///
     /// # Errors
     /// The errors of [`Document::fill_template`].
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
         self.document.fill_template(plain)
+    }
+
+    /// Returns a template as bytes, to keep in the application's source.
+    ///
+    /// The bytes have the events and the ID that [`fill_template`](Self::fill_template) gives to
+    /// `plain` under this version of `T`. Later versions of `T` read them like any saved document,
+    /// so the template stays the same one.
+    ///
+    /// ```
+    /// use crdt::{Doc, Text};
+    ///
+    /// let frozen = Doc::<Text>::freeze_template(&"Groceries")?;
+    /// let mut note = Doc::<Text>::new()?;
+    /// note.fill_template(&"Groceries")?;
+    /// note.fill_frozen_template(&frozen)?;
+    /// assert_eq!(note.to_string(), "Groceries");
+    /// # Ok::<(), crdt::document::DocumentError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of `fill_template`.
+    pub fn freeze_template(plain: &impl Serialize) -> Result<Vec<u8>, DocumentError> {
+        Document::<T>::freeze_template(plain)
+    }
+
+    /// Adds the result of [`freeze_template`](Self::freeze_template) once. It is no undo step.
+    ///
+    /// # Errors
+    /// The errors of [`Document::fill_frozen_template`].
+    pub fn fill_frozen_template(&mut self, frozen: &[u8]) -> Result<(), DocumentError> {
+        self.document.fill_frozen_template(frozen)
     }
 
     /// Edits the document as a new undo step, and returns the result of the closure.
@@ -271,7 +303,8 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// merges with those that arrive later. Characters and items keep their IDs, so cursors resolve
     /// again, and content that two devices restore appears once. If `version` has changes that this
     /// copy lacks, they are merged first. A [`Merged`](crate::Merged) field returns only if it was
-    /// removed. The [limits of undo](crate::undo#limits) apply.
+    /// removed. The templates that this handle has filled in stay, even if `version` is older. The
+    /// [limits of undo](crate::undo#limits) apply.
     ///
     /// ```
     /// use crdt::{Doc, Text};

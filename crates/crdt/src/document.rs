@@ -131,7 +131,7 @@ pub(crate) mod sketch;
 #[cfg(feature = "postcard")]
 mod sync;
 #[cfg(feature = "json")]
-mod template;
+pub(crate) mod template;
 #[cfg(feature = "json")]
 pub(crate) mod versions;
 

@@ -85,6 +85,8 @@ mod small_scope;
 #[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
 mod strategies;
 mod subject;
+#[cfg(feature = "json")]
+mod template;
 mod tracker;
 #[cfg(feature = "json")]
 mod upgrade;
@@ -108,6 +110,8 @@ pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::driver::{check_and_shrink, check_script, reached_states};
 pub use subject::{Choice, Subject};
+#[cfg(feature = "json")]
+pub use template::check_template_upgrade;
 #[cfg(feature = "json")]
 pub use upgrade::{check_upgrade, check_upgrade_script};
 #[cfg(feature = "json")]

@@ -1,8 +1,8 @@
 //! Documents as the values of a cluster, and their use by server code.
 
-use crdt::document::Format;
+use crdt::document::DocumentError;
 use crdt::document::cluster::internal::{
-    Operation, Syncable as _, ToDevice, check_name, copy_file, object_id, open_state,
+    Operation, ToDevice, check_name, copy_file, open_state, template_file,
 };
 use crdt::document::cluster::{DocumentType, SyncError};
 use crdt::encoding::Shape as _;
@@ -14,8 +14,7 @@ use replica::api::{Floor, Mode};
 use replica::policies::chunks::Chunks;
 use serde::Serialize;
 use std::convert::Infallible;
-use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
 
 use crate::node::documents::{Budget, Membership, Recipient, Registry};
@@ -76,7 +75,15 @@ pub struct Documents;
 pub struct DocumentHandle<T> {
     node: Node<Documents>,
     name: String,
-    contents: PhantomData<fn() -> T>,
+    templates: Arc<Mutex<Templates<T>>>,
+}
+
+/// The templates that a handle and its clones have filled in.
+#[derive(Debug, Clone)]
+struct Templates<T> {
+    frozen: Vec<Vec<u8>>,
+    /// Adds one of them. A restore does not require the trait `View`, which that takes.
+    fill: fn(&mut Document<T>, &[u8]) -> Result<(), DocumentError>,
 }
 
 /// A call of server code that has the document open.
@@ -107,7 +114,10 @@ impl Node<Documents> {
         DocumentHandle {
             node: self.clone(),
             name: name.into(),
-            contents: PhantomData,
+            templates: Arc::new(Mutex::new(Templates {
+                frozen: Vec::new(),
+                fill: |_, _| Ok(()),
+            })),
         }
     }
 
@@ -190,14 +200,30 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     where
         T: View,
     {
-        let empty = Document::<T>::new_with_random(object_id(&self.name), random());
-        let mut template = empty.with_format(Format::Compact);
-        template.fill_template(plain).map_err(SyncError::from)?;
+        let frozen = Document::<T>::freeze_template(plain).map_err(SyncError::from)?;
+        self.fill_frozen_template(&frozen).await
+    }
+
+    /// Adds the result of [`crdt::Doc::freeze_template`] like [`fill_template`](Self::fill_template).
+    ///
+    /// # Errors
+    /// The errors of `fill_template`.
+    pub async fn fill_frozen_template(&self, frozen: &[u8]) -> Result<(), Error>
+    where
+        T: View,
+    {
         let mut visit = self.visit().await?;
-        let compare = |state: &Causal<T>| template.drop_repeated_template(state.context());
-        visit.membership.read(compare).await?;
-        let file = template.save().map_err(SyncError::from)?;
-        visit.upload(file).await
+        let fit =
+            |state: &Causal<T>| template_file(state, &self.name, &self.templates().frozen, frozen);
+        let file = visit.membership.read(fit).await?;
+        visit.upload(file.map_err(SyncError::from)?).await?;
+
+        let mut templates = self.templates();
+        templates.fill = Document::fill_frozen_template;
+        if templates.frozen.iter().all(|earlier| earlier != frozen) {
+            templates.frozen.push(frozen.to_vec());
+        }
+        Ok(())
     }
 
     /// Returns the whole document as bytes, to keep as a version. [`crdt::Doc::open`] reads them.
@@ -216,6 +242,9 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     /// returns once the change is stored. [`crdt::Doc::restore_version`] has the rules. Decoding
     /// `version` has no memory limit, and each call adds a writer ID to the document.
     ///
+    /// Fill in the templates through this handle first, or the restore removes those that are
+    /// newer than `version`.
+    ///
     /// # Errors
     /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if `version` is not a
     /// saved copy of this document.
@@ -226,8 +255,12 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         let mut visit = self.visit().await?;
         let name = self.name.clone();
         let version = version.to_vec();
+        let templates = self.templates().clone();
         let restore = move |state: Causal<T>| {
             let mut copy = open_state(&state, &name, random())?;
+            for frozen in &templates.frozen {
+                (templates.fill)(&mut copy, frozen)?;
+            }
             copy.restore_version(&version)?;
             copy.save()
         };
@@ -261,6 +294,12 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         }
         visit.upload(file.map_err(SyncError::from)?).await?;
         Ok(copy)
+    }
+
+    fn templates(&self) -> MutexGuard<'_, Templates<T>> {
+        self.templates
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn visit(&self) -> Result<Visit, Error> {

@@ -224,6 +224,10 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
                 let template: Value = arguments.take("template")?;
                 document.fill_template(&template).map(Value::from)?
             }
+            "fillFrozenTemplate" => {
+                let frozen: Vec<u8> = arguments.take("template")?;
+                document.fill_frozen_template(&frozen).map(Value::from)?
+            }
             "patches" => serde_json::to_value(document.patches_in(Unit::Utf16)?)?,
             _ => {
                 let pointer: String = arguments.take("pointer")?;

@@ -64,8 +64,11 @@ pub struct Events {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "for documents"))]
 pub(crate) enum Author {
-    /// A bare replica or a template.
+    /// A replica outside a document.
     Replica,
+    Template,
+    /// A user of a document.
+    User,
     /// A user, in a change that a history records.
     UndoStep,
 }

@@ -230,6 +230,7 @@ impl<S: DotStore> CausalReplica<S> {
         self.apply(None, delta, |edit| {
             let events = edit.parts().2;
             events.format = format;
+            events.author = super::edit::Author::User;
             // In the compatible format, `Edit::parts` promises the whole delta.
             events.needs_delta = is_needed || format == crate::codec::Format::Compatible;
             (change(edit), Edit::modification_count(edit) > 0)

@@ -402,6 +402,14 @@ macro_rules! __impl_view {
                         __view::copy(self, "", edit)
                     }
 
+                    fn outranked_by(
+                        &self,
+                        document: &Self,
+                        earlier: &Self,
+                    ) -> $crate::causal::CausalContext {
+                        __view::outranked_by([self, document, earlier])
+                    }
+
                     fn diff(
                         &self,
                         old: &Self,

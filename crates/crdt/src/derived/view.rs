@@ -6,8 +6,10 @@ use alloc::vec::Vec;
 pub use serde_json::Value;
 
 use super::{Enum, Field, project, select};
+use crate::causal::unknown::ADDED;
 use crate::causal::{CausalContext, Edit};
 use crate::document::OneOf;
+use crate::lattice::Lattice as _;
 use crate::traits::view::{Patches, View, ViewError, each_entry, write};
 
 /// The result of the functions in this module.
@@ -49,10 +51,21 @@ pub fn to_json<S: ViewFields>(this: &S, variant: &str) -> Viewed<Value> {
 pub fn write_json<S: ViewFields>(edit: &mut Edit<'_, S>, variant: &str, json: &Value) -> Viewed {
     write_field(edit, (variant, ""), json).unwrap_or_else(|| {
         each_entry(json, |name, json| {
-            let written = write_field(edit, (variant, name), json);
+            let written = write_field(edit, (variant, name), json)
+                .or_else(|| write_field(edit, (variant, renamed::<S>(variant, name)?), json));
             written.unwrap_or_else(|| Err(ViewError::new("the type has no such field")))
         })
     })
+}
+
+/// Returns the name in Rust of the field that is stored as `stored_name`.
+fn renamed<S: ViewFields>(variant: &str, stored_name: &str) -> Option<&'static str> {
+    fold!(ViewVisitor, [variant: &'a str, stored_name: &'a str],
+        name: Option<&'static str> = None,
+        |field: View| if field.variant == *variant && field.rename == Some(stored_name) {
+            *name = Some(field.name);
+        }
+    )
 }
 
 /// Writes one field, or returns `None` if there is no such field.
@@ -78,6 +91,14 @@ pub fn copy<S: ViewFields>(this: &S, variant: &str, edit: &mut Edit<'_, S>) -> V
         |field: View| if field.variant == *variant && result.is_ok() {
             *result = field.of(this).copy_contents(&mut project(edit, field.get_mut));
         }
+    )
+}
+
+/// Applies `View::outranked_by` to the fields of all variants.
+pub fn outranked_by<S: ViewFields>([this, document, earlier]: [&S; 3]) -> CausalContext {
+    fold!(ViewVisitor, [this: &'a S, document: &'a S, earlier: &'a S],
+        events: CausalContext = CausalContext::default(),
+        |field: View| events.join(&field.of(this).outranked_by(field.of(document), field.of(earlier)))
     )
 }
 
@@ -114,13 +135,20 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
 
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Viewed {
         let mut write_variant = |variant: &str, json: &Value| {
-            let index = E::NAMES.iter().position(|it| *it == variant);
+            let find = |names: &[&str]| {
+                names
+                    .iter()
+                    .position(|name| name.trim_start_matches(ADDED) == variant)
+            };
             let unknown =
                 || ViewError::new(format_args!("expected one of the variants {:?}", E::NAMES));
-            let mut fields = select(edit, index.ok_or_else(unknown)?);
+            let index = find(E::NAMES)
+                .or_else(|| find(E::STORED_NAMES))
+                .ok_or_else(unknown)?;
+            let mut fields = select(edit, index);
             match json {
                 Value::Null => Ok(()),
-                _ => write_json(&mut fields, variant, json),
+                _ => write_json(&mut fields, E::NAMES[index], json),
             }
         };
         match json {
@@ -142,6 +170,16 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
         // The unknown fields belong to no variant.
         copy(&self.store.1, "", &mut select(edit, index))?;
         copy(&self.store.1, E::NAMES[index], &mut select(edit, index))
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        let variant = self
+            .store
+            .0
+            .outranked_by(&document.store.0, &earlier.store.0);
+        variant.joined(&outranked_by(
+            [self, document, earlier].map(|all| &all.store.1),
+        ))
     }
 
     fn diff(&self, old: &Self, dots: &CausalContext, patches: &mut Patches) -> Viewed {

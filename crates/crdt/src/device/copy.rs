@@ -5,6 +5,8 @@ use alloc::vec::Vec;
 use super::DocumentType;
 use super::wire::object_id;
 use crate::causal::{Causal, CausalContext, Digest};
+use crate::codec::budget::Budget;
+use crate::document::template::{Contents, Forms};
 use crate::document::{Document, DocumentError, Format};
 use crate::traits::view::View;
 
@@ -24,6 +26,22 @@ pub fn copy_file<T: DocumentType + View>(
         copy.join(None, &removal, None)?;
     }
     copy.save()
+}
+
+/// Returns the file that adds the `frozen` template to the document `name`, after the `earlier` ones.
+pub fn template_file<T: DocumentType + View>(
+    state: &Causal<T>,
+    name: &str,
+    earlier: &[Vec<u8>],
+    frozen: &[u8],
+) -> Result<Vec<u8>, DocumentError> {
+    let budget = &mut Budget::unlimited();
+    let mut contents = Contents::default();
+    for template in earlier {
+        contents.add(Forms::of_frozen(template, budget)?.for_state(state));
+    }
+    let fitted = contents.fitted(Forms::of_frozen(frozen, budget)?.for_state(state), state);
+    open_state(&fitted, name, 0)?.save()
 }
 
 /// Returns a handle with the state of the document `name`.

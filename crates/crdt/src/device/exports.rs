@@ -17,7 +17,7 @@ pub mod internal {
     pub use crate::device::cache::{Cache, Member, Output};
     pub use crate::device::contents::is_same_type;
     #[cfg(feature = "json")]
-    pub use crate::device::copy::{copy_file, open_state};
+    pub use crate::device::copy::{copy_file, open_state, template_file};
     pub use crate::device::limits::default_memory_limit;
     pub use crate::device::machine::{Action, Device};
     pub use crate::device::presence::{Announcement, Entry};

@@ -77,6 +77,8 @@ pub struct Document<T> {
     pub(super) replacements: u64,
     #[cfg(feature = "cluster")]
     pub(crate) templates: Templates,
+    #[cfg(feature = "json")]
+    pub(super) template_contents: Option<alloc::boxed::Box<super::template::Contents<T>>>,
 }
 
 /// The templates that were filled in through one handle.
@@ -350,6 +352,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             replacements: 0,
             #[cfg(feature = "cluster")]
             templates: Templates::default(),
+            #[cfg(feature = "json")]
+            template_contents: None,
         }
     }
 

@@ -1,20 +1,25 @@
 //! Initial content that several devices can write without duplicating it.
 
+mod contents;
 mod numbers;
 
-use alloc::vec;
+use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use twox_hash::XxHash3_64;
 
+use super::chunks::load;
 use super::format::File;
-use super::{Document, DocumentError, Format};
-use crate::causal::{Causal, CausalReplica, ObjectId, ReplicaId};
+use super::{Document, DocumentError, Format, frame};
+use crate::causal::edit::Author;
+use crate::causal::{Causal, CausalReplica, Crdt, ObjectId, ReplicaId};
 use crate::codec::Shape;
+use crate::codec::budget::Budget;
 use crate::codec::cbor::json::with_floats;
 use crate::codec::cbor::tree::HAS_ARBITRARY_PRECISION;
-use crate::traits::view::View;
+use crate::traits::view::{View, ViewError};
+pub(crate) use contents::Contents;
 use numbers::{misread, whole_as_integer, with_wrapped_numbers};
 
 /// Stands for every document in the hash of a template, because a cluster that imports a document
@@ -29,6 +34,9 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// once, and a part that was deleted stays deleted. Different templates merge like concurrent
     /// edits, so never change the template of existing documents. A whole number such as `1.0` is
     /// written as `1`, so Rust and JavaScript can share a template.
+    ///
+    /// A user's write outranks a template's, and a record that this copy knows to be removed stays
+    /// removed. The handle keeps a copy of its templates, which a restore adds to an older version.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};
@@ -45,58 +53,141 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// [`DocumentError::View`] if `plain` does not fit `T`, and the errors of [`save`](Self::save).
     pub fn fill_template(&mut self, plain: &impl Serialize) -> Result<(), DocumentError> {
+        self.add_template(&Forms::of_plain(plain, self.format())?)
+    }
+
+    /// Returns a template as bytes for [`fill_frozen_template`](Self::fill_frozen_template).
+    /// [`Doc::freeze_template`](crate::Doc::freeze_template) explains their use.
+    ///
+    /// # Errors
+    /// The errors of [`fill_template`](Self::fill_template).
+    pub fn freeze_template(plain: &impl Serialize) -> Result<Vec<u8>, DocumentError> {
+        let Forms::<T> { current, earlier } = Forms::of_plain(plain, Format::Compact)?;
+        let mut frozen = encode(&current)?;
+        for form in &earlier {
+            frozen.extend(encode(form)?);
+        }
+        Ok(frozen)
+    }
+
+    /// Adds a template like [`fill_template`](Self::fill_template), from the bytes that
+    /// [`freeze_template`](Self::freeze_template) has returned for this or an earlier version of `T`.
+    ///
+    /// # Errors
+    /// The errors of [`merge`](Self::merge), if `frozen` is not an intact template of this type.
+    pub fn fill_frozen_template(&mut self, frozen: &[u8]) -> Result<(), DocumentError> {
+        self.add_template(&Forms::of_frozen(frozen, &mut self.budget())?)
+    }
+
+    fn add_template(&mut self, forms: &Forms<T>) -> Result<(), DocumentError> {
+        let state = self.replica.state();
+        let template = forms.for_state(state);
+        let fitted = self
+            .template_contents
+            .get_or_insert_default()
+            .fitted(template, state);
+        self.join(None, &fitted, None)?;
+        self.template_contents.get_or_insert_default().add(template);
+
+        #[cfg(feature = "cluster")]
+        {
+            crate::lattice::Lattice::join(&mut self.templates.digest, &fitted.digest());
+            let id = |form: &Causal<T>| form.context().replicas().next();
+            for (current, earlier) in forms
+                .earlier
+                .iter()
+                .filter_map(|form| id(&forms.current).zip(id(form)))
+            {
+                let renamed = super::handle::Renamed { current, earlier };
+                if !self.templates.renamed.contains(&renamed) {
+                    self.templates.renamed.push(renamed);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The events of one template. Frozen, each form is a compact file of [`ANY_DOCUMENT`].
+pub(crate) struct Forms<T> {
+    current: Causal<T>,
+    /// The events that earlier versions of this crate wrote instead.
+    earlier: Vec<Causal<T>>,
+}
+
+impl<T: View + Shape + Serialize + DeserializeOwned> Forms<T> {
+    fn of_plain(plain: &impl Serialize, format: Format) -> Result<Self, DocumentError> {
         let mut written = crate::traits::view::input_to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         written.sort_all_objects();
         let json = with_floats(&written, whole_as_integer);
-        let current = self.template_id(&json)?;
+        let current = events_of::<T>(&json, format)?;
+
         // Version 0.1.2 kept `1.0` in Rust, and misread some numbers from JavaScript.
-        let mut forms = vec![written, with_floats(&json, misread)];
+        let mut earlier = Vec::new();
+        for form in [written, with_floats(&json, misread)] {
+            if form != json {
+                earlier.push(events_of::<T>(&form, format)?);
+            }
+        }
         if HAS_ARBITRARY_PRECISION {
             // An object that only looks like a rich text may not take the wrapped numbers.
-            let wrapped = with_wrapped_numbers(&json, false);
-            forms.extend(self.template_id(&wrapped).is_ok().then_some(wrapped));
+            earlier.extend(events_of(&with_wrapped_numbers(&json, false), format));
         }
-        for form in forms {
-            if form == json {
-                continue;
-            }
-            let earlier = self.template_id(&form)?;
-            if self.replica.state().context().last_counter(earlier) > 0 {
-                return self.add_template(&form, earlier);
-            }
-            #[cfg(feature = "cluster")]
-            {
-                let renamed = super::handle::Renamed { current, earlier };
-                self.templates.renamed.retain(|it| *it != renamed);
-                self.templates.renamed.push(renamed);
-            }
-        }
-        self.add_template(&json, current)
+        earlier.retain(|form| form.context() != current.context());
+        Ok(Self { current, earlier })
     }
 
-    fn add_template(&mut self, json: &Value, writer: ReplicaId) -> Result<(), DocumentError> {
-        let template = self.template(json, writer)?;
-        self.join(None, &template, None)?;
-        #[cfg(feature = "cluster")]
-        crate::lattice::Lattice::join(&mut self.templates.digest, &template.digest());
-        Ok(())
+    pub(crate) fn of_frozen(mut frozen: &[u8], budget: &mut Budget) -> Result<Self, DocumentError> {
+        let current = Self::take_form(&mut frozen, budget)?;
+        let mut earlier = Vec::new();
+        while !frozen.is_empty() {
+            earlier.push(Self::take_form(&mut frozen, budget)?);
+        }
+        Ok(Self { current, earlier })
     }
 
-    fn template(&self, json: &Value, writer: ReplicaId) -> Result<Causal<T>, DocumentError> {
-        let mut writer = CausalReplica::<T>::new(ANY_DOCUMENT, writer);
-        let (result, state) = writer.change_returning(self.format(), |edit| T::fill(edit, json));
-        result?;
+    /// Returns the form that `state` has, or else the current one.
+    pub(crate) fn for_state(&self, state: &Causal<T>) -> &Causal<T> {
+        let is_known = |form: &&Causal<T>| state.context().intersects(form.context());
+        self.earlier.iter().find(is_known).unwrap_or(&self.current)
+    }
+
+    fn take_form(frozen: &mut &[u8], budget: &mut Budget) -> Result<Causal<T>, DocumentError> {
+        let rest = frame::read(frozen).map_or(&[][..], |frame| frame.rest);
+        let (File { document, state }, _) =
+            load::<T>(&frozen[..frozen.len() - rest.len()], None, budget)?;
+        *frozen = rest;
+        if document != ANY_DOCUMENT || state.context().replica_count() > 1 {
+            return Err(ViewError::new(
+                "the bytes are a saved document, not the result of `freeze_template`",
+            )
+            .into());
+        }
+        state.validate()?;
         Ok(state)
     }
+}
 
-    /// The ID covers the events themselves, so that one dot never gets two meanings.
-    fn template_id(&self, json: &Value) -> Result<ReplicaId, DocumentError> {
-        let file = File {
-            document: ANY_DOCUMENT,
-            state: &self.template(json, ReplicaId(1))?,
-        };
-        let events = Format::Compact.encode::<File<Causal<T>>>(&file)?;
-        Ok(ReplicaId(XxHash3_64::oneshot(&events)))
-    }
+/// The writer's ID is a hash of the events themselves, so that one dot never gets two meanings.
+fn events_of<T: View + Shape + Serialize + DeserializeOwned>(
+    json: &Value,
+    format: Format,
+) -> Result<Causal<T>, DocumentError> {
+    let write = |writer| {
+        let mut writer = CausalReplica::<T>::new(ANY_DOCUMENT, ReplicaId(writer));
+        let (result, state) = writer.change_returning(format, |edit| {
+            edit.parts().2.author = Author::Template;
+            T::fill(edit, json)
+        });
+        result.map(|()| state)
+    };
+    Ok(write(XxHash3_64::oneshot(&encode(&write(1)?)?))?)
+}
+
+fn encode<T: Crdt + Shape + Serialize + DeserializeOwned>(
+    state: &Causal<T>,
+) -> Result<Vec<u8>, DocumentError> {
+    let document = ANY_DOCUMENT;
+    Format::Compact.encode::<File<Causal<T>>>(&File { document, state })
 }

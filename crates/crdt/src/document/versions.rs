@@ -59,18 +59,21 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> Document<T> {
         Ok(patches.found)
     }
 
-    /// Decodes a version, and merges its changes if this copy lacks any.
+    /// Decodes a version, merges its changes if this copy lacks any, and adds the later templates.
     pub(crate) fn merge_version(&mut self, bytes: &[u8]) -> Result<Causal<T>, DocumentError> {
         if self.format() != Format::Compact {
             return Err(DocumentError::NeedsCompactFormat);
         }
-        let (file, _) = load::<T>(bytes, None, &mut self.budget())?;
+        let (mut file, _) = load::<T>(bytes, None, &mut self.budget())?;
         self.check_document(file.document)?;
         file.state.validate()?;
         self.check_dots(&file.state)?;
         let missing = file.state.difference(self.replica.state());
         if !missing.context().is_empty() {
             self.merge(bytes)?;
+        }
+        if let Some(templates) = &self.template_contents {
+            templates.complete(&mut file.state);
         }
         Ok(file.state)
     }

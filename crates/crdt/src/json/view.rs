@@ -5,9 +5,11 @@ use serde_json::Value;
 
 use super::Json;
 use super::assign::copy;
-use super::node::{Head, Node};
+use super::node::{Head, Node, Object};
 use crate::causal::{CausalContext, Edit};
-use crate::traits::view::{Patches, View, ViewError};
+use crate::lattice::Lattice as _;
+use crate::traits::undo::live;
+use crate::traits::view::{Patches, View, ViewError, outranked};
 
 impl View for Json {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -21,6 +23,10 @@ impl View for Json {
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
         copy(&self.root, &mut edit.project(|it| &mut it.root));
         Ok(())
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        self.root.outranked_by(&document.root, &earlier.root)
     }
 
     fn diff(
@@ -40,6 +46,20 @@ impl View for Node {
 
     fn write_json(_: &mut Edit<'_, Self>, _: &Value) -> Result<(), ViewError> {
         unreachable!("`Json` writes its own nodes, because it must check their depth")
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        let head = self
+            .parts
+            .0
+            .outranked_by(&document.parts.0, &earlier.parts.0);
+        let is_replaced = document.parts.0 != earlier.parts.0 && document.head() != self.head();
+        if is_replaced {
+            return head.joined(&live(&self.parts.1));
+        }
+        let empty = Object::default();
+        let entries = [document.object().or(Some(&empty)), earlier.object()];
+        head.joined(&outranked(self.object(), entries))
     }
 
     fn diff(

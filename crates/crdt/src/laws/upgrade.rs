@@ -49,6 +49,8 @@ const WIDE_PROBES: u16 = 1_000;
 /// - An undo in the old version restores the added fields.
 /// - An `update` of a `Merged` field neither changes nor doubles the other version's data.
 ///
+/// [`check_template_upgrade`](super::check_template_upgrade) checks the templates.
+///
 /// ```
 /// use crdt::{Crdt, Text, Unknown};
 ///

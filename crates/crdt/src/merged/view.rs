@@ -4,7 +4,9 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::{Encoded, Merge, Merged};
+use crate::causal::edit::Author;
 use crate::causal::{CausalContext, DotStore as _, Edit};
+use crate::codec::cbor::tree::{HAS_ARBITRARY_PRECISION, Tree};
 use crate::traits::view::{Patches, View, ViewError, restored, to_json};
 
 impl<T: Merge> View for Merged<T> {
@@ -15,6 +17,14 @@ impl<T: Merge> View for Merged<T> {
     /// Stores `json` itself, so that a template with a hash set has the same bytes on every device.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         let mut value = Encoded::from_plain(json).map_err(ViewError::new)?;
+        if HAS_ARBITRARY_PRECISION && edit.parts().2.author == Author::Template {
+            // Version 0.1.3 kept the wrapped numbers of `serde_json`, and the template's ID must stay.
+            let wrapped = Tree::serialized(json).map_err(ViewError::new)?;
+            let wrapped = Encoded::from_plain(&wrapped).ok();
+            value = wrapped
+                .filter(|wrapped| wrapped.check::<T>().is_ok())
+                .unwrap_or(value);
+        }
         if let Some((read, tree)) = restored::<T>(json, value.check::<T>().is_ok())? {
             if read.ne(&read) {
                 return Err(ViewError::new(

@@ -6,6 +6,7 @@ use core::cmp::Reverse;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::edit::Author;
 use crate::causal::{Clear, Crdt, DotFun, Edit, forward_store};
 use crate::clock::Timestamp;
 use crate::collections::sort::sort_unstable_by_key;
@@ -21,7 +22,7 @@ use crate::traits::{Choices, Generate, Sample};
 /// The method `set` of the register's [`Edit`] needs no clock. It uses a logical time, one above
 /// the latest time of the writes that it replaces, so the write with the longest chain of
 /// predecessors wins. To let the most recent write win instead, pass a clock reading to `set_at` on
-/// all replicas.
+/// all replicas. In a document, the logical time starts at 1, above that of a template.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -145,7 +146,9 @@ impl<T> Register<T> {
 impl<T: Clone + Ord + Debug + Hash> Edit<'_, Register<T>> {
     /// Writes `value`, replacing the writes that this change has observed.
     pub fn set(&mut self, value: impl IntoValue<T>) {
-        self.set_at(Timestamp(0), value);
+        // Templates write at the time 0.
+        let is_user = matches!(self.parts().2.author, Author::User | Author::UndoStep);
+        self.set_at(Timestamp(is_user.into()), value);
     }
 
     /// Writes `value` with a `time` from a wall clock or a [`HybridClock`](crate::HybridClock),

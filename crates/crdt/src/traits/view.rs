@@ -7,6 +7,7 @@ mod patch_json;
 pub use error::ViewError;
 pub use patch::{Action, Patch, Patches};
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -78,6 +79,13 @@ pub trait View: Crdt {
         write(edit, &self.to_json()?)
     }
 
+    /// Returns the events of this template that would hide a user's write in `document`, or bring
+    /// back what a user has removed from the `earlier` templates.
+    #[doc(hidden)]
+    fn outranked_by(&self, _document: &Self, _earlier: &Self) -> CausalContext {
+        CausalContext::default()
+    }
+
     /// Records the patches from the view of `old` to this view. The two stores differ only in
     /// `dots`. The default assigns the whole view.
     #[doc(hidden)]
@@ -92,6 +100,20 @@ pub trait View: Crdt {
         } else {
             patches.set_if_changed(old, self)
         }
+    }
+}
+
+/// Applies [`View::outranked_by`] to a value that can be absent.
+pub(crate) fn outranked<T: View>(
+    template: Option<&T>,
+    [document, earlier]: [Option<&T>; 2],
+) -> CausalContext {
+    match (template, document, earlier) {
+        (Some(template), Some(document), _) => {
+            template.outranked_by(document, earlier.unwrap_or(&Box::default()))
+        }
+        (Some(template), None, Some(_)) => super::undo::live(template),
+        _ => CausalContext::default(),
     }
 }
 

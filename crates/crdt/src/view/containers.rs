@@ -8,12 +8,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::causal::{CausalContext, Edit, Segment};
+use crate::causal::{CausalContext, Crdt, DotStore as _, Edit, Segment};
 use crate::codec::cbor::json::key_name;
 use crate::collections::sort::collect_tree;
+use crate::lattice::Lattice as _;
 use crate::map::{DotMap, Optional, RecordMap};
 use crate::traits::view::{Action, Patches, View, ViewError};
-use crate::traits::view::{each_entry, from_json, to_json, write};
+use crate::traits::view::{each_entry, from_json, outranked, to_json, write};
 
 impl<K, T: View> View for DotMap<K, T>
 where
@@ -32,6 +33,17 @@ where
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
         self.iter()
             .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        let mut events = CausalContext::default();
+        for (key, value) in self {
+            events.join(&outranked(
+                Some(value),
+                [document, earlier].map(|map| map.get(key)),
+            ));
+        }
+        events
     }
 
     fn diff(
@@ -63,6 +75,11 @@ where
             .try_for_each(|(key, value)| edit.update(key.clone(), |it| value.copy_contents(it)))
     }
 
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        self.entries
+            .outranked_by(&document.entries, &earlier.entries)
+    }
+
     fn diff(
         &self,
         old: &Self,
@@ -86,6 +103,11 @@ impl<T: View> View for Optional<T> {
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
         self.get()
             .map_or(Ok(()), |value| edit.update(|it| value.copy_contents(it)))
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        self.outranked_creation(document)
+            .unwrap_or_else(|| outranked(self.get(), [document.get(), earlier.get()]))
     }
 
     fn diff(
@@ -122,6 +144,11 @@ impl<A: View, B: View> View for (A, B) {
         self.1.copy_contents(&mut edit.second())
     }
 
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        let first = self.0.outranked_by(&document.0, &earlier.0);
+        first.joined(&self.1.outranked_by(&document.1, &earlier.1))
+    }
+
     fn diff(
         &self,
         old: &Self,
@@ -130,6 +157,19 @@ impl<A: View, B: View> View for (A, B) {
     ) -> Result<(), ViewError> {
         patches.enter_field("0", |patches| self.0.diff(&old.0, dots, patches))?;
         patches.enter_field("1", |patches| self.1.diff(&old.1, dots, patches))
+    }
+}
+
+impl<T: Crdt> Optional<T> {
+    /// Returns the creation of this template's value, if a user has removed or replaced the value
+    /// in `document`. The template's content stays hidden there, and appears after an undo.
+    pub(crate) fn outranked_creation(&self, document: &Self) -> Option<CausalContext> {
+        let (generation, _) = self.current()?;
+        let (markers, _) = self.store.get(&generation)?;
+        let is_current = document
+            .current()
+            .is_some_and(|(current, _)| current == generation);
+        (!is_current && !document.is_bottom()).then(|| markers.dot_ranges().collect())
     }
 }
 

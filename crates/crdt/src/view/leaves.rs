@@ -8,7 +8,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::causal::{DotFun, DotSet, Edit};
+use crate::causal::{CausalContext, Dot, DotFun, DotSet, DotStore as _, Edit};
+use crate::clock::Timestamp;
 use crate::counter::{Counter, ResettableCounter};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::register::{MvCell, Register, Siblings};
@@ -16,10 +17,11 @@ use crate::set::{AddWinsSet, RemoveWinsSet};
 use crate::traits::view::{View, ViewError, each_item, from_json, to_json};
 
 /// Takes the types, their view, the write of a view, and a copy that keeps each value's bytes.
+/// A register also tells whether a template's write would show beside a user's.
 macro_rules! leaves {
     ($(
         $($name:ident $(<$V:ident: $Bound:ident>)?),+:
-        |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr, $copy:expr;
+        |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr, $copy:expr, $competes:expr;
     )*) => {
         $($(impl $(<$V: $Bound + Clone + Debug + Hash + Serialize + DeserializeOwned>)? View for $name $(<$V>)? {
             fn to_json(&self) -> Result<Value, ViewError> {
@@ -37,6 +39,16 @@ macro_rules! leaves {
                 $copy;
                 Ok(())
             }
+
+            fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+                let competes: Option<fn(&Self, &Self) -> bool> = $competes;
+                let is_outranked = competes.is_some_and(|competes| {
+                    let is_written = document.dots().any(|dot| !earlier.is_live(dot));
+                    let is_cleared = document.is_bottom() && !earlier.is_bottom();
+                    is_cleared || (is_written && competes(self, document))
+                });
+                self.dot_ranges().filter(|_| is_outranked).collect()
+            }
         })+)*
     };
 }
@@ -44,28 +56,39 @@ macro_rules! leaves {
 leaves! {
     Register<V: Ord>: |this| to_json(&this.get()),
         |edit, json| edit.set(from_json::<V>(json)?),
-        if let Some(value) = this.get() { edit.set(value.clone()); };
+        if let Some(value) = this.get() { edit.set(value.clone()); },
+        Some(|template, document| rank(template) > rank(document));
     Counter, ResettableCounter: |this| Ok(count(this.value())),
         |edit, json| edit.add(from_json(json)?),
-        Self::write_json(edit, &this.to_json()?)?;
+        Self::write_json(edit, &this.to_json()?)?, None;
     DotSet: |this| to_json(&!this.is_empty()),
         |edit, json| if from_json(json)? { edit.replace(); },
-        if !this.is_empty() { edit.replace(); };
+        if !this.is_empty() { edit.replace(); }, None;
     EnableWinsFlag, DisableWinsFlag: |this| to_json(&this.is_enabled()),
         |edit, json| if from_json(json)? { edit.enable(); },
-        if this.is_enabled() { edit.enable(); };
+        if this.is_enabled() { edit.enable(); }, None;
     AddWinsSet<V: Eq>, RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
         |edit, json| each_element(json, |element| edit.add(element))?,
-        this.iter().for_each(|element| edit.add(element.clone()));
+        this.iter().for_each(|element| edit.add(element.clone())), None;
     DotFun<V: Ord>: |this| sorted(this.values()),
         |edit, json| each_element(json, |element| edit.add(element))?,
-        this.values().for_each(|value| edit.add(value.clone()));
+        this.values().for_each(|value| edit.add(value.clone())), None;
     MvCell<V: Ord>: |this| sorted(this.values()),
         |edit, json| at_most_one(from_json(json)?, |value| edit.set(value))?,
-        at_most_one(this.values().cloned().collect(), |value| edit.set(value))?;
+        at_most_one(this.values().cloned().collect(), |value| edit.set(value))?,
+        Some(|_, _| true);
     Siblings<V: Ord>: |this| sorted(this.values()),
         |edit, json| at_most_one(from_json(json)?, |value| _ = edit.put(value, usize::MAX))?,
-        at_most_one(this.values().cloned().collect(), |value| _ = edit.put(value, usize::MAX))?;
+        at_most_one(this.values().cloned().collect(), |value| _ = edit.put(value, usize::MAX))?,
+        Some(|_, _| true);
+}
+
+fn rank<V>(register: &Register<V>) -> Option<(Timestamp, Dot)> {
+    register
+        .writes
+        .iter()
+        .map(|(dot, (time, _))| (*time, dot))
+        .max()
 }
 
 /// Returns a count as an integer, or as a float beyond 64 bits. Concurrent increments can reach

@@ -73,7 +73,7 @@ impl Node {
         self.container().map(|(generation, _)| generation)
     }
 
-    fn container(&self) -> Option<(u64, &Container)> {
+    pub(super) fn container(&self) -> Option<(u64, &Container)> {
         self.parts.1.get()?.current()
     }
 }

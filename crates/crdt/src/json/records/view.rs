@@ -4,9 +4,10 @@ use serde_json::Value;
 
 use super::RecordJson;
 use super::node::{Held, Node, Object};
-use crate::causal::{CausalContext, Cell as _, Edit};
+use crate::causal::{CausalContext, Cell as _, DotStore as _, Edit};
 use crate::json::view::diff;
-use crate::traits::view::{Patches, View, ViewError};
+use crate::lattice::Lattice as _;
+use crate::traits::view::{Patches, View, ViewError, outranked};
 
 impl View for RecordJson {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -19,6 +20,12 @@ impl View for RecordJson {
 
     fn copy_contents(&self, edit: &mut Edit<'_, Self>) -> Result<(), ViewError> {
         Self::write_json(edit, &Held::Object(&self.root).to_value_with(super::text))
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        self.root
+            .entries
+            .outranked_by(&document.root.entries, &earlier.root.entries)
     }
 
     fn diff(
@@ -38,6 +45,38 @@ impl View for Node {
 
     fn write_json(_: &mut Edit<'_, Self>, _: &Value) -> Result<(), ViewError> {
         unreachable!("`RecordJson` writes its own nodes, because it must check their depth")
+    }
+
+    fn outranked_by(&self, document: &Self, earlier: &Self) -> CausalContext {
+        let scalar = self
+            .parts
+            .0
+            .outranked_by(&document.parts.0, &earlier.parts.0);
+        let Some(optional) = self.parts.1.get() else {
+            return scalar;
+        };
+        if let Some(creation) = document
+            .parts
+            .1
+            .get()
+            .and_then(|held| optional.outranked_creation(held))
+        {
+            return creation;
+        }
+
+        // A container would hide the user's scalar.
+        let Some((_, (kind, (object, _)))) = document.container() else {
+            let is_written = document.parts.0 != earlier.parts.0;
+            return optional.dot_ranges().filter(|_| is_written).collect();
+        };
+        let [own, earlier] =
+            [self, earlier].map(|node| node.container().map(|(_, container)| container));
+        let [own_kind, earlier_kind] =
+            [own, earlier].map(|container| container.map(|(kind, _)| kind));
+        let [own, earlier] =
+            [own, earlier].map(|container| container.map(|(_, (object, _))| &object.entries));
+        outranked(own_kind, [Some(kind), earlier_kind])
+            .joined(&outranked(own, [Some(&object.entries), earlier]))
     }
 
     fn diff(

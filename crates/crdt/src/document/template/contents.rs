@@ -1,0 +1,49 @@
+//! What the templates of one handle contain, and how they give way to the edits of users.
+
+use crate::causal::{Causal, CausalContext, Crdt, Digest};
+use crate::lattice::Lattice as _;
+use crate::traits::undo::live;
+use crate::traits::view::View;
+
+/// The join of the templates that one handle has filled in.
+#[derive(Debug)]
+pub(crate) struct Contents<T> {
+    all: Causal<T>,
+    /// [`View::outranked_by`], which a restore needs without that trait.
+    outranked_by: fn(&T, &T, &T) -> CausalContext,
+}
+
+impl<T: View> Default for Contents<T> {
+    fn default() -> Self {
+        Self {
+            all: Causal::default(),
+            outranked_by: T::outranked_by,
+        }
+    }
+}
+
+impl<T: Crdt> Contents<T> {
+    /// Returns `template`, with those of its new events removed that the edits in `state` outrank.
+    pub(crate) fn fitted(&self, template: &Causal<T>, state: &Causal<T>) -> Causal<T> {
+        self.without_outranked(template, state, &self.all)
+    }
+
+    pub(crate) fn add(&mut self, template: &Causal<T>) {
+        self.all.join(template);
+    }
+
+    /// Adds the templates that a saved `version` lacks.
+    pub(crate) fn complete(&self, version: &mut Causal<T>) {
+        let later = live(self.all.store()).difference(version.context());
+        let earlier = self.all.unknown_to(&later);
+        version.join(&self.without_outranked(&self.all, version, &earlier));
+    }
+
+    fn without_outranked(&self, template: &Causal<T>, state: &Causal<T>, earlier: &T) -> Causal<T> {
+        let new = template.unknown_to(state.context());
+        let nothing = CausalContext::default();
+        let outranked = Digest::new(nothing.clone(), (self.outranked_by)(&new, state, earlier));
+        let removal = outranked.complete(Causal::<T>::default(), &nothing);
+        removal.unwrap_or_default().joined(template)
+    }
+}
