@@ -4,6 +4,7 @@ mod assign;
 mod edit;
 mod error;
 mod generate;
+mod kinds;
 mod node;
 mod pairing;
 mod pointer;

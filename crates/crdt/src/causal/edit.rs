@@ -56,6 +56,8 @@ pub struct Events {
     pub(crate) known: Option<Box<CausalContext>>,
     has_claims: bool,
     pub(crate) author: Author,
+    /// The [`mark`](Self::mark) at which `View::fill` has last refused its data.
+    pub(crate) refusal: Option<usize>,
     #[cfg(feature = "json")]
     pub(crate) undo: UndoState,
 }
@@ -104,6 +106,7 @@ impl Events {
             known: None,
             has_claims: false,
             author: Author::Replica,
+            refusal: None,
             #[cfg(feature = "json")]
             undo: UndoState::default(),
             #[cfg(feature = "postcard")]
@@ -242,6 +245,7 @@ impl Events {
         Self {
             seen: None,
             known: None,
+            refusal: None,
             touched: SmallVec::new(),
             ..*self
         }
@@ -389,6 +393,18 @@ impl<'a, S: DotStore> Edit<'a, S> {
         select: impl Fn(&mut S) -> &mut F,
     ) -> Edit<'_, F> {
         Edit::nested(select(self.store), select(self.delta), self.events)
+    }
+
+    /// Applies `change` to the value of a new record. Also returns `true` if `change` has only made
+    /// a call of `View::fill` that failed, so that the blank record must not stay.
+    #[inline]
+    pub(crate) fn initialise<R>(edit: &mut Self, change: impl FnOnce(&mut Self) -> R) -> (R, bool) {
+        let start = edit.events.mark();
+        let result = change(edit);
+        (
+            result,
+            edit.events.refusal == Some(start) && edit.events.mark() == start,
+        )
     }
 
     /// Returns `true` if the change is made to a document in the compact format.

@@ -89,7 +89,7 @@ pub fn text(string: &str) -> Value {
 }
 
 /// Returns the string of a value that [`text`] has made.
-fn marked_text(value: &Value) -> Option<&str> {
+pub(super) fn marked_text(value: &Value) -> Option<&str> {
     let object = value.as_object().filter(|it| it.len() == 1)?;
     object.get(TEXT_KEY)?.as_str()
 }

@@ -72,11 +72,16 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
     /// Applies `change` to the value and returns the closure's result. If the value is absent, this
     /// first creates an empty one.
     pub fn update<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        let generation = match self.current() {
-            Some((generation, _)) => generation,
-            None => self.mark(self.last_generation().saturating_add(1), true),
-        };
-        (self.generations()).update(generation, |it| change(&mut it.second()))
+        let current = self.current().map(|(generation, _)| generation);
+        let generation =
+            current.unwrap_or_else(|| self.mark(self.last_generation().saturating_add(1), true));
+        let (result, is_refused) = self.generations().update(generation, |entry| {
+            Edit::initialise(&mut entry.second(), change)
+        });
+        if is_refused && current.is_none() {
+            self.remove();
+        }
+        result
     }
 
     /// Removes the value, even if another replica updates it concurrently.

@@ -93,12 +93,11 @@ impl<T: Undo> Undo for Optional<T> {
                 }
             });
         }
-        let was_dropped = self.is_bottom();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            if edit.generation() != after {
-                edit.parts().2.undo.is_used_up |= before.is_some();
-            } else if was_dropped || !edit.is_bottom() {
+            if edit.generation() == after {
                 restoration.apply(edit);
+            } else {
+                edit.parts().2.undo.is_used_up |= before.is_some();
             }
         })
     }

@@ -35,9 +35,10 @@ pub trait View: Crdt {
     /// Reads the view into a plain type, such as a struct with the same field names.
     ///
     /// # Errors
-    /// If the view does not fit `P`. A register that can be empty needs an `Option`.
+    /// If the view does not fit `P`; the error names the field. A register that can be empty needs
+    /// an `Option` or `#[serde(default)]`.
     fn to_plain<P: DeserializeOwned>(&self) -> Result<P, ViewError> {
-        from_json(&self.to_json()?)
+        to_plain(&self.to_json()?)
     }
 
     /// Fills a new document, item or entry from plain data. Missing and `null` fields stay empty.
@@ -49,17 +50,19 @@ pub trait View: Crdt {
     /// # Errors
     /// If `plain` does not fit this type or has an `f32` or `f64` that is not finite, or if the
     /// value has been written before: writing back a stale copy would revert remote edits. The
-    /// value is then unchanged.
+    /// value is then unchanged, and an item or entry that was created only for it is removed.
     fn fill(edit: &mut Edit<'_, Self>, plain: &impl Serialize) -> Result<(), ViewError> {
         if !edit.is_bottom() {
             return Err(ViewError::new(
                 "only a new value can be filled; edit its fields instead",
             ));
         }
-        let json = input_to_json(plain)?;
-        let mut trial = edit.parts().2.trial();
-        let [store, delta] = &mut [Self::default(), Self::default()];
-        write(&mut Edit::nested(store, delta, &mut trial), &json)?;
+        let events = edit.parts().2;
+        let checked = input_to_json(plain).and_then(|json| {
+            let [store, delta] = &mut [Self::default(), Self::default()];
+            write(&mut Edit::nested(store, delta, &mut events.trial()), &json).map(|()| json)
+        });
+        let json = checked.inspect_err(|_| events.refusal = Some(events.mark()))?;
         write(edit, &json)
     }
 
@@ -164,6 +167,14 @@ pub(crate) fn from_json<P: DeserializeOwned>(json: &Value) -> Result<P, ViewErro
         Some((value, _)) => Ok(value),
         None => plain.map_err(ViewError::new),
     }
+}
+
+fn to_plain<P: DeserializeOwned>(json: &Value) -> Result<P, ViewError> {
+    from_json(json).or_else(|error| {
+        let tree = tree::write(json).map_err(|_| error)?;
+        json::read_with_defaults(tree)
+            .map_err(|(keys, reason)| keys.iter().rfold(ViewError::new(reason), ViewError::inside))
+    })
 }
 
 /// Reads a view in which strings stand for other values, or returns `None` if there are no such

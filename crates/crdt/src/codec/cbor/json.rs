@@ -4,9 +4,15 @@
 //! digits, and a non-finite float `"inf"`, `"-inf"` or `"NaN"`. Only the reader's type tells
 //! such a string from an ordinary one.
 
+use alloc::format;
 use alloc::string::{String, ToString as _};
-use serde::de::value::{Error, MapAccessDeserializer, MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, IntoDeserializer, Visitor};
+use alloc::vec::Vec;
+use core::any::TypeId;
+use core::cell::RefCell;
+use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, VariantAccess, Visitor,
+};
 use serde::{Deserialize as _, Deserializer};
 use serde_json::Value;
 
@@ -103,7 +109,8 @@ pub(crate) fn restore<T: DeserializeOwned>(
         return Ok(None);
     }
     let mut tree = original.clone();
-    let value = T::deserialize(Limit::default().apply(Restoring::value(&mut tree)));
+    let value =
+        T::deserialize(Limit::default().apply(Restoring::root(&mut tree, &RefCell::default())));
     if tree == *original || (is_readable && !has_key(&tree, &Tree::Null)) {
         return Ok(None);
     }
@@ -120,19 +127,104 @@ fn has_key(tree: &Tree, wanted: &Tree) -> bool {
     }
 }
 
+/// Reads a tree like [`restore`], and takes a `null` for a missing field where `T` refuses it.
+/// An error has the keys that lead to its value.
+pub(crate) fn read_with_defaults<T: DeserializeOwned>(
+    mut tree: Tree,
+) -> Result<T, (Vec<String>, String)> {
+    let mut trace = RefCell::<Trace>::default();
+    let error = loop {
+        trace.get_mut().indices.clear();
+        let known = trace.get_mut().null_refusers.len();
+        match T::deserialize(Limit::default().apply(Restoring::root(&mut tree, &trace))) {
+            Ok(value) => return Ok(value),
+            Err(error) if trace.get_mut().null_refusers.len() == known => break error,
+            Err(_) => {}
+        }
+    };
+
+    let mut keys = Vec::new();
+    let mut place = &tree;
+    for &index in trace.get_mut().indices.iter().rev() {
+        let (key, value) = match place {
+            Tree::Array(items) if index < items.len() => (index.to_string(), &items[index]),
+            Tree::Map(entries) if index < entries.len() => {
+                (key_name(from_tree(&entries[index].0)), &entries[index].1)
+            }
+            _ => break,
+        };
+        keys.push(key);
+        place = value;
+    }
+
+    let mut reason = error.to_string();
+    let mut names = place
+        .as_map()
+        .into_iter()
+        .flatten()
+        .filter_map(|(key, _)| key.as_text());
+    if let Some(name) = names.find(|name| reason == format!("missing field `{name}`")) {
+        keys.push(name.into());
+        reason = "it is empty, so its plain field needs an `Option` or `#[serde(default)]`".into();
+    }
+    Err((keys, reason))
+}
+
+/// What the failed reads of a tree have revealed.
+#[derive(Default)]
+struct Trace {
+    /// The indices of the items and entries around the last error, innermost first.
+    indices: Vec<usize>,
+    /// The fields that take no `null`, each with the type of its struct.
+    null_refusers: Vec<(TypeId, Tree)>,
+}
+
 struct Restoring<'a> {
     tree: &'a mut Tree,
     is_key: bool,
+    /// The position in the enclosing array or map.
+    index: Option<usize>,
+    trace: &'a RefCell<Trace>,
 }
 
 impl<'a> Restoring<'a> {
-    const fn value(tree: &'a mut Tree) -> Self {
-        let is_key = false;
-        Self { tree, is_key }
+    const fn root(tree: &'a mut Tree, trace: &'a RefCell<Trace>) -> Self {
+        Self {
+            tree,
+            is_key: false,
+            index: None,
+            trace,
+        }
     }
 
-    const fn entry((tree, value): &'a mut (Tree, Tree)) -> (Self, Self) {
-        (Self { tree, is_key: true }, Self::value(value))
+    const fn item((index, tree): (usize, &'a mut Tree), trace: &'a RefCell<Trace>) -> Self {
+        Self {
+            index: Some(index),
+            ..Self::root(tree, trace)
+        }
+    }
+
+    const fn entry(
+        (index, (key, value)): (usize, &'a mut (Tree, Tree)),
+        trace: &'a RefCell<Trace>,
+    ) -> (Self, Self) {
+        (
+            Self {
+                is_key: true,
+                ..Self::root(key, trace)
+            },
+            Self::item((index, value), trace),
+        )
+    }
+
+    /// Calls `read`, and notes this value's position if that fails.
+    fn traced<V>(
+        self,
+        read: impl FnOnce(&mut Tree, &RefCell<Trace>) -> Result<V, Error>,
+    ) -> Result<V, Error> {
+        self.trace.borrow_mut().indices.clear();
+        read(self.tree, self.trace)
+            .inspect_err(|_| self.trace.borrow_mut().indices.extend(self.index))
     }
 
     /// Replaces a string that `parse` accepts, or a key that is JSON text.
@@ -187,15 +279,59 @@ impl<'de> Deserializer<'de> for Restoring<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
-        match self.tree {
+        self.traced(|tree, trace| match tree {
             Tree::Array(items) => {
-                SeqDeserializer::new(items.iter_mut().map(Self::value)).deserialize_any(visitor)
+                let items = items
+                    .iter_mut()
+                    .enumerate()
+                    .map(|item| Restoring::item(item, trace));
+                SeqDeserializer::new(items).deserialize_any(visitor)
             }
             Tree::Map(entries) => {
-                MapDeserializer::new(entries.iter_mut().map(Self::entry)).deserialize_any(visitor)
+                let entries = entries
+                    .iter_mut()
+                    .enumerate()
+                    .map(|entry| Restoring::entry(entry, trace));
+                MapDeserializer::new(entries).deserialize_any(visitor)
             }
             scalar => Readable(scalar).deserialize_any(visitor),
-        }
+        })
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Visited<'de, V> {
+        self.parsed(|_| None).traced(|tree, trace| {
+            let Tree::Map(entries) = tree else {
+                return Restoring::root(tree, trace).deserialize_any(visitor);
+            };
+            let as_null = |(key, value): &(Tree, Tree)| {
+                value.is_null().then(|| (typeid::of::<V>(), key.clone()))
+            };
+            let is_offered = |entry: &(Tree, Tree)| {
+                as_null(entry).is_none_or(|field| !trace.borrow().null_refusers.contains(&field))
+            };
+
+            let offered = entries
+                .iter_mut()
+                .enumerate()
+                .filter(|(_, entry)| is_offered(entry));
+            let result = MapDeserializer::new(offered.map(|entry| Restoring::entry(entry, trace)))
+                .deserialize_any(visitor);
+            let failed = trace
+                .borrow()
+                .indices
+                .last()
+                .and_then(|index| entries.get(*index));
+            let refuser = failed
+                .filter(|entry| result.is_err() && is_offered(entry))
+                .and_then(as_null);
+            trace.borrow_mut().null_refusers.extend(refuser);
+            result
+        })
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Visited<'de, V> {
@@ -212,12 +348,12 @@ impl<'de> Deserializer<'de> for Restoring<'_> {
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Visited<'de, V> {
         let unit_variant = |name: &str| (!name.starts_with('{')).then(|| name.into());
-        let tree = self.parsed(unit_variant).tree;
-        if let Some([variant]) = tree.as_map_mut().map(|entries| &mut entries[..]) {
-            let entries = MapDeserializer::new([Restoring::entry(variant)].into_iter());
-            return visitor.visit_enum(MapAccessDeserializer::new(entries));
-        }
-        Readable(tree).deserialize_enum("", &[], visitor)
+        self.parsed(unit_variant).traced(|tree, trace| {
+            if let Some([variant]) = tree.as_map_mut().map(|entries| &mut entries[..]) {
+                return visitor.visit_enum(Variant(Restoring::entry((0, variant), trace)));
+            }
+            Readable(tree).deserialize_enum("", &[], visitor)
+        })
     }
 
     requests! {
@@ -227,9 +363,44 @@ impl<'de> Deserializer<'de> for Restoring<'_> {
             deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64()
             deserialize_bool() deserialize_bytes() deserialize_byte_buf() deserialize_unit()
             deserialize_unit_struct(&str) deserialize_seq() deserialize_map()
-            deserialize_tuple(usize) deserialize_tuple_struct(&str, usize)
-            deserialize_struct(&str, &[&str]);
+            deserialize_tuple(usize) deserialize_tuple_struct(&str, usize);
     }
 
     serde::forward_to_deserialize_any! { char str string identifier ignored_any }
+}
+
+/// The name and the contents of a variant. Serde's adapter would request its fields as a map.
+struct Variant<'a>((Restoring<'a>, Restoring<'a>));
+
+impl<'a, 'de> EnumAccess<'de> for Variant<'a> {
+    type Error = Error;
+    type Variant = Restoring<'a>;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(
+        self,
+        seed: S,
+    ) -> Result<(S::Value, Restoring<'a>), Error> {
+        let (name, contents) = self.0;
+        Ok((seed.deserialize(name)?, contents))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Restoring<'_> {
+    type Error = Error;
+
+    fn unit_variant(self) -> Result<(), Error> {
+        <()>::deserialize(self)
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Error> {
+        seed.deserialize(self)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Visited<'de, V> {
+        self.deserialize_seq(visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, _: &[&str], visitor: V) -> Visited<'de, V> {
+        self.deserialize_struct("", &[], visitor)
+    }
 }

@@ -12,6 +12,7 @@ use super::route::{Hop, MAX_DEPTH, Route};
 use super::{RecordJson, marked_text, text};
 use crate::causal::Edit;
 use crate::json::assign::{check, in_range};
+use crate::json::kinds::Kinds;
 use crate::json::node::Head;
 use crate::json::pointer::check_index;
 use crate::json::{JsonError, Pointer};
@@ -25,7 +26,8 @@ impl Edit<'_, RecordJson> {
     ///
     /// An object or array replaces the old value, unless the two are equal, and concurrent edits
     /// of the old value are dropped. So write only the fields that the user has changed. A text
-    /// that is set to a string remains a text, and only the differing characters change. For the
+    /// that is set to a string remains a text, and only the differing characters change. A string
+    /// inside an object or array is a text if the old value had a text in its field. For the
     /// pointer `""`, each key is written or removed separately.
     ///
     /// # Errors
@@ -257,11 +259,18 @@ fn assign(node: &mut Edit<'_, Node>, value: &Value) {
     }
     // Concurrent creations share a container. A replacement does not, or `[1, 2]` and `[3, 4]`
     // would merge into four items.
-    if node.held().is_some() {
+    if let Some(held) = node.held() {
+        let value = Kinds::of(&held.to_value_with(text)).mark(value, "");
         edit_optional(node, |container| container.replace_alone());
         scalar(node).clear();
+        return create(node, &value);
     }
-    match (value, marked) {
+    create(node, value);
+}
+
+/// Writes an object, an array or a marked text to a node that has no contents.
+fn create(node: &mut Edit<'_, Node>, value: &Value) {
+    match (value, marked_text(value)) {
         (_, Some(string)) => edit_text(node, |text| text.push_str(string)),
         (Value::Object(new), _) => edit_object(node, |object| assign_entries(object, new)),
         _ => edit_array(node, |array| {

@@ -56,8 +56,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
     /// [`PositionError::OutOfRange`] if there is no item at `index`.
     pub fn remove(&mut self, index: usize) -> Result<(), PositionError> {
         let id = self.existing(index)?;
-        self.items().remove(&id);
-        self.parts().0.refresh(id);
+        self.remove_by_id(id);
         Ok(())
     }
 
@@ -138,10 +137,19 @@ impl<T: Crdt> Edit<'_, List<T>> {
             self.place_up_to(index);
             self.add_position(index, None)
         };
-        self.items().update(id, |item| {
+        let (result, is_refused) = self.items().update(id, |item| {
             item.first().replace();
-            change(&mut item.second())
-        })
+            Edit::initialise(&mut item.second(), change)
+        });
+        if is_refused {
+            self.remove_by_id(id);
+        }
+        result
+    }
+
+    pub(super) fn remove_by_id(&mut self, id: Dot) {
+        self.items().remove(&id);
+        self.parts().0.refresh(id);
     }
 
     /// Gives a position to each of the first `count` items that has none, without reordering them.

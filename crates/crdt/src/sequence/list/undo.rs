@@ -46,15 +46,11 @@ impl<T: Undo> Undo for List<T> {
                 continue;
             }
 
-            let needs_position = !is_present && old.position(id).is_some();
             let content = inverse_of_entry(entries, dots).in_entry(id);
             inverses.push(content.nested(move |content, list: &mut Edit<'_, Self>| {
                 let is_listed = list.by_id(id).is_some();
                 list.parts().2.undo.is_used_up |= is_listed && !is_present;
-                // The position is gone if another replica has removed the whole list.
-                if needs_position && list.position(id).is_none()
-                    || list.removal_wins && is_listed != is_present
-                {
+                if list.removal_wins && is_listed != is_present {
                     return;
                 }
                 content.apply(&mut list.items());
@@ -96,8 +92,7 @@ impl<T: Undo> List<T> {
                 .by_id(id)
                 .is_some_and(|now| may_remove(now, || content, true, events))
             {
-                edit.items().remove(&id);
-                edit.parts().0.refresh(id);
+                edit.remove_by_id(id);
             }
         })
     }

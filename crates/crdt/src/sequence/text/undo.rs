@@ -26,9 +26,9 @@ impl Undo for Text {
         // Removing the text from its container leaves no tombstones.
         let dropped = nodes.difference(&self.declared_of(&nodes));
         Inverse::new(move |text: &mut Edit<'_, Self>| {
-            // A character returns only if its node is as the change left it.
+            // A character that went with its text stays away if another user has deleted it.
             let absent = dropped.difference(&text.declared_of(&dropped));
-            let deleted = text.declared_of(&hidden.difference(&dropped));
+            let deleted = hidden.difference(&dropped);
             let deleted = deleted.difference(&text.visible_of(&deleted));
             let restored = deleted.joined(&absent.intersection(&hidden));
             let has_returned = !text.visible_of(&hidden).is_empty();

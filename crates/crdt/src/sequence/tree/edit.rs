@@ -26,7 +26,11 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
         let target = self.new_position(parent, index);
         let id = target.slot;
         self.place(id, self.placement(id, target, self.index().next_time()));
-        Ok((id, self.update(id, change)?))
+        let (result, is_refused) = self.update(id, |value| Edit::initialise(value, change))?;
+        if is_refused {
+            self.discard(id);
+        }
+        Ok((id, result))
     }
 
     /// Appends an empty node to the children of `parent`, and applies `change` to it. Returns the

@@ -43,22 +43,15 @@ impl<T: Undo> Undo for Tree<T> {
         let mut departures = self.departures(old, dots, &ids);
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
         let had_events = !old.is_bottom();
-        let was_dropped = self.is_bottom();
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
-            if tree.is_bottom() && !was_dropped {
-                // Another replica has removed the whole tree.
-                return;
-            }
             let mut doomed = Vec::new();
             for (id, content) in inserted {
                 let (nodes, _, events) = tree.parts();
-                match nodes
+                if nodes
                     .get(id)
-                    .map(|now| may_remove(now, || content, true, events))
+                    .is_some_and(|now| may_remove(now, || content, true, events))
                 {
-                    Some(true) => doomed.push(id),
-                    Some(false) => return,
-                    None => {}
+                    doomed.push(id);
                 }
             }
 
