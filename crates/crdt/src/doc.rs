@@ -13,7 +13,7 @@ use crate::codec::Shape;
 use crate::document::{Chunk, Document, DocumentError, Format, Path, SavePoint, Sizes};
 use crate::sequence::Unit;
 use crate::traits::undo::Undo;
-use crate::traits::view::{Patch, View, ViewError};
+use crate::traits::view::{Patch, View, ViewError, convert, input_to_json, to_json};
 use crate::undo::History;
 
 /// One device's copy of a replicated value of type `T`, with undo, patches and autosave. It
@@ -24,7 +24,7 @@ use crate::undo::History;
 /// | create a document | `new` |
 /// | get it on a second device | `open` with a saved file, or `with_id` and then sync |
 /// | add initial content once | [`fill_template`](Self::fill_template), [`freeze_template`](Self::freeze_template) |
-/// | edit it | [`change`](Self::change), [`amend`](Self::amend), [`try_change`](Self::try_change) |
+/// | edit it | [`change`](Self::change), [`amend`](Self::amend), [`try_change`](Self::try_change), [`change_plain`](Self::change_plain) |
 /// | revert this user's edits | [`undo`](Self::undo), [`redo`](Self::redo) |
 /// | follow it in a user interface | [`patches`](Self::patches) |
 /// | store it | [`save`](Self::save), or [`autosave`](Self::autosave) after each change |
@@ -294,6 +294,67 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     ) -> Result<R, E> {
         let (history, document) = self.parts();
         history.try_change(document, change)
+    }
+
+    /// Lets `change` edit the document as the plain serde type `P`, and writes only what has
+    /// changed, as a new undo step. `P` may leave out fields.
+    ///
+    /// | Field | A change becomes |
+    /// |---|---|
+    /// | text | insertions and deletions of the differing characters |
+    /// | counter | an increment by the difference |
+    /// | set, map, struct, JSON object | edits of the differing elements and fields |
+    /// | list, JSON array | edits, moves, insertions and removals of items |
+    /// | `Merged` | an `update`, unless the merge would revert a part of it |
+    /// | `Tree` | edits of the nodes' values; any other change is refused |
+    /// | `RichText`, your own `View` | an error |
+    ///
+    /// An item is recognised by its field `id`, `_id` or `uuid`. Without one, it is recognised by
+    /// its contents, else by its string fields, and else by its place. Such an item counts as a new
+    /// one if one call both moves it and changes a string in it. So does any item that moves to
+    /// another list; it loses its concurrent edits, and the fields that `P` leaves out.
+    ///
+    /// ```
+    /// use crdt::{Crdt, Doc, RecordList, Register, Text};
+    ///
+    /// #[derive(Crdt)]
+    /// struct Task { title: Text, done: Register<bool> }
+    ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Plain { title: String, done: bool }
+    ///
+    /// let mut ada = Doc::<RecordList<Task>>::new()?;
+    /// ada.change_plain(|tasks: &mut Vec<Plain>| tasks.push(Plain { title: "tea".into(), done: false }))?;
+    /// let mut ben = Doc::<RecordList<Task>>::open(&ada.save()?)?;
+    /// ada.change_plain(|tasks: &mut Vec<Plain>| tasks[0].done = true)?;
+    /// ben.change_plain(|tasks: &mut Vec<Plain>| tasks[0].title.insert_str(0, "green "))?;
+    /// ada.merge(&ben.save()?)?;
+    /// assert_eq!((ada[0].title.to_string(), ada[0].done.get()), ("green tea".into(), Some(&true)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// Each call converts the whole document, so use [`change`](Self::change) for keystrokes.
+    ///
+    /// # Errors
+    /// If the view does not fit `P`, if the changed value does not fit `T`, or if it is not clear
+    /// which items were edited. The error names the field, and the document is then unchanged.
+    #[doc(alias("reconcile", "hydrate", "write back"))]
+    pub fn change_plain<P: Serialize + DeserializeOwned, R>(
+        &mut self,
+        change: impl FnOnce(&mut P) -> R,
+    ) -> Result<R, ViewError> {
+        let mut plain = T::to_plain(self)?;
+        let (old, had_non_finite) = convert(&plain)?;
+        let result = change(&mut plain);
+        let new = if had_non_finite {
+            to_json(&plain)?
+        } else {
+            input_to_json(&plain)?
+        };
+        if old != new {
+            self.try_change(|edit| T::write_changes(edit, &old, &new))?;
+        }
+        Ok(result)
     }
 
     /// Restores the contents of `version`, the bytes of an earlier [`save`](Self::save) on any

@@ -13,6 +13,7 @@ mod store;
 mod undo;
 mod view;
 mod wire;
+mod write_back;
 
 pub use error::JsonError;
 pub use pointer::{Pointer, Step};

@@ -31,6 +31,8 @@
 mod cursor;
 pub(crate) mod diff;
 pub(crate) mod list;
+#[cfg(feature = "json")]
+pub(crate) mod matching;
 mod order;
 #[cfg(feature = "json")]
 mod patch;

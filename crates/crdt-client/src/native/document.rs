@@ -242,6 +242,17 @@ impl<T: DocumentType + View + Undo> SharedDocument<T> {
         self.input(|it| it.document.try_change(change))
     }
 
+    /// Edits the local copy as a plain serde value, in a new undo step, like [`Doc::change_plain`].
+    ///
+    /// # Errors
+    /// The errors of `Doc::change_plain`.
+    pub fn change_plain<P: serde::Serialize + serde::de::DeserializeOwned, R>(
+        &self,
+        change: impl FnOnce(&mut P) -> R,
+    ) -> Result<R, ViewError> {
+        self.input(|synced| synced.document.change_plain(change))
+    }
+
     /// Restores a version as one undo step, like [`Doc::restore_version`]. To save a version, call
     /// `read(|it| it.save())`.
     ///

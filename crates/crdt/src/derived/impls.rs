@@ -395,6 +395,14 @@ macro_rules! __impl_view {
                         __view::write_json(edit, "", json)
                     }
 
+                    fn write_changes(
+                        edit: &mut $crate::causal::Edit<'_, Self>,
+                        old: &__view::Value,
+                        new: &__view::Value,
+                    ) -> __view::Viewed {
+                        __view::write_changes(edit, "", old, new)
+                    }
+
                     fn copy_contents(
                         &self,
                         edit: &mut $crate::causal::Edit<'_, Self>,

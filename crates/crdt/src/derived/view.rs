@@ -10,7 +10,9 @@ use crate::causal::unknown::ADDED;
 use crate::causal::{CausalContext, Edit};
 use crate::document::OneOf;
 use crate::lattice::Lattice as _;
-use crate::traits::view::{Patches, View, ViewError, each_entry, write};
+use crate::traits::view::{self, Patches, View, ViewError, changed_entries, each_entry, write};
+
+const NO_SUCH_FIELD: &str = "the type has no such field";
 
 /// The result of the functions in this module.
 pub type Viewed<T = ()> = Result<T, ViewError>;
@@ -53,7 +55,7 @@ pub fn write_json<S: ViewFields>(edit: &mut Edit<'_, S>, variant: &str, json: &V
         each_entry(json, |name, json| {
             let written = write_field(edit, (variant, name), json)
                 .or_else(|| write_field(edit, (variant, renamed::<S>(variant, name)?), json));
-            written.unwrap_or_else(|| Err(ViewError::new("the type has no such field")))
+            written.unwrap_or_else(|| Err(ViewError::new(NO_SUCH_FIELD)))
         })
     })
 }
@@ -79,6 +81,37 @@ fn write_field<S: ViewFields>(
         result: Option<Viewed> = None,
         |field: View| if (field.variant, field.name) == *name {
             *result = Some(write(&mut project(edit, field.get_mut), json));
+        }
+    )
+}
+
+/// Writes the entries that differ between two objects to the fields.
+pub fn write_changes<S: ViewFields>(
+    edit: &mut Edit<'_, S>,
+    variant: &str,
+    old: &Value,
+    new: &Value,
+) -> Viewed {
+    change_field(edit, (variant, ""), old, new).unwrap_or_else(|| {
+        changed_entries(old, new, |name, old, new| {
+            let written = change_field(edit, (variant, name), old, new.unwrap_or(&Value::Null));
+            written.unwrap_or_else(|| Err(ViewError::new(NO_SUCH_FIELD)))
+        })
+    })
+}
+
+/// Changes one field, or returns `None` if there is no such field.
+fn change_field<S: ViewFields>(
+    edit: &mut Edit<'_, S>,
+    name: (&str, &str),
+    old: &Value,
+    new: &Value,
+) -> Option<Viewed> {
+    let edit = project(edit, |all| all);
+    fold!(ViewVisitor, [edit: Edit<'a, S>, name: (&'a str, &'a str), old: &'a Value, new: &'a Value],
+        result: Option<Viewed> = None,
+        |field: View| if (field.variant, field.name) == *name {
+            *result = Some(view::write_changes(&mut project(edit, field.get_mut), old, new));
         }
     )
 }
@@ -195,5 +228,19 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
                 )
             }),
         }
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Viewed {
+        let variant = edit.index().map(|index| (index, E::NAMES[index]));
+        if let Some((index, variant)) = variant
+            && let Some(new) = new.get(variant)
+        {
+            return write_changes(&mut select(edit, index), variant, &old[variant], new)
+                .map_err(|error| error.inside(variant));
+        }
+        if new.is_null() {
+            edit.clear();
+        }
+        write(edit, new)
     }
 }

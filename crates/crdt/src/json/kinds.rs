@@ -50,6 +50,10 @@ impl Kinds {
     }
 }
 
+pub(super) fn unmarked(marked: &Value) -> Value {
+    map_strings(marked, "", &mut |_, _, _| false)
+}
+
 /// `~~` occurs in no pointer.
 fn by_shape(shape: &str, string: &str) -> String {
     format!("{shape}~~{string}")
@@ -70,7 +74,7 @@ fn map_strings(
         return if is_text(shape, string, value.is_object()) {
             text(string)
         } else {
-            value.clone()
+            string.into()
         };
     }
     match value {

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::node::{Head, Node};
 use crate::collections::sort::sort_by;
-use crate::sequence::diff::{Hunk, cost, hunks, unique_pairs};
+use crate::sequence::diff::{Hunk, item_hunks, unique_pairs};
 
 /// The old item that a new item continues.
 #[derive(Clone, Copy)]
@@ -140,13 +140,7 @@ pub(super) fn sources(array: &Node, values: &[Value], keys: &[&str]) -> Vec<Opti
         return sources;
     }
     let [old, new] = labels(&items, values, keys);
-    let mut hunks = hunks(&old, &new, |_| true);
-    if old.len() == new.len() {
-        // Equal items allow many shortest scripts. Prefer the one that shifts no item.
-        let changed = (0..old.len()).rev().filter(|i| old[*i] != new[*i]);
-        let in_place = changed.map(|i| Hunk::between((i, i), (i + 1, i + 1)));
-        hunks = core::cmp::min_by_key(in_place.collect(), hunks, |hunks| cost(hunks));
-    }
+    let hunks = item_hunks(&old, &new);
     let source = |index: usize, to: usize, is_moved| {
         let is_equal = !matches!(old[index], Label::Keyed(_)) && old[index] == new[to];
         Some(Source {

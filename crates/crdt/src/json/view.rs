@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::Json;
 use super::assign::copy;
 use super::node::{Head, Node, Object};
+use super::write_back::write_back;
 use crate::causal::{CausalContext, Edit};
 use crate::lattice::Lattice as _;
 use crate::traits::undo::live;
@@ -36,6 +37,14 @@ impl View for Json {
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
         self.root.diff(&old.root, dots, patches)
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        write_back(
+            &edit.to_template(),
+            [old, new],
+            &mut |pointer, operation| operation.apply_to_json(edit, pointer),
+        )
     }
 }
 

@@ -7,7 +7,8 @@ use super::{Encoded, Merge, Merged};
 use crate::causal::edit::Author;
 use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::codec::cbor::tree::{HAS_ARBITRARY_PRECISION, Tree};
-use crate::traits::view::{Patches, View, ViewError, restored, to_json};
+use crate::sequence::matching::patched;
+use crate::traits::view::{Patches, View, ViewError, from_json, restored, to_json};
 
 impl<T: Merge> View for Merged<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -65,5 +66,17 @@ impl<T: Merge> View for Merged<T> {
             return Ok(());
         }
         patches.set(self)
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        let wanted: T = from_json(&patched(&edit.to_json()?, old, new)?)?;
+        edit.update(|value| value.merge(&wanted))
+            .map_err(ViewError::new)?;
+        if ***edit != wanted {
+            return Err(ViewError::new(
+                "the field's merge would bring back what the change removes",
+            ));
+        }
+        Ok(())
     }
 }

@@ -53,6 +53,21 @@ pub(crate) fn hunks<T: Ord>(old: &[T], new: &[T], ends_word: fn(&T) -> bool) -> 
     }
 }
 
+/// Returns the [`hunks`] of two lists. Equal items allow many shortest scripts, of which this
+/// prefers the one that shifts no item.
+#[cfg(feature = "json")]
+pub(crate) fn item_hunks<L: Ord>(old: &[L], new: &[L]) -> Vec<Hunk> {
+    let shortest = hunks(old, new, |_| true);
+    if old.len() != new.len() {
+        return shortest;
+    }
+    let changed = (0..old.len())
+        .rev()
+        .filter(|index| old[*index] != new[*index]);
+    let in_place = changed.map(|index| Hunk::between((index, index), (index + 1, index + 1)));
+    core::cmp::min_by_key(in_place.collect(), shortest, |hunks| cost(hunks))
+}
+
 /// Returns the number of elements that `hunks` insert and delete.
 pub(crate) fn cost(hunks: &[Hunk]) -> usize {
     hunks.iter().map(|h| h.old.len() + h.new.len()).sum()

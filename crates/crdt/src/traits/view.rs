@@ -75,6 +75,19 @@ pub trait View: Crdt {
     /// If `json` does not fit this type. A part of it may have been written.
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError>;
 
+    /// Writes the difference between two plain forms of this value, which may lack some fields.
+    /// `null` stands for an empty value. After an error, a part may have been written.
+    #[doc(hidden)]
+    fn write_changes(
+        _edit: &mut Edit<'_, Self>,
+        _old: &Value,
+        _new: &Value,
+    ) -> Result<(), ViewError> {
+        Err(ViewError::new(
+            "this type cannot be edited as plain data; use its own methods",
+        ))
+    }
+
     /// Writes this value to an empty CRDT. Containers pass the call on, so that the copy also has
     /// what the view does not show, such as which strings of a JSON value are texts.
     #[doc(hidden)]
@@ -148,7 +161,7 @@ pub(crate) fn input_to_json(plain: &impl Serialize) -> Result<Value, ViewError> 
 }
 
 /// Returns the JSON form of `plain`, and whether `plain` has a float that is not finite.
-fn convert<P: Serialize>(plain: &P) -> Result<(Value, bool), ViewError> {
+pub(crate) fn convert<P: Serialize>(plain: &P) -> Result<(Value, bool), ViewError> {
     let limit = Limit::default();
     match serde_json::to_value(limit.apply(plain)) {
         Ok(json) if is_json::<P>() || !limit.has_non_finite.get() => return Ok((json, false)),
@@ -208,6 +221,44 @@ fn has_null_key(json: &Value) -> bool {
         }
         _ => false,
     }
+}
+
+/// Calls [`View::write_changes`] if there are any.
+pub(crate) fn write_changes<T: View>(
+    edit: &mut Edit<'_, T>,
+    old: &Value,
+    new: &Value,
+) -> Result<(), ViewError> {
+    if old == new {
+        return Ok(());
+    }
+    T::write_changes(edit, old, new)
+}
+
+/// Passes each key whose value differs to `write`, with its old value or `null`, and its new value.
+pub(crate) fn changed_entries(
+    old: &Value,
+    new: &Value,
+    mut write: impl FnMut(&str, &Value, Option<&Value>) -> Result<(), ViewError>,
+) -> Result<(), ViewError> {
+    if !old.is_null() {
+        each_entry(old, |key, old| match new.get(key) {
+            None => write(key, old, None),
+            Some(_) => Ok(()),
+        })?;
+    }
+    if new.is_null() {
+        return Ok(());
+    }
+    each_entry(new, |key, new| match old.get(key) {
+        Some(old) if old == new => Ok(()),
+        _ => write(key, &old[key], Some(new)),
+    })
+}
+
+/// Reads a value that serde may have left out.
+pub(crate) fn or_default<P: DeserializeOwned + Default>(json: &Value) -> Result<P, ViewError> {
+    from_json::<Option<P>>(json).map(Option::unwrap_or_default)
 }
 
 /// Passes each item of an array to `write`.

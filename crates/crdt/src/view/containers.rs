@@ -13,7 +13,9 @@ use crate::codec::cbor::json::key_name;
 use crate::collections::sort::collect_tree;
 use crate::lattice::Lattice as _;
 use crate::map::{DotMap, Optional, RecordMap};
+use crate::sequence::matching::is_another_record;
 use crate::traits::view::{Action, Patches, View, ViewError};
+use crate::traits::view::{changed_entries, or_default, write_changes};
 use crate::traits::view::{each_entry, from_json, outranked, to_json, write};
 
 impl<K, T: View> View for DotMap<K, T>
@@ -54,6 +56,27 @@ where
     ) -> Result<(), ViewError> {
         self.diff_present(old, |_| true, dots, patches)
     }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        changed_entries(old, new, |name, old, new| {
+            let key: K = key(name)?;
+            match new {
+                None => edit.remove(&key),
+                Some(new) if edit.contains_key(&key) => {
+                    edit.update(key, |value| write_changes(value, old, new))?
+                }
+                Some(new) => {
+                    edit.update(key.clone(), |value| write(value, new))?;
+                    if !edit.contains_key(&key) {
+                        return Err(ViewError::new(
+                            "an `OrMap` cannot add an empty value; use a `RecordMap`",
+                        ));
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
 }
 
 impl<K, T: View> View for RecordMap<K, T>
@@ -88,6 +111,20 @@ where
     ) -> Result<(), ViewError> {
         let entries = &self.entries;
         entries.diff_present(&old.entries, |it| it.get().is_some(), dots, patches)
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        changed_entries(old, new, |name, old, new| {
+            let key: K = key(name)?;
+            match new {
+                None => edit.remove(&key),
+                Some(new) if edit.contains_key(&key) => {
+                    edit.update(key, |value| write_changes(value, old, new))?
+                }
+                Some(new) => edit.update(key, |value| write(value, new))?,
+            }
+            Ok(())
+        })
     }
 }
 
@@ -124,6 +161,16 @@ impl<T: View> View for Optional<T> {
             _ => patches.set(self),
         }
     }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        if new.is_null() || is_another_record(old, new) {
+            edit.remove();
+        }
+        match edit.get() {
+            Some(_) => edit.update(|value| T::write_changes(value, old, new)),
+            None => write(edit, new),
+        }
+    }
 }
 
 impl<A: View, B: View> View for (A, B) {
@@ -157,6 +204,12 @@ impl<A: View, B: View> View for (A, B) {
     ) -> Result<(), ViewError> {
         patches.enter_field("0", |patches| self.0.diff(&old.0, dots, patches))?;
         patches.enter_field("1", |patches| self.1.diff(&old.1, dots, patches))
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        let [first, second]: [Value; 2] = or_default(new)?;
+        write_changes(&mut edit.first(), &old[0], &first).map_err(|error| error.inside(0))?;
+        write_changes(&mut edit.second(), &old[1], &second).map_err(|error| error.inside(1))
     }
 }
 

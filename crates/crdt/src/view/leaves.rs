@@ -1,5 +1,6 @@
 //! The views of the types that a patch assigns as a whole.
 
+use alloc::collections::BTreeSet;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -8,21 +9,25 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::causal::{CausalContext, Dot, DotFun, DotSet, DotStore as _, Edit};
+use crate::causal::{CausalContext, Dot, DotFun, DotSet, DotStore as _, Edit, remove_observed};
 use crate::clock::Timestamp;
 use crate::counter::{Counter, ResettableCounter};
 use crate::flag::{DisableWinsFlag, EnableWinsFlag};
 use crate::register::{MvCell, Register, Siblings};
+use crate::sequence::matching::{items, patched};
 use crate::set::{AddWinsSet, RemoveWinsSet};
-use crate::traits::view::{View, ViewError, each_item, from_json, to_json};
+use crate::traits::view::{View, ViewError, each_item, from_json, or_default, to_json, write};
 
-/// Takes the types, their view, the write of a view, and a copy that keeps each value's bytes.
-/// A register also tells whether a template's write would show beside a user's.
+/// Implements `View` for groups of types. `copy` keeps each value's bytes. A register that
+/// `competes` tells whether a template's write would show beside a user's.
 macro_rules! leaves {
-    ($(
-        $($name:ident $(<$V:ident: $Bound:ident>)?),+:
-        |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr, $copy:expr, $competes:expr;
-    )*) => {
+    ($($($name:ident $(<$V:ident: $Bound:ident>)?),+ {
+        read: |$this:ident| $read:expr,
+        write: |$edit:ident, $json:ident| $write:expr,
+        change: |$old:pat_param, $new:ident| $change:expr,
+        copy: $copy:expr,
+        competes: $competes:expr,
+    })*) => {
         $($(impl $(<$V: $Bound + Clone + Debug + Hash + Serialize + DeserializeOwned>)? View for $name $(<$V>)? {
             fn to_json(&self) -> Result<Value, ViewError> {
                 let $this = self;
@@ -31,6 +36,11 @@ macro_rules! leaves {
 
             fn write_json($edit: &mut Edit<'_, Self>, $json: &Value) -> Result<(), ViewError> {
                 $write;
+                Ok(())
+            }
+
+            fn write_changes($edit: &mut Edit<'_, Self>, $old: &Value, $new: &Value) -> Result<(), ViewError> {
+                $change;
                 Ok(())
             }
 
@@ -54,33 +64,114 @@ macro_rules! leaves {
 }
 
 leaves! {
-    Register<V: Ord>: |this| to_json(&this.get()),
-        |edit, json| edit.set(from_json::<V>(json)?),
-        if let Some(value) = this.get() { edit.set(value.clone()); },
-        Some(|template, document| rank(template) > rank(document));
-    Counter, ResettableCounter: |this| Ok(count(this.value())),
-        |edit, json| edit.add(from_json(json)?),
-        Self::write_json(edit, &this.to_json()?)?, None;
-    DotSet: |this| to_json(&!this.is_empty()),
-        |edit, json| if from_json(json)? { edit.replace(); },
-        if !this.is_empty() { edit.replace(); }, None;
-    EnableWinsFlag, DisableWinsFlag: |this| to_json(&this.is_enabled()),
-        |edit, json| if from_json(json)? { edit.enable(); },
-        if this.is_enabled() { edit.enable(); }, None;
-    AddWinsSet<V: Eq>, RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
-        |edit, json| each_element(json, |element| edit.add(element))?,
-        this.iter().for_each(|element| edit.add(element.clone())), None;
-    DotFun<V: Ord>: |this| sorted(this.values()),
-        |edit, json| each_element(json, |element| edit.add(element))?,
-        this.values().for_each(|value| edit.add(value.clone())), None;
-    MvCell<V: Ord>: |this| sorted(this.values()),
-        |edit, json| at_most_one(from_json(json)?, |value| edit.set(value))?,
-        at_most_one(this.values().cloned().collect(), |value| edit.set(value))?,
-        Some(|_, _| true);
-    Siblings<V: Ord>: |this| sorted(this.values()),
-        |edit, json| at_most_one(from_json(json)?, |value| _ = edit.put(value, usize::MAX))?,
-        at_most_one(this.values().cloned().collect(), |value| _ = edit.put(value, usize::MAX))?,
-        Some(|_, _| true);
+    Register<V: Ord> {
+        read: |this| to_json(&this.get()),
+        write: |edit, json| edit.set(from_json::<V>(json)?),
+        change: |old, new| match from_json::<Option<V>>(&patched(&edit.to_json()?, old, new)?)? {
+            Some(value) => edit.set(value),
+            None => edit.clear(),
+        },
+        copy: if let Some(value) = this.get() { edit.set(value.clone()); },
+        competes: Some(|template, document| rank(template) > rank(document)),
+    }
+    Counter, ResettableCounter {
+        read: |this| Ok(count(this.value())),
+        write: |edit, json| edit.add(from_json(json)?),
+        change: |_, new| edit.add(increment(edit.value(), or_default(new)?)?),
+        copy: Self::write_json(edit, &this.to_json()?)?,
+        competes: None,
+    }
+    DotSet {
+        read: |this| to_json(&!this.is_empty()),
+        write: |edit, json| if from_json(json)? { edit.replace(); },
+        change: |_, new| if or_default(new)? { edit.replace(); } else { edit.clear(); },
+        copy: if !this.is_empty() { edit.replace(); },
+        competes: None,
+    }
+    EnableWinsFlag, DisableWinsFlag {
+        read: |this| to_json(&this.is_enabled()),
+        write: |edit, json| if from_json(json)? { edit.enable(); },
+        change: |_, new| if or_default(new)? { edit.enable(); } else { edit.disable(); },
+        copy: if this.is_enabled() { edit.enable(); },
+        competes: None,
+    }
+    AddWinsSet<V: Eq> {
+        read: |this| sorted(this.iter()),
+        write: |edit, json| each_element(json, |element| edit.add(element))?,
+        change: |old, new| {
+            let removed = removed::<V>(old, new, |element| edit.contains(element))?;
+            removed.iter().for_each(|element| edit.remove(element));
+            edit.extend(only_in(new, old)?);
+        },
+        copy: edit.extend(this.iter().cloned()),
+        competes: None,
+    }
+    RemoveWinsSet<V: Ord> {
+        read: |this| sorted(this.iter()),
+        write: |edit, json| each_element(json, |element| edit.add(element))?,
+        change: |old, new| {
+            let removed = removed::<V>(old, new, |element| edit.contains(element))?;
+            removed.into_iter().for_each(|element| edit.remove(element));
+            edit.extend(only_in(new, old)?);
+        },
+        copy: edit.extend(this.iter().cloned()),
+        competes: None,
+    }
+    DotFun<V: Ord> {
+        read: |this| sorted(this.values()),
+        write: |edit, json| each_element(json, |element| edit.add(element))?,
+        change: |old, new| overwrite(edit, old, new)?,
+        copy: this.values().for_each(|value| edit.add(value.clone())),
+        competes: None,
+    }
+    MvCell<V: Ord> {
+        read: |this| sorted(this.values()),
+        write: |edit, json| at_most_one(from_json(json)?, |value| edit.set(value))?,
+        change: |old, new| overwrite(edit, old, new)?,
+        copy: at_most_one(this.values().cloned().collect(), |value| edit.set(value))?,
+        competes: Some(|_, _| true),
+    }
+    Siblings<V: Ord> {
+        read: |this| sorted(this.values()),
+        write: |edit, json| at_most_one(from_json(json)?, |value| _ = edit.put(value, usize::MAX))?,
+        change: |old, new| overwrite(edit, old, new)?,
+        copy: at_most_one(this.values().cloned().collect(), |value| _ = edit.put(value, usize::MAX))?,
+        competes: Some(|_, _| true),
+    }
+}
+
+fn overwrite<T: View>(edit: &mut Edit<'_, T>, old: &Value, new: &Value) -> Result<(), ViewError> {
+    let values = patched(&edit.to_json()?, old, new)?;
+    remove_observed(edit, &CausalContext::default());
+    write(edit, &values)
+}
+
+fn increment(from: i128, to: i128) -> Result<i64, ViewError> {
+    let amount = to.saturating_sub(from).try_into();
+    amount.map_err(|_| ViewError::new("the change of a counter must fit an `i64`"))
+}
+
+/// Returns the elements of `set` that `other` lacks.
+fn only_in<V: DeserializeOwned>(set: &Value, other: &Value) -> Result<Vec<V>, ViewError> {
+    let other = BTreeSet::from_iter(items(other)?.iter().map(Value::to_string));
+    let elements = items(set)?
+        .iter()
+        .filter(|element| !other.contains(&element.to_string()));
+    elements.map(from_json).collect()
+}
+
+fn removed<V: DeserializeOwned>(
+    old: &Value,
+    new: &Value,
+    contains: impl Fn(&V) -> bool,
+) -> Result<Vec<V>, ViewError> {
+    let removed = only_in(old, new)?;
+    if !removed.iter().all(contains) {
+        return Err(ViewError::new(
+            "the plain type must keep all fields of a set's elements",
+        ));
+    }
+    Ok(removed)
 }
 
 fn rank<V>(register: &Register<V>) -> Option<(Timestamp, Dot)> {

@@ -6,6 +6,7 @@ use super::RecordJson;
 use super::node::{Held, Node, Object};
 use crate::causal::{CausalContext, Cell as _, DotStore as _, Edit};
 use crate::json::view::diff;
+use crate::json::write_back::write_back;
 use crate::lattice::Lattice as _;
 use crate::traits::view::{Patches, View, ViewError, outranked};
 
@@ -35,6 +36,13 @@ impl View for RecordJson {
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
         diff_objects(&old.root, &self.root, dots, patches)
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        let marked = Held::Object(&edit.root).to_value_with(super::text);
+        write_back(&marked, [old, new], &mut |pointer, operation| {
+            operation.apply_to_records(edit, pointer)
+        })
     }
 }
 

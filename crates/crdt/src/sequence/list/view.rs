@@ -9,6 +9,7 @@ use super::List;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
 use crate::collections::sort::{collect_tree, sort_unstable_by_key};
 use crate::sequence::RecordList;
+use crate::sequence::matching::{ItemChange, item_changes};
 use crate::sequence::run::Run;
 use crate::traits::view::{Action, Patches, View, ViewError, each_item, write};
 
@@ -51,6 +52,27 @@ impl<T: View> View for List<T> {
         }
         Ok(())
     }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        let has_parts = |index: usize| !(old[index].is_number() || old[index].is_boolean());
+        for change in item_changes(&edit.to_json()?, [old, new], &has_parts)? {
+            let (index, result) = match change {
+                ItemChange::Update { index, old, new } => (
+                    index,
+                    edit.update(index, |item| T::write_changes(item, old, new)),
+                ),
+                ItemChange::Insert { index, value } => {
+                    (index, edit.insert(index, |item| write(item, value)))
+                }
+                ItemChange::Remove { index } => (index, edit.remove(index).map(Ok)),
+                ItemChange::Move { from, to } => (from, edit.move_item(from, to).map(Ok)),
+            };
+            result
+                .map_err(ViewError::new)?
+                .map_err(|error| error.inside(index))?;
+        }
+        Ok(())
+    }
 }
 
 impl<T: View> View for RecordList<T> {
@@ -73,6 +95,10 @@ impl<T: View> View for RecordList<T> {
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
         List::diff(self, old, dots, patches)
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        List::write_changes(&mut edit.list(), old, new)
     }
 }
 

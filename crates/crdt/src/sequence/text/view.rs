@@ -11,7 +11,7 @@ use crate::causal::{CausalContext, DotRange, DotStore as _, Edit};
 use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::Unit;
 use crate::sequence::run::{Kind, first};
-use crate::traits::view::{Action, Patches, View, ViewError, from_json};
+use crate::traits::view::{Action, Patches, View, ViewError, from_json, or_default};
 
 impl View for Text {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -40,6 +40,11 @@ impl View for Text {
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
         self.splices(old, dots, patches, &mut |_| {}).map(drop)
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, _: &Value, new: &Value) -> Result<(), ViewError> {
+        edit.set(&or_default::<String>(new)?);
+        Ok(())
     }
 }
 

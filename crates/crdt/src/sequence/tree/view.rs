@@ -14,7 +14,9 @@ use crate::causal::path::escape;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
 use crate::collections::sort::collect_tree;
 use crate::sequence::Text;
-use crate::traits::view::{Action, Patches, View, ViewError, each_entry, write};
+use crate::traits::view::{
+    Action, Patches, View, ViewError, changed_entries, each_entry, write, write_changes,
+};
 
 impl<T: View> View for Tree<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -22,7 +24,9 @@ impl<T: View> View for Tree<T> {
         let mut view = json!({"nodes": {}});
         view["roots"] = children(None);
         for (id, value) in self.iter() {
-            view["nodes"][name(id)] = node(self.parent(id), children(Some(id)), value.to_json()?);
+            let in_node = |error: ViewError| error.inside("value").inside(name(id)).inside("nodes");
+            let value = value.to_json().map_err(in_node)?;
+            view["nodes"][name(id)] = node(self.parent(id), children(Some(id)), value);
         }
         Ok(view)
     }
@@ -97,6 +101,27 @@ impl<T: View> View for Tree<T> {
             }
         }
         Ok(())
+    }
+
+    fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
+        let refusal = || ViewError::new("only the values of a tree can be edited as plain data");
+        let ids: BTreeMap<_, _> = collect_tree(edit.iter().map(|(id, _)| (name(id), id)));
+        let mut write_node = |name: &str, old: &Value, new: Option<&Value>| {
+            let (id, new) = ids.get(name).zip(new).ok_or_else(refusal)?;
+            changed_entries(old, new, |field, old, new| {
+                if field != "value" {
+                    return Err(refusal());
+                }
+                let written = edit.update(*id, |value| {
+                    write_changes(value, old, new.unwrap_or(&Value::Null))
+                });
+                written.map_err(ViewError::new)?
+            })
+        };
+        changed_entries(old, new, |field, old, new| match (field, new) {
+            ("nodes", Some(new)) => changed_entries(old, new, &mut write_node),
+            _ => Err(refusal()),
+        })
     }
 }
 
