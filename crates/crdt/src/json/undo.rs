@@ -60,7 +60,9 @@ impl Undo for Node {
             // Another replica may have replaced the container with a value of another type.
             let is_current = container.is_some_and(|it| node.heads().contains(&&it))
                 || is_removed && node.head().is_none();
-            if head.takes_effect(&mut register(node)) || is_current {
+            if is_removed && !is_current {
+                node.parts().2.undo.is_used_up = true;
+            } else if head.takes_effect(&mut register(node)) || is_current {
                 contents.apply(node);
                 discard_tombstones(node, had);
             }

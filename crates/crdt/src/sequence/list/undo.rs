@@ -18,9 +18,11 @@ struct Move {
     id: Dot,
     from: Option<Run>,
     to: Option<Dot>,
-    /// The items before and after the new position.
-    neighbours: Option<[Option<Dot>; 2]>,
+    /// The items around the old position, and around the new one.
+    neighbours: [Option<Neighbours>; 2],
 }
+
+type Neighbours = [Option<Dot>; 2];
 
 impl Move {
     /// Returns `false` if a later change has replaced the position.
@@ -97,7 +99,7 @@ impl<T: Undo> List<T> {
         })
     }
 
-    fn neighbours(&self, id: Dot) -> Option<[Option<Dot>; 2]> {
+    fn neighbours(&self, id: Dot) -> Option<Neighbours> {
         let index = self.index_of(id)?;
         Some([index.checked_sub(1), Some(index + 1)].map(|index| self.id_at(index?)))
     }
@@ -117,7 +119,7 @@ impl<T: Undo> List<T> {
             let [from, to] = [old, self].map(|list| list.position(id));
             if from != to && (from.is_some() || old.by_id(id).is_some()) {
                 let from = from.and_then(|node| removed.get(&node).copied().cloned());
-                let neighbours = self.neighbours(id);
+                let neighbours = [old, self].map(|list| list.neighbours(id));
                 moves.push(Move {
                     id,
                     from,
@@ -131,13 +133,21 @@ impl<T: Undo> List<T> {
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let runs = &edit.store.0;
             let positions = &edit.index().positions;
+            // Other users' moves may have brought back the old order, and their undos rely on it.
+            let is_back = |moved: &Move| match moved.neighbours {
+                [Some(old), Some(new)] => old != new && edit.neighbours(moved.id) == Some(old),
+                _ => false,
+            };
+            if moves.iter().all(is_back) {
+                moves.clear();
+            }
             moves.retain_mut(|moved| {
                 if moved.is_in_effect(positions) {
                     return true;
                 }
                 // Another user may have moved the item away and back.
                 moved.to = positions.current(moved.id);
-                moved.neighbours.is_some() && moved.neighbours == edit.neighbours(moved.id)
+                moved.neighbours[1].is_some() && moved.neighbours[1] == edit.neighbours(moved.id)
             });
             // The position of a concurrent move stays, and wins.
             let left = moves.iter().flat_map(|it| {

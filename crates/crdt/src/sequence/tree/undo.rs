@@ -19,7 +19,8 @@ struct Departure {
     /// order of siblings exactly.
     before: Placement,
     after: Option<Position>,
-    surroundings: Option<Surroundings>,
+    /// Before and after the change.
+    surroundings: [Option<Surroundings>; 2],
 }
 
 /// The parent of a node, and its siblings on both sides.
@@ -58,6 +59,9 @@ impl<T: Undo> Undo for Tree<T> {
             let has_returned =
                 |node: &Departure| node.after.is_none() && tree.get(node.id).is_some();
             tree.parts().2.undo.is_used_up |= departures.iter().any(has_returned);
+            if departures.iter().all(|node| node.is_back(tree)) {
+                departures.clear();
+            }
             departures.retain(|it| it.is_in_effect(tree));
             if !slots.is_empty() {
                 slots.apply(&mut tree.store().first().first());
@@ -138,7 +142,7 @@ impl<T: Undo> Tree<T> {
                 id,
                 before: old.pinned(id, old.index().position(id)?),
                 after: self.index().position(id),
-                surroundings: surroundings(self, id),
+                surroundings: [old, self].map(|tree| surroundings(tree, id)),
             })
         };
         let ids = old.index().top_down(&self.repositioned(old, ids));
@@ -147,12 +151,18 @@ impl<T: Undo> Tree<T> {
 }
 
 impl Departure {
+    /// Returns `true` if other users' changes have brought back the node's old surroundings.
+    fn is_back<T>(&self, tree: &Tree<T>) -> bool {
+        let [before, after] = self.surroundings;
+        before != after && before == surroundings(tree, self.id)
+    }
+
     /// Returns `false` if another change has since restored the node, or moved it elsewhere.
     fn is_in_effect<T>(&self, tree: &Tree<T>) -> bool {
         let target = Placement::of(&tree.store.0, self.id).target;
         tree.index().position(self.id) == self.after
             || Some(target) == self.after
-            || surroundings(tree, self.id) == self.surroundings
+            || surroundings(tree, self.id) == self.surroundings[1]
     }
 
     fn revert<T: Undo>(&self, tree: &mut Edit<'_, Tree<T>>) {
