@@ -76,6 +76,14 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
                 fn events_of(fields: &#this, variant: &str) -> #krate::causal::CausalContext {
                     #krate::derived::store::events_of(fields, variant)
                 }
+
+                fn fmt_variant(
+                    fields: &#this,
+                    variant: &str,
+                    f: &mut ::core::fmt::Formatter<'_>,
+                ) -> ::core::fmt::Result {
+                    #krate::derived::store::fmt_variant(fields, variant, f)
+                }
             }
         };
     })

@@ -70,6 +70,7 @@
 
 mod cell;
 mod clear;
+pub(crate) mod contents;
 pub(crate) mod context;
 mod digest;
 pub(crate) mod dot;

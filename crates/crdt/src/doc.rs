@@ -4,6 +4,7 @@
 mod cluster;
 
 use alloc::vec::Vec;
+use core::fmt;
 use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -56,7 +57,6 @@ use crate::undo::History;
 ///
 /// **Cost.** From its first edit or patch on, a handle keeps a second copy of the state. It also
 /// keeps the content that its last 1,000 undo steps have removed. Undo steps are not saved.
-#[derive(Debug)]
 pub struct Doc<T> {
     document: Document<T>,
     history: Option<History<T>>,
@@ -489,6 +489,18 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> From<Document<T>> for Doc<T
             document: document.with_format(Format::Compact),
             history: None,
             saved: SavePoint::default(),
+        }
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Doc<T> {
+    /// Formats the contents as a reader sees them. For the dots, format [`document`](Self::document).
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let contents: &T = self;
+        if f.alternate() {
+            write!(f, "Doc({contents:-#?})")
+        } else {
+            write!(f, "Doc({contents:-?})")
         }
     }
 }

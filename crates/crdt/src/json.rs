@@ -24,6 +24,7 @@ use alloc::vec::Vec;
 use core::fmt::{self, Write as _};
 use serde_json::Value;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::path::escape;
 use crate::sequence::Text;
 use node::{Head, Node};
@@ -102,10 +103,12 @@ const fn max_depth(is_compact: bool) -> usize {
 /// compiler then checks the types, and fields can be counters and sets.
 ///
 /// Source: Kleppmann, Beresford, *A Conflict-Free Replicated JSON Datatype*, 2017.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Json {
     root: Node,
 }
+
+debug_with_contents!(Json, root, |this, f| fmt::Display::fmt(this, f));
 
 /// Different values that were written concurrently to one place of a [`Json`] document.
 ///

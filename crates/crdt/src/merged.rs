@@ -58,6 +58,7 @@ use core::ops::Deref;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::causal::contents::wants_contents;
 use crate::causal::inspect::{Inspection, Outcome};
 use crate::causal::search::has_any;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun, DotStore};
@@ -328,8 +329,11 @@ impl<T> Hash for Merged<T> {
 }
 
 impl<T: Merge> Debug for Merged<T> {
-    /// Formats the stored values without merging them.
+    /// Formats the stored values without merging them. Inside a `Doc`, formats their merge.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            return T::fmt(self, f);
+        }
         let mut events = f.debug_map();
         for (dot, value) in self.stored().iter() {
             events.entry(&dot, &value.decode::<T>());

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
+use super::contents::debug_with_contents;
 use super::search::has_any;
 use super::{CausalContext, Cell, Crdt, Dot, DotRange, DotStore, Knows, Paths};
 use crate::clock::Timestamp;
@@ -58,11 +59,15 @@ pub(crate) const ADDED: char = ':';
 /// until a sync server, or a file from a newer app, brings the whole field. Until then, deleted
 /// content can stay in those bytes, and equal copies can be saved differently.
 #[doc(alias("schema evolution", "forward compatibility", "added"))]
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Unknown {
     /// Sorted by key. No field is empty.
     pub(crate) fields: Vec<Field>,
 }
+
+debug_with_contents!(Unknown, fields, |this, f| {
+    f.debug_list().entries(this.names()).finish()
+});
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Key {

@@ -7,6 +7,7 @@ mod undo;
 
 use core::fmt;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{Cell, Clear, Crdt, DotFun, Edit, forward_store};
 use crate::traits::{Choices, Generate, Sample as _};
 
@@ -78,7 +79,7 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// Source: Baquero, Almeida, Lerche, *The Problem with Embedded CRDT Counters and a Solution*,
 /// PaPoC 2016, on the anomalies of counters in maps.
 #[doc(alias = "embedded counter")]
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -87,6 +88,8 @@ use crate::traits::{Choices, Generate, Sample as _};
 pub struct Counter {
     totals: DotFun<Total>,
 }
+
+debug_with_contents!(Counter, totals, |this, f| this.value().fmt(f));
 
 /// One writer's total, `low + high * 2^64`. A total that fits an `i64` has a `high` of zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

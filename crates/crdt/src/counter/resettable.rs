@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use smallvec::SmallVec;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotRange, DotStore, Edit, Knows};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
@@ -68,10 +69,12 @@ use run::{Run, Runs, overlaps};
 /// reset semantics are from Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated
 /// Counter*, PaPoC 2022; this type implements them by tracking increments individually.
 #[doc(alias("observed-reset counter", "embedded counter"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct ResettableCounter {
     runs: Runs,
 }
+
+debug_with_contents!(ResettableCounter, runs, |this, f| this.value().fmt(f));
 
 /// Sorted runs.
 type List = SmallVec<[Run; 1]>;

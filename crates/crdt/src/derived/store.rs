@@ -7,6 +7,7 @@ use core::hash::Hasher;
 use smallvec::SmallVec;
 
 use super::{Field, Struct, StructVisitor};
+use crate::causal::contents::wants_contents;
 use crate::causal::dot_store::count_digest;
 use crate::causal::{CausalContext, Crdt, Dot, DotRange, Knows, NewJoin, Paths, Search, Stable};
 use crate::codec::InvalidBytes;
@@ -43,18 +44,50 @@ pub fn hash<S: Struct, H: Hasher>(this: &S, state: &mut H) {
 
 /// Formats the struct as `#[derive(Debug)]` does.
 pub fn fmt<S: Struct>(this: &S, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    type Show<'a> = &'a mut dyn FnMut(&str, &dyn Debug);
-    let count = fold!(StructVisitor, [], count: usize = 0, |_field: Crdt| *count += 1);
+    let hides_empty = wants_contents(f);
     let mut output = f.debug_struct(name);
+    show_fields(this, hides_empty, &mut |variant, name, value| {
+        output.field(if name.is_empty() { variant } else { name }, value);
+    });
+    output.finish()
+}
+
+/// Formats one variant of an enum as `#[derive(Debug)]` does.
+pub fn fmt_variant<S: Struct>(this: &S, variant: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let mut tuple = None;
+    show_fields(this, true, &mut |owner, name, value| {
+        if owner == variant && name.is_empty() {
+            tuple = Some(f.debug_tuple(variant).field(value).finish());
+        }
+    });
+    tuple.unwrap_or_else(|| {
+        let mut output = f.debug_struct(variant);
+        show_fields(this, true, &mut |owner, name, value| {
+            if owner == variant {
+                output.field(name, value);
+            }
+        });
+        output.finish()
+    })
+}
+
+/// Takes the variant, the name and the value of a field.
+type Show<'a> = &'a mut dyn FnMut(&str, &str, &dyn Debug);
+
+/// Shows the fields in the order of their declaration. `hides_empty` leaves out an empty `Unknown`.
+fn show_fields<S: Struct>(this: &S, hides_empty: bool, show: Show<'_>) {
+    let count = fold!(StructVisitor, [], count: usize = 0, |_field: Crdt| *count += 1);
     for position in 0..count {
-        let show: Show<'_> = &mut |name, value| _ = output.field(name, value);
-        fold!(StructVisitor, [this: &'a S, position: usize], show: Show<'a> = show,
-            |field: Crdt| if field.position == *position {
-                show(if field.name.is_empty() { field.variant } else { field.name }, field.of(this));
+        fold!(StructVisitor, [this: &'a S, position: usize, hides_empty: bool], show: Show<'a> = show,
+            |field: Crdt| {
+                let value = field.of(this);
+                let is_hidden = *hides_empty && value.__unknown().is_some() && value.is_bottom();
+                if field.position == *position && !is_hidden {
+                    show(field.variant, field.name, value);
+                }
             }
         );
     }
-    output.finish()
 }
 
 /// Returns `true` if all fields are empty.

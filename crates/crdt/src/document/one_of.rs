@@ -5,6 +5,7 @@ use core::fmt;
 use core::hash::{Hash, Hasher};
 
 use super::{Crdt, Paths};
+use crate::causal::contents::wants_contents;
 use crate::causal::edit::project;
 use crate::causal::{CausalContext, Clear, Edit, forward_store, remove_observed};
 #[cfg(feature = "postcard")]
@@ -110,6 +111,10 @@ pub trait Enum: Sized {
 
     /// Returns the live events in the fields of the variant with this name in Rust.
     fn events_of(fields: &Self::Fields, variant: &str) -> CausalContext;
+
+    /// Formats the variant with this name in Rust.
+    fn fmt_variant(fields: &Self::Fields, variant: &str, f: &mut fmt::Formatter<'_>)
+    -> fmt::Result;
 }
 
 /// Switches the enum to the variant at position `index`, unless that variant is already selected.
@@ -196,6 +201,12 @@ impl<E: Enum> Hash for OneOf<E> {
 
 impl<E: Enum> fmt::Debug for OneOf<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            return match self.index() {
+                Some(index) => E::fmt_variant(&self.store.1, E::NAMES[index], f),
+                None => f.write_str(if self.is_unknown() { "Unknown" } else { "None" }),
+            };
+        }
         let (variant, fields) = &self.store;
         f.debug_tuple("OneOf").field(variant).field(fields).finish()
     }

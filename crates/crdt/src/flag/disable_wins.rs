@@ -1,5 +1,6 @@
 //! A flag in which a concurrent disable wins over an enable.
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{Edit, RemoveWins};
 
 /// A boolean flag in which a disable wins over a concurrent enable. It is initially disabled.
@@ -43,7 +44,7 @@ use crate::causal::{Edit, RemoveWins};
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3.
 #[doc(alias("DWFlag", "DW-Flag"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -52,6 +53,10 @@ use crate::causal::{Edit, RemoveWins};
 pub struct DisableWinsFlag {
     pub(crate) marks: RemoveWins,
 }
+
+debug_with_contents!(DisableWinsFlag, marks, |this, f| {
+    this.is_enabled().fmt(f)
+});
 
 impl DisableWinsFlag {
     /// Returns `true` if the flag is enabled: it stores at least one enable and no disable.

@@ -1,5 +1,6 @@
 //! A flag in which a concurrent enable wins over a disable.
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{DotSet, Edit};
 
 /// A boolean flag in which an enable wins over a concurrent disable. It is initially disabled and
@@ -38,7 +39,7 @@ use crate::causal::{DotSet, Edit};
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3.
 #[doc(alias("EWFlag", "EW-Flag"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -47,6 +48,10 @@ use crate::causal::{DotSet, Edit};
 pub struct EnableWinsFlag {
     pub(crate) enables: DotSet,
 }
+
+debug_with_contents!(EnableWinsFlag, enables, |this, f| {
+    this.is_enabled().fmt(f)
+});
 
 impl EnableWinsFlag {
     /// Returns `true` if the flag is enabled: it has at least one enable that no disable has

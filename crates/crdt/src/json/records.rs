@@ -15,6 +15,7 @@ use serde_json::Value;
 use self::node::{Held, Object};
 use self::route::Route;
 use super::Pointer;
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{Clear, Crdt, forward_store};
 use crate::codec::envelope::RECORD_JSON;
 use crate::codec::envelope::depth::Limit;
@@ -75,11 +76,13 @@ const TEXT_KEY: &str = "$text";
 /// **When not to use it.** If you know the schema, derive [`Crdt`](crate::Crdt) for a struct. To
 /// write back a whole modified value and keep the concurrent edits in it, use [`Json`](super::Json).
 #[doc(alias = "remove-wins JSON")]
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Default, Serialize)]
 #[serde(transparent)]
 pub struct RecordJson {
     root: Object,
 }
+
+debug_with_contents!(RecordJson, root, |this, f| fmt::Display::fmt(this, f));
 
 /// Marks a string as editable text, in a value that is written to a [`RecordJson`].
 ///

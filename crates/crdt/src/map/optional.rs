@@ -1,6 +1,7 @@
 //! A nested value that can be absent.
 
 use super::DotMap;
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{CausalContext, Clear, Crdt, DotFun, Edit, Paths, forward_store};
 use crate::traits::{Choices, Generate};
 
@@ -34,7 +35,7 @@ use crate::traits::{Choices, Generate};
 /// **When not to use it.** A [`Register`](crate::Register) can be empty, so an optional plain value
 /// needs only a `Register`.
 #[doc(alias = "Option")]
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Deserialize),
@@ -43,6 +44,8 @@ use crate::traits::{Choices, Generate};
 pub struct Optional<T> {
     pub(crate) store: Generations<T>,
 }
+
+debug_with_contents!(Optional<T>, store, |this, f| this.get().fmt(f));
 
 /// Maps each generation to its markers and its value. A marker is `true` for a creation and `false`
 /// for a removal. Each creation starts a generation, so a late update of a removed value cannot

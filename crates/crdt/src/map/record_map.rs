@@ -5,6 +5,7 @@ use core::borrow::Borrow;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{CausalContext, Clear, Crdt, Edit, Paths, forward_store};
 use crate::collections::iterator::iterator;
 use crate::map::dot_map::DotMapIter;
@@ -42,7 +43,7 @@ use crate::traits::{Choices, Generate, Sample};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "remove-wins map")]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Deserialize),
@@ -57,6 +58,8 @@ use crate::traits::{Choices, Generate, Sample};
 pub struct RecordMap<K, T> {
     pub(crate) entries: DotMap<K, Optional<T>>,
 }
+
+debug_with_contents!(RecordMap<K, T>, entries, |this, f| { let stored = this.entries.iter(); f.debug_map().entries(RecordMapIter { stored }).finish() });
 
 impl<K: Ord, T> RecordMap<K, T> {
     /// Returns the value of `key`, or `None` if the map has no such entry.

@@ -3,6 +3,7 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 
 /// A multi-value register: concurrent writes are kept as siblings, and a write replaces the
@@ -41,7 +42,7 @@ use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 /// Sources: DeCandia et al., *Dynamo*, 2007, section 4.4; Almeida et al., *Scalable and Accurate
 /// Causality Tracking for Eventually Consistent Stores*, 2014.
 #[doc(alias("multi-value register", "MVReg"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -50,6 +51,10 @@ use crate::causal::{Cell, Clear, Crdt, Dot, DotFun, Edit, forward_store};
 pub struct MvCell<V> {
     pub(crate) siblings: DotFun<V>,
 }
+
+debug_with_contents!(MvCell<V>, siblings, |this, f| {
+    f.debug_list().entries(this.values()).finish()
+});
 
 impl<V> MvCell<V> {
     /// Iterates over the siblings and their dots, in dot order.

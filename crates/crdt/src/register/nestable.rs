@@ -6,6 +6,7 @@ use core::cmp::Reverse;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::edit::Author;
 use crate::causal::{Clear, Crdt, DotFun, Edit, forward_store};
 use crate::clock::Timestamp;
@@ -63,7 +64,7 @@ use crate::traits::{Choices, Generate, Sample};
 /// Source: Zawirski, Baquero, Bieniusa, Preguiça, Shapiro, *Eventually Consistent Register
 /// Revisited*, PaPoC 2016.
 #[doc(alias("last-writer-wins", "LWW"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -72,6 +73,13 @@ use crate::traits::{Choices, Generate, Sample};
 pub struct Register<T> {
     pub(crate) writes: DotFun<(Timestamp, T)>,
 }
+
+debug_with_contents!(Register<T>, writes, |this, f| {
+    match this.get() {
+        Some(value) => value.fmt(f),
+        None => f.write_str("None"),
+    }
+});
 
 /// An argument for writing to a [`Register<T>`]: a `T`, a `&str` for a `String`, or an `f64` for a
 /// [`Float`].

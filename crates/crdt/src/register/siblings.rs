@@ -3,6 +3,7 @@
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{Causal, CausalReplica, Cell, Clear, Crdt};
 use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_store};
 
@@ -56,7 +57,7 @@ use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_st
 /// for Eventually Consistent Stores*, DAIS 2014. Puts with a context are from DeCandia et al.,
 /// *Dynamo*, 2007, section 4.4.
 #[doc(alias("DVVSet", "dotted version vector set"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -65,6 +66,10 @@ use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_st
 pub struct Siblings<V> {
     pub(crate) values: DotFun<V>,
 }
+
+debug_with_contents!(Siblings<V>, values, |this, f| {
+    f.debug_list().entries(this.values()).finish()
+});
 
 /// The error returned when a put would leave more siblings than the limit allows.
 ///

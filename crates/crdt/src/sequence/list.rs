@@ -17,6 +17,7 @@ use self::index::Index;
 use super::PositionError;
 use super::run::Run;
 use super::runs::Runs;
+use crate::causal::contents::wants_contents;
 use crate::causal::search::has_any;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotSet};
 use crate::causal::{DotStore, Edit, Knows, Paths, Segment, Stable, forward_store};
@@ -332,6 +333,9 @@ forward_store!(standard traits of List);
 
 impl<T: fmt::Debug> fmt::Debug for List<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            return f.debug_list().entries(self.iter()).finish();
+        }
         f.debug_struct("List")
             .field("positions", &self.store.0)
             .field("items", &self.store.1)

@@ -4,6 +4,7 @@ use core::fmt;
 use core::ops::Deref;
 
 use super::{List, PositionError};
+use crate::causal::contents::debug_with_contents;
 use crate::causal::{Clear, Crdt, Edit, forward_store};
 use crate::sequence::list::iter::ListIter;
 use crate::traits::{Choices, Generate};
@@ -35,11 +36,13 @@ use crate::traits::{Choices, Generate};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "remove-wins list")]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct RecordList<T> {
     list: List<T>,
 }
+
+debug_with_contents!(RecordList<T>, list, |this, f| this.list.fmt(f));
 
 impl<T: Crdt> Edit<'_, RecordList<T>> {
     /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the

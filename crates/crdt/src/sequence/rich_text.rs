@@ -29,6 +29,7 @@ use self::marks::{Marks, MarksOn};
 use self::ops::EMBED;
 use self::spans::Spans;
 use super::{PositionError, Text};
+use crate::causal::contents::wants_contents;
 use crate::causal::search::has_any;
 use crate::causal::{
     CausalContext, Cell, Clear, Crdt, DotStore, Knows, NewJoin, Paths, Search, forward_store,
@@ -250,6 +251,10 @@ impl Hash for RichText {
 
 impl fmt::Debug for RichText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            let delta = crate::traits::view::View::to_json(self).unwrap_or_default();
+            return fmt::Display::fmt(&delta["ops"], f);
+        }
         f.debug_tuple("RichText").field(&self.parts).finish()
     }
 }

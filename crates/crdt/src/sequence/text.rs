@@ -27,6 +27,7 @@ use super::position::{check, check_range};
 use super::run::{BLOCK, split_chars};
 use super::runs::Runs;
 use super::{Bias, Cursor, PositionError, Unit};
+use crate::causal::contents::wants_contents;
 use crate::causal::search::has_any;
 use crate::causal::{Cell, Clear, Crdt, Edit, Paths, forward_store, live_digest};
 use crate::collections::lazy::Lazy;
@@ -417,6 +418,9 @@ impl Hash for Text {
 
 impl fmt::Debug for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            return alloc::format!("{self}").fmt(f);
+        }
         f.debug_tuple("Text").field(&self.form.to_runs()).finish()
     }
 }

@@ -28,6 +28,7 @@ use core::fmt;
 
 use self::index::{Index, Placement};
 use super::{PositionError, Text};
+use crate::causal::contents::{Shown, wants_contents};
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotFun};
 use crate::causal::{DotSet, DotStore, Knows, Paths, Segment, Stable, forward_store};
 #[cfg(feature = "serde")]
@@ -294,6 +295,25 @@ forward_store!(standard traits of Tree);
 
 impl<T: fmt::Debug> fmt::Debug for Tree<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            // Each value follows its depth, because nested output would recurse without a limit.
+            let mut ancestors = Vec::new();
+            let nodes = self.iter().map(|(id, value)| {
+                let parent = ancestors
+                    .iter()
+                    .rposition(|ancestor| Some(*ancestor) == self.parent(id));
+                let depth = parent.map_or(0, |depth| depth + 1);
+                ancestors.truncate(depth);
+                ancestors.push(id);
+                Shown(move |f| {
+                    f.debug_struct("Node")
+                        .field("depth", &depth)
+                        .field("value", value)
+                        .finish()
+                })
+            });
+            return f.debug_list().entries(nodes).finish();
+        }
         f.debug_tuple("Tree").field(&self.store).finish()
     }
 }

@@ -10,6 +10,7 @@ use core::hash::{Hash, Hasher};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 
+use crate::causal::contents::wants_contents;
 use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotStore, Edit, Knows, value_index};
@@ -420,6 +421,15 @@ impl<E: Clone + Eq + Debug + Hash> Crdt for AddWinsSet<E> {}
 
 impl<E: Debug> Debug for AddWinsSet<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            // Concurrent adds store one element several times, and this type need not be comparable here.
+            let mut shown = alloc::collections::BTreeSet::new();
+            let elements = self.adds.iter().map(|(_, element)| element);
+            return f
+                .debug_set()
+                .entries(elements.filter(|element| shown.insert(alloc::format!("{element:?}"))))
+                .finish();
+        }
         f.debug_map().entries(self.adds.iter()).finish()
     }
 }

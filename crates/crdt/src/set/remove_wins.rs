@@ -5,6 +5,7 @@ use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::contents::wants_contents;
 use crate::causal::{Clear, Crdt, Edit, RemoveWins, forward_store};
 use crate::collections::iterator::iterator;
 use crate::collections::text;
@@ -193,6 +194,13 @@ impl<E: Clone + Ord + Debug + Hash> Crdt for RemoveWinsSet<E> {}
 
 impl<E: Debug> Debug for RemoveWinsSet<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if wants_contents(f) {
+            let present = self.elements.iter().filter(|(_, marks)| marks.is_present());
+            return f
+                .debug_set()
+                .entries(present.map(|(element, _)| element))
+                .finish();
+        }
         self.elements.fmt(f)
     }
 }

@@ -215,7 +215,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
         for (name, holds) in &self.test.invariants {
             if !holds(copy) {
                 self.fail(format!(
-                    "the invariant \"{name}\" does not hold\n  {reader} reads {copy:?}"
+                    "the invariant \"{name}\" does not hold\n  {reader} reads {copy:-?}"
                 ));
             }
         }
