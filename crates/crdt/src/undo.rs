@@ -31,18 +31,26 @@
 //! |---|---|
 //! | inserted characters | deletes them, even if another user has deleted and restored them |
 //! | deleted characters | restores them once, however many users undo; cursors stay valid |
-//! | wrote a register, flag or set element | restores the old value, unless another user has overwritten the write; a concurrent write to a register wins |
+//! | wrote a register, flag or set element | restores the old value, unless another user has since written a different one; a concurrent write stays |
 //! | cleared a register, flag or set element | restores the old value, unless another user has written there; a concurrent write to a register can lose |
 //! | formatted text | restores the old formats, except where another user has formatted since |
-//! | switched the variant of a `OneOf` | restores the old variant with its fields, unless another user has switched since |
-//! | added to a counter | adds the opposite amount, unless the counter has been reset and this user has not changed it since |
-//! | reset or removed a counter | restores its totals once, even if several users undo; see the limits |
+//! | switched the variant of a `OneOf` | restores the old variant with its fields, unless another user has switched since to another variant, or to the same one with other content |
+//! | added to a counter | subtracts the amount, unless a reset or restore has taken it back |
+//! | reset or removed a counter | brings back each increment once, however many users undo |
 //! | edited a [`Merged`](crate::Merged) field | leaves the field, unless the step also created a record around it; such an edit alone is no step |
-//! | moved an item | moves it back, unless another user has moved it; a concurrent move wins |
+//! | moved an item | moves it back, unless another user has moved it elsewhere; a concurrent move wins |
 //! | removed an item or entry | restores it with its ID, and with the content that others added concurrently |
 //! | edited an item or entry | does nothing if the item or entry has been removed |
 //! | created a record in a `RecordList`, [`Tree`](crate::Tree), `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
 //! | created a value in a `List`, `OrMap` or `Json` | removes the step's content, and the value if it is then empty |
+//!
+//! [`Doc::undo`](crate::Doc::undo) skips a step that has no visible effect left, with two
+//! exceptions. In both, the step is used up and the undo ends:
+//!
+//! - Another user has already brought back what the step removed.
+//! - The step created a record or variant that has other users' content, and that stays. It stays
+//!   if the undo has skipped a step to get there. Outside lists and trees, it also stays if another
+//!   user has removed it and brought it back.
 //!
 //! # Limits
 //!
@@ -52,22 +60,17 @@
 //!   Deleted characters are the exception, because only they leave a record of their removal. They
 //!   stay deleted if the deletion arrives before the undo.
 //! - If you restore a removed item while another user removes it too, the item returns as you
-//!   removed it, without the edits that only the other removal saw. A register that such an edit
-//!   overwrote is empty, except in a `RecordJson`. Characters that were typed beside the lost text
-//!   appear at the end of their text.
-//! - Once another user has removed and restored your write, it can look like a new write of that
-//!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
-//!   of a register, and the creation of an entry. Conversely, a later write to a register with the
-//!   same value and the same timestamp as your overwrite counts as yours.
-//! - Restoring a `RecordJson` record writes another user's hidden value again if the restored value
-//!   would replace it. That user's undo, redo or concurrent write of the field can then be lost.
+//!   removed it, without the edits that only the other removal saw. Characters that were typed
+//!   beside the lost text appear at the end of their text.
+//! - Restoring a record writes another user's concurrent value in it again. That user's concurrent
+//!   undo or removal of the value can then be lost.
 //! - In an `OrMap` of `RecordJson`, removing a record's last key removes the record. The undo then
 //!   restores that key even if another user concurrently removes it. `RecordMap` keeps the record.
 //! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.
 //! - If two users concurrently restore an item to different positions, one position wins.
-//! - A restored counter can count twice. If A removes B's total of 10 from a
-//!   [`Counter`](crate::Counter) and undoes, while B adds 1, the result is 21.
-//!   Restoring a total also adds one replica ID to the document for good.
+//! - If another user concurrently restores a record and removes it again, your restored record
+//!   lacks the values of its `MvCell` and `ResettableCounter` fields.
+//! - A [`Counter`](crate::Counter) is exact only for increments that were undo steps.
 
 mod history;
 mod watch;

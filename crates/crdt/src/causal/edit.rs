@@ -198,6 +198,13 @@ impl Events {
         self.needs_delta
     }
 
+    /// Generates a dot that no event gets.
+    pub(crate) fn skip_dot(&mut self) -> Dot {
+        let dot = self.mint();
+        self.supersede(dot);
+        dot
+    }
+
     /// Generates `count` consecutive dots, at least one, and returns the first.
     #[inline]
     pub(crate) fn mint_run(&mut self, count: u64) -> Dot {

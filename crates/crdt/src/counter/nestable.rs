@@ -28,8 +28,9 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// [read context](crate::CausalReplica::change_seen) observes only the increments that the read
 /// saw. It is concurrent with all later increments, including those of its own replica.
 ///
-/// An increment can count twice after an undo of a reset or removal, if its writer has concurrently
-/// incremented again. Undos and redos of concurrent resets can also double or drop a total.
+/// Undo and restore are exact for the increments that were undo steps, such as those of
+/// `Doc::change`. Any other total does not tell which increments it includes, so it can count twice
+/// or fail to return if its writer increments again.
 ///
 /// # Which counter
 ///
@@ -43,8 +44,9 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// | [`ResettableCounter`](crate::ResettableCounter) | only the increment survives | yes | the increments, unless they are equal and consecutive |
 /// | [`RunningTotalCounter`](crate::RunningTotalCounter) | only the increment survives | no | the writers, multiplied by the writers that have reset it |
 ///
-/// Use `Counter` unless resets race with increments and must be exact, as for a quota that is reset
-/// every hour. Then use `RunningTotalCounter`, or `ResettableCounter` if it must also be removable.
+/// Use `ResettableCounter` in an application's document, where it is exact under every undo and
+/// restore. For counts that a program makes in large numbers, use `Counter`, or
+/// `RunningTotalCounter` if resets race with increments and must be exact.
 ///
 /// # Details
 ///
@@ -55,7 +57,8 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// writer's deltas is missing, an earlier total can remain too; only the latest total counts.
 ///
 /// **Cost.** 32 bytes for each replica ID that has changed the counter since the last reset. Reads,
-/// changes and joins are linear in the number of those IDs. A delta holds one total.
+/// changes and joins are linear in the number of those IDs. A delta holds one total. In undo steps,
+/// a writer's second increment since a reset adds a derived ID of about 20 bytes to the document.
 ///
 /// ```
 /// use crdt::{Counter, Doc};

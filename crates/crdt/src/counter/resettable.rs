@@ -19,7 +19,8 @@ use run::{Run, Runs, overlaps};
 /// an [`OrMap`](crate::OrMap).
 ///
 /// Each increment is a separate event with a positive or negative amount. A reset cancels exactly
-/// the increments that it has observed, so only concurrent increments survive.
+/// the increments that it has observed, so only concurrent increments survive. No undo or restore
+/// makes an increment count twice, so this is the counter for an application's document.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -60,10 +61,9 @@ use run::{Run, Runs, overlaps};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **When not to use it.** If the counter is never reset, use [`PnCounter`](crate::PnCounter),
-/// which stores two numbers per replica regardless of the amounts. Also avoid long-lived maps in
-/// which one replica alternates between counters, because every switch starts a new run;
-/// use [`RunningTotalCounter`](crate::RunningTotalCounter) there.
+/// **When not to use it.** For millions of increments that alternate with other changes, because
+/// each starts a new run. Use [`Counter`](crate::Counter) there, or
+/// [`RunningTotalCounter`](crate::RunningTotalCounter) for exact resets.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7. The
 /// reset semantics are from Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated

@@ -75,6 +75,7 @@ impl<E: Enum<Fields: Undo> + 'static> OneOf<E> {
             .map(|_| E::events_of(fields, variant).intersection(dots));
         let cleared = Box::new(fields.unknown_to(&written.unwrap_or_default()));
         let mut content = fields.inverse_of_creation(&cleared, &differing(fields, &cleared));
+        let own = names.live_of(dots);
         let restoration = invert(&cleared, &old.store.1, dots);
 
         names
@@ -82,7 +83,14 @@ impl<E: Enum<Fields: Undo> + 'static> OneOf<E> {
             .nested(move |switch, edit: &mut Edit<'_, Self>| {
                 let mut both = project(edit, |all| &mut all.store);
                 let ((names, all), _, events) = both.parts();
-                if chosen.is_some() && chosen.as_ref() == names.get() {
+                // A concurrent switch to the same variant keeps it, with that user's content.
+                let is_shared = !names.live_of(&own).is_empty()
+                    && names
+                        .unordered()
+                        .filter(|name| Some(*name) == chosen.as_ref())
+                        .count()
+                        > 1;
+                if chosen.is_some() && chosen.as_ref() == names.get() && !is_shared {
                     let now = Box::new(all.unknown_to(&outside_variant(all)));
                     if !may_remove(
                         &*now,

@@ -61,8 +61,9 @@ impl Undo for Node {
             let is_current = container.is_some_and(|it| node.heads().contains(&&it))
                 || is_removed && node.head().is_none();
             if is_removed && !is_current {
-                node.parts().2.undo.is_used_up = true;
-            } else if head.takes_effect(&mut register(node)) || is_current {
+                return;
+            }
+            if head.takes_effect(&mut register(node)) || is_current {
                 contents.apply(node);
                 discard_tombstones(node, had);
             }

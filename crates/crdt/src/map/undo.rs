@@ -97,7 +97,7 @@ impl<T: Undo> Undo for Optional<T> {
             if edit.generation() == after {
                 restoration.apply(edit);
             } else {
-                edit.parts().2.undo.is_used_up |= before.is_some();
+                edit.parts().2.undo.is_used_up |= before.is_some() && edit.generation() == before;
             }
         })
     }

@@ -57,7 +57,10 @@ impl<T: Merge + 'static> Merged<T> {
             for (own, value) in &added {
                 // Undo rewrites a value under a new dot, and a separate edit can have equal bytes.
                 let values = edit.stored().iter();
-                let equal = values.filter(|(dot, held)| *held == value && !matched.contains(dot));
+                let equal = values.filter(|(dot, held)| {
+                    let is_own_edit = dot != own && dot.replica == local && !held.is_restored;
+                    !is_own_edit && *held == value && !matched.contains(dot)
+                });
                 let best = equal.min_by_key(|(dot, held)| (dot != own, !held.is_restored));
                 matched.extend(best.map(|(dot, _)| dot));
             }

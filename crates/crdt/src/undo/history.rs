@@ -312,6 +312,8 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
                 let events = edit.parts().2;
                 events.known = Some(known);
                 events.undo.has_skipped = has_skipped;
+                // The redo of a step that was used up pairs with its undo.
+                events.undo.is_used_up = inverse.is_empty();
                 inverse.apply(edit);
                 edit.parts().2.undo.is_used_up
             });

@@ -204,6 +204,8 @@ impl Edit<'_, Counter> {
             return true;
         };
 
+        // The checks for a reused replica ID look only at the writer's own dots.
+        events.skip_dot();
         let Chain { id, top, .. } = Chain::of_totals(&[(last, total.sum())]);
         self.remove_entries(|dot| dot == last || dot.replica == next.replica);
         self.claim(
@@ -225,9 +227,7 @@ impl Edit<'_, Counter> {
             return;
         };
 
-        let events = self.parts().2;
-        let unique = events.mint();
-        events.supersede(unique);
+        let unique = self.parts().2.skip_dot();
         let nonce = digest_of_range(unique.into()) as u64 % (1 << NONCE_BITS);
 
         // Another writer may be adding to the top, which must not bring back the increments below.

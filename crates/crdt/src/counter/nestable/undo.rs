@@ -15,6 +15,15 @@ struct Change {
     after: Option<Chain>,
 }
 
+impl Change {
+    fn only_adds(&self) -> bool {
+        let none = Increments::default();
+        let sets = [&self.before, &self.after]
+            .map(|chain| chain.as_ref().map_or(&none, |chain| &chain.counted));
+        Increments::select(sets, |[before, after]| before && !after) == none
+    }
+}
+
 impl Undo for Counter {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         if is_untouched([old, self], dots) {
@@ -45,12 +54,14 @@ impl Undo for Counter {
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
         let is_restored =
             |now: &Self| now.value() == self.value() && now.is_bottom() == self.is_bottom();
-        if is_restored(edit) {
+        let changes = changes(self, edit);
+        // Other increments with the same sum would add to those of a concurrent restore.
+        if is_restored(edit) && changes.iter().all(Change::only_adds) {
             return;
         }
 
         // Removals come first, because they include the copies that version 0.1.3 has made.
-        let (removals, others): (Vec<_>, _) = changes(self, edit)
+        let (removals, others): (Vec<_>, _) = changes
             .into_iter()
             .partition(|change| change.before.is_none());
         for change in removals.iter().chain(&others) {

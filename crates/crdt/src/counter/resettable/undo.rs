@@ -21,10 +21,12 @@ impl Undo for ResettableCounter {
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
-        if self.value() == edit.value() && self.is_bottom() == edit.is_bottom() {
+        let now = edit.live();
+        // Other increments with the same sum would add to those of a concurrent restore.
+        let has_all = without_copies(&self.live(), &now).is_empty();
+        if has_all && !self.is_bottom() && self.value() == edit.value() {
             return;
         }
-        let now = edit.live();
         remove_observed(edit, &now.difference(&without_copies(&now, &self.live())));
         revive(edit, self);
     }

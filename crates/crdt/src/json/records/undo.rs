@@ -3,6 +3,7 @@
 use super::RecordJson;
 use super::node::{Node, Object, edit_optional, entries, scalar};
 use crate::causal::{CausalContext, DotStore as _, Edit};
+use crate::json::node::Head;
 use crate::map::undo::{restore_records, touched_entries};
 use crate::traits::undo::{Inverse, Undo, restore_field, rewrite};
 
@@ -66,12 +67,17 @@ impl Undo for Node {
 }
 
 impl Node {
+    /// Returns the generation of the container, and the scalar.
+    fn identity(&self) -> (Option<u64>, Option<Head>) {
+        (self.generation(), self.parts.0.get().cloned())
+    }
+
     /// `is_dropped` tells that the change removed this node with its whole object or item.
     fn revert(&self, old: &Self, dots: &CausalContext, is_dropped: bool) -> Inverse<Self> {
         let inverse = self.parts.inverse(&old.parts, dots);
         let inverse = inverse.in_field(|node: &mut Self| &mut node.parts);
-        let generation = self.generation();
-        let scalar = self.parts.0.get().cloned();
+        let (generation, scalar) = self.identity();
+        let removed = self.held().is_none().then(|| old.identity());
         inverse.nested(move |inverse, node: &mut Edit<'_, Self>| {
             // Another user may have replaced a container with a scalar, or the reverse.
             let is_current = match generation {
@@ -85,7 +91,7 @@ impl Node {
             if is_current {
                 return inverse.apply(node);
             }
-            node.parts().2.undo.is_used_up |= generation.is_none() && scalar.is_none();
+            node.parts().2.undo.is_used_up |= removed == Some(node.identity());
             if is_dropped {
                 restore_beneath(inverse, node);
             }

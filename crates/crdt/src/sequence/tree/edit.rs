@@ -11,7 +11,8 @@ use crate::traits::{Choices, Generate};
 
 impl<T: Crdt> Edit<'_, Tree<T>> {
     /// Inserts an empty node before the child of `parent` at `index`, and applies `change` to it.
-    /// Returns the node's ID and the closure's result.
+    /// Returns the node's ID and the closure's result. If the closure only calls `View::fill`, and
+    /// that fails, the node is removed again.
     ///
     /// # Errors
     /// [`TreeError`] if `parent` is unknown, or `index` is greater than the number of its children.
@@ -192,8 +193,7 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
                 || tree.slots().order().refers_to(id)
         };
         while is_claimed(events.next_dot()) {
-            let skipped = events.mint();
-            events.supersede(skipped);
+            events.skip_dot();
         }
         let slot = events.next_dot();
         let at = at.min(tree.slots().len());

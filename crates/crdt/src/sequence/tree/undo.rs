@@ -43,18 +43,11 @@ impl<T: Undo> Undo for Tree<T> {
         }
         let mut departures = self.departures(old, dots, &ids);
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
+        let was_dropped = self.is_bottom();
         let had_events = !old.is_bottom();
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
-            let mut doomed = Vec::new();
-            for (id, content) in inserted {
-                let (nodes, _, events) = tree.parts();
-                if nodes
-                    .get(id)
-                    .is_some_and(|now| may_remove(now, || content, true, events))
-                {
-                    doomed.push(id);
-                }
-            }
+            let needs_event = had_events && (was_dropped || !tree.is_bottom());
+            let doomed = removable(tree, inserted, &ids);
 
             let has_returned =
                 |node: &Departure| node.after.is_none() && tree.get(node.id).is_some();
@@ -78,7 +71,7 @@ impl<T: Undo> Undo for Tree<T> {
             }
             doomed.into_iter().rev().for_each(|id| tree.discard(id));
             // Hidden events can be all that kept the enclosing entry present.
-            if had_events && tree.is_bottom() {
+            if needs_event && tree.is_bottom() {
                 tree.new_slot(0);
             }
         })
@@ -181,6 +174,32 @@ impl Departure {
             );
         }
     }
+}
+
+/// Returns the `inserted` nodes that an undo [may remove](may_remove). A child that the step has
+/// not `touched` counts as another user's content.
+fn removable<T: Undo>(
+    edit: &mut Edit<'_, Tree<T>>,
+    inserted: Vec<(Dot, Inverse<T>)>,
+    touched: &BTreeSet<Dot>,
+) -> Vec<Dot> {
+    let (tree, _, events) = edit.parts();
+    let mut ids = Vec::new();
+    for (id, content) in inserted {
+        if events.undo.has_skipped
+            && tree
+                .children(Some(id))
+                .any(|child| !touched.contains(&child))
+        {
+            events.undo.is_used_up = true;
+        } else if tree
+            .get(id)
+            .is_some_and(|now| may_remove(now, || content, true, events))
+        {
+            ids.push(id);
+        }
+    }
+    ids
 }
 
 fn surroundings<T>(tree: &Tree<T>, id: Dot) -> Option<Surroundings> {

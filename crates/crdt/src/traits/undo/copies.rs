@@ -52,9 +52,7 @@ pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
         }
     } else {
         // Without the context, only a random offset avoids the dots that are taken.
-        let unique = events.mint();
-        events.supersede(unique);
-        offset = digest_of_range(unique.into()) as u64;
+        offset = digest_of_range(events.skip_dot().into()) as u64;
     }
     removed = removed.reissued(offset);
     // Another replica may use a skipped offset, and its copies must not count too.

@@ -41,7 +41,8 @@ impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
         if now.len() < len || (added.is_empty() && later.is_empty()) {
             return without(old, new);
         }
-        events.undo.is_used_up |= added.is_empty();
+        let is_old = |value: &V| old.values().any(|old| reads_alike(old, value));
+        events.undo.is_used_up |= added.is_empty() && later.values().any(is_old);
         DotFun::default()
     }
 }
