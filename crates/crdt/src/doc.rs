@@ -14,8 +14,9 @@ use crate::codec::Shape;
 use crate::document::{Chunk, Document, DocumentError, Format, Path, SavePoint, Sizes};
 use crate::sequence::Unit;
 use crate::traits::undo::Undo;
-use crate::traits::view::{Patch, View, ViewError, convert, input_to_json, to_json};
+use crate::traits::view::{Patch, View, ViewError};
 use crate::undo::History;
+use crate::view::plain_change::PlainChange;
 
 /// One device's copy of a replicated value of type `T`, with undo, patches and autosave. It
 /// dereferences to `T` for reading.
@@ -312,7 +313,10 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// An item is recognised by its field `id`, `_id` or `uuid`. Without one, it is recognised by
     /// its contents, else by its string fields, and else by its place. Such an item counts as a new
     /// one if one call both moves it and changes a string in it. So does any item that moves to
-    /// another list; it loses its concurrent edits, and the fields that `P` leaves out.
+    /// another list; it loses its concurrent edits, and the fields that `P` leaves out. Items that
+    /// look alike in `P` cannot be told apart, so include the field that names them.
+    ///
+    /// In JSON, a new string is a text if its field is one in the other items of its array.
     ///
     /// ```
     /// use crdt::{Crdt, Doc, RecordList, Register, Text};
@@ -343,16 +347,9 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
         &mut self,
         change: impl FnOnce(&mut P) -> R,
     ) -> Result<R, ViewError> {
-        let mut plain = T::to_plain(self)?;
-        let (old, had_non_finite) = convert(&plain)?;
-        let result = change(&mut plain);
-        let new = if had_non_finite {
-            to_json(&plain)?
-        } else {
-            input_to_json(&plain)?
-        };
-        if old != new {
-            self.try_change(|edit| T::write_changes(edit, &old, &new))?;
+        let (result, change) = PlainChange::<P>::of::<T, R>(self, change)?;
+        if !change.is_empty() {
+            self.try_change(|edit| change.write(edit))?;
         }
         Ok(result)
     }

@@ -45,6 +45,7 @@
 mod containers;
 mod leaves;
 mod observer;
+pub(crate) mod plain_change;
 
 #[doc(hidden)]
 pub use crate::traits::view::Patches;

@@ -35,8 +35,9 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// edits, so never change the template of existing documents. A whole number such as `1.0` is
     /// written as `1`, so Rust and JavaScript can share a template.
     ///
-    /// A user's write outranks a template's, and a record that this copy knows to be removed stays
-    /// removed. The handle keeps a copy of its templates, which a restore adds to an older version.
+    /// A user's write to a register or a JSON key outranks a template's, and a record that this
+    /// copy knows to be removed stays removed. The handle keeps a copy of its templates, which a
+    /// restore adds to an older version.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};

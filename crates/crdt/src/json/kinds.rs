@@ -54,6 +54,10 @@ pub(super) fn unmarked(marked: &Value) -> Value {
     map_strings(marked, "", &mut |_, _, _| false)
 }
 
+pub(super) fn in_array(shape: &str) -> String {
+    format!("{shape}~[")
+}
+
 /// `~~` occurs in no pointer.
 fn by_shape(shape: &str, string: &str) -> String {
     format!("{shape}~~{string}")
@@ -80,7 +84,7 @@ fn map_strings(
     match value {
         Value::Array(items) => items
             .iter()
-            .map(|item| map_strings(item, shape, is_text))
+            .map(|item| map_strings(item, &in_array(shape), is_text))
             .collect(),
         Value::Object(fields) => {
             let mut object = Map::new();

@@ -3,12 +3,12 @@
 use alloc::format;
 use serde_json::Value;
 
-use super::kinds::{Kinds, unmarked};
+use super::kinds::{Kinds, in_array, unmarked};
 use super::records::marked_text;
 use super::{Json, JsonError, RecordJson};
 use crate::causal::Edit;
 use crate::causal::path::escape;
-use crate::sequence::matching::{ItemChange, is_another_record, item_changes};
+use crate::sequence::matching::{ItemChange, is_replaced, item_changes};
 use crate::traits::view::{ViewError, changed_entries};
 
 /// One edit of the value at a pointer. Its value has the marks of [`text`](super::text).
@@ -44,8 +44,8 @@ impl Writer<'_> {
         held: &Value,
         [old, new]: [&Value; 2],
     ) -> Result<(), ViewError> {
-        let is_same_object =
-            marked_text(held).or(marked_text(new)).is_none() && !is_another_record(old, new);
+        let is_same_object = marked_text(held).or(marked_text(new)).is_none()
+            && (pointer.is_empty() || !is_replaced(held, old, new));
         match (held, new) {
             (Value::Object(_), Value::Object(_)) if is_same_object => {
                 changed_entries(old, new, |key, old, new| {
@@ -72,6 +72,7 @@ impl Writer<'_> {
         held: &Value,
         plain: [&Value; 2],
     ) -> Result<(), ViewError> {
+        let shape = &in_array(shape);
         let item = |index| format!("{pointer}/{index}");
         let has_parts = |index: usize| held[index].is_object() || held[index].is_array();
         for change in item_changes(&unmarked(held), plain, &has_parts)? {

@@ -82,7 +82,11 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
             Edit::initialise(&mut entry.second(), change)
         });
         if is_refused && current.is_none() {
-            self.remove();
+            // A new tombstone would hide a concurrent creation behind the next one.
+            self.generations().clear();
+            if generation > 1 {
+                self.mark(generation - 1, false);
+            }
         }
         result
     }

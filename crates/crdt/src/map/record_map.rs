@@ -59,7 +59,10 @@ pub struct RecordMap<K, T> {
     pub(crate) entries: DotMap<K, Optional<T>>,
 }
 
-debug_with_contents!(RecordMap<K, T>, entries, |this, f| { let stored = this.entries.iter(); f.debug_map().entries(RecordMapIter { stored }).finish() });
+debug_with_contents!(RecordMap<K, T>, entries, |this, f| {
+    let stored = this.entries.iter();
+    f.debug_map().entries(RecordMapIter { stored }).finish()
+});
 
 impl<K: Ord, T> RecordMap<K, T> {
     /// Returns the value of `key`, or `None` if the map has no such entry.

@@ -15,6 +15,8 @@ const KEYS: [&str; 3] = ["id", "_id", "uuid"];
 
 const AMBIGUOUS: &str = "it is not clear which items were edited, added or removed; give them a \
                          field `id`, or edit items and add or remove their neighbours in separate calls";
+const INDISTINCT: &str =
+    "the plain type does not tell the items apart; include their `id` or title";
 const REARRANGED: &str = "the plain type has dropped or reordered items; read a list into a `Vec`";
 
 /// One edit of a list. Its indices refer to the list after the earlier edits.
@@ -47,12 +49,22 @@ pub(crate) fn item_changes<'a>(
 ) -> Result<Vec<ItemChange<'a>>, ViewError> {
     let old = items(old)?;
     let new = items(new)?;
-    check_order(old, items(view)?)?;
+    let view = items(view)?;
+    check_order(old, view)?;
+    let has_hidden = zip(view, old).any(|(view, old)| omits(view, old));
+
     let mut matching = Matching::new(old, new);
+    if old.len() == new.len() && !has_hidden && old.iter().all(|item| name(item).is_none()) {
+        // Equal numbers or flags are no evidence of a move.
+        (0..old.len()).for_each(|index| matching.pair(index, index));
+    }
     matching.pair_unique(key);
     matching.pair_unique(|item| Some(item.to_string()));
-    matching.pair_unique(strings);
+    matching.pair_unique(name);
     matching.pair_by_position(has_parts)?;
+    if has_hidden && !matching.is_certain() {
+        return Err(ViewError::new(INDISTINCT));
+    }
     Ok(matching.changes())
 }
 
@@ -60,7 +72,7 @@ pub(crate) fn item_changes<'a>(
 pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, ViewError> {
     match (view, old, new) {
         (Value::Object(fields), Value::Object(_), Value::Object(_))
-            if !is_another_record(old, new) =>
+            if !is_replaced(view, old, new) =>
         {
             let mut fields = fields.clone();
             changed_entries(old, new, |key, old, new| {
@@ -72,7 +84,7 @@ pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, V
             })?;
             Ok(fields.into())
         }
-        (Value::Array(items), _, Value::Array(_)) if leaf_count(old) < leaf_count(view) => {
+        (Value::Array(items), _, Value::Array(_)) if omits(view, old) => {
             let mut items = items.clone();
             for change in item_changes(view, [old, new], &|_| true)? {
                 match change {
@@ -90,8 +102,13 @@ pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, V
     }
 }
 
+/// Returns whether `new` is another record than `old`, and can replace it without losing a field.
+pub(crate) fn is_replaced(view: &Value, old: &Value, new: &Value) -> bool {
+    is_another_record(old, new) && !omits(view, old)
+}
+
 /// Returns whether the two values have different keys.
-pub(crate) fn is_another_record(old: &Value, new: &Value) -> bool {
+fn is_another_record(old: &Value, new: &Value) -> bool {
     key(old).is_some_and(|old| key(new).is_some_and(|new| old != new))
 }
 
@@ -167,12 +184,41 @@ impl<'a> Matching<'a> {
             let gone = Vec::from_iter(hunk.old.filter(|from| !self.is_taken[*from]));
             let come = Vec::from_iter(hunk.new.filter(|to| self.sources[*to].is_none()));
             let may_be_edited = |from: &usize| has_parts(*from) && key(&self.old[*from]).is_none();
-            if gone.len() != come.len() && !come.is_empty() && gone.iter().any(may_be_edited) {
+            let is_aligned = gone.len() == come.len() && !self.looks_shifted(&gone, &come);
+            if !is_aligned && !come.is_empty() && gone.iter().any(may_be_edited) {
                 return Err(ViewError::new(AMBIGUOUS));
             }
             zip(gone, come).for_each(|(from, to)| self.pair(from, to));
         }
         Ok(())
+    }
+
+    /// Returns whether an item resembles a neighbour of its counterpart more than the counterpart.
+    fn looks_shifted(&self, gone: &[usize], come: &[usize]) -> bool {
+        zip(gone.windows(2), come.windows(2)).any(|(from, to)| {
+            let likeness =
+                |old: usize, new: usize| likeness(&self.old[from[old]], &self.new[to[new]]);
+            likeness(1, 0) > likeness(1, 1).max(likeness(0, 0))
+                || likeness(0, 1) > likeness(0, 0).max(likeness(1, 1))
+        })
+    }
+
+    /// Returns `false` if an item without a unique [`name`] has left or changed places, so that the
+    /// user may have meant another one.
+    fn is_certain(&self) -> bool {
+        let names = Vec::from_iter(self.old.iter().map(name));
+        let mut is_named = vec![false; names.len()];
+        for (index, _) in unique_pairs([(); 2].map(|()| names.iter().enumerate())) {
+            is_named[index] = names[index].is_some() || names.len() == 1;
+        }
+        let unnamed = (0..names.len()).filter(|index| !is_named[*index]);
+        let kept = self
+            .sources
+            .iter()
+            .flatten()
+            .copied()
+            .filter(|index| !is_named[*index]);
+        self.new.is_empty() || unnamed.eq(kept)
     }
 
     fn pair_moved_duplicates<L: Ord>(&mut self, [old, new]: [&[L]; 2]) {
@@ -253,14 +299,33 @@ fn key(item: &Value) -> Option<String> {
         .map(Value::to_string)
 }
 
-/// Returns the strings among a record's fields, such as its title, unless all are empty.
+/// Returns a string, or a record's string fields such as its title, unless all are empty.
 fn strings(item: &Value) -> Option<String> {
-    let fields = item.as_object()?.values();
-    let strings = Vec::from_iter(fields.filter_map(Value::as_str));
+    let fields = item
+        .as_object()
+        .into_iter()
+        .flat_map(|fields| fields.values());
+    let strings = Vec::from_iter(fields.chain([item]).filter_map(Value::as_str));
     strings
         .iter()
         .any(|string| !string.is_empty())
-        .then(|| Value::from(strings).to_string())
+        .then(|| strings.join("\0"))
+}
+
+/// Returns what tells an item from others: its key, or else the first strings in it.
+fn name(item: &Value) -> Option<String> {
+    key(item).or_else(|| strings(item)).or_else(|| match item {
+        Value::Array(items) => items.iter().find_map(name),
+        _ => item.as_object()?.values().find_map(name),
+    })
+}
+
+/// Counts the bytes that two names share at their ends, if those are at least half of the old one.
+fn likeness(old: &Value, new: &Value) -> Option<usize> {
+    let (old, new) = name(old).zip(name(new))?;
+    let prefix = zip(old.bytes(), new.bytes()).take_while(|(a, b)| a == b);
+    let suffix = zip(old.bytes().rev(), new.bytes().rev()).take_while(|(a, b)| a == b);
+    Some(prefix.count() + suffix.count()).filter(|shared| 2 * shared >= old.len())
 }
 
 /// Checks that the items of `plain` have the indices of the `view` that it was read from.
@@ -289,10 +354,17 @@ fn may_be_read_from(plain: &Value, view: &Value) -> bool {
     }
 }
 
-fn leaf_count(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => items.iter().map(leaf_count).sum(),
-        Value::Object(fields) => fields.values().map(leaf_count).sum(),
-        _ => 1,
+/// Returns whether `view` has a field with a value that `plain` lacks.
+fn omits(view: &Value, plain: &Value) -> bool {
+    match (view, plain) {
+        (Value::Array(items), Value::Array(plain)) => {
+            zip(items, plain).any(|(item, plain)| omits(item, plain))
+        }
+        (Value::Object(fields), Value::Object(plain)) => fields.iter().any(|(key, field)| {
+            plain
+                .get(key)
+                .map_or(!field.is_null(), |plain| omits(field, plain))
+        }),
+        _ => false,
     }
 }

@@ -36,7 +36,8 @@ pub trait View: Crdt {
     ///
     /// # Errors
     /// If the view does not fit `P`; the error names the field. A register that can be empty needs
-    /// an `Option` or `#[serde(default)]`.
+    /// an `Option` or `#[serde(default)]`; under serde's `flatten`, `tag` and `untagged`, an
+    /// `Option`.
     fn to_plain<P: DeserializeOwned>(&self) -> Result<P, ViewError> {
         to_plain(&self.to_json()?)
     }
@@ -208,7 +209,7 @@ pub(crate) fn restored<P: DeserializeOwned>(
 /// Returns `true` for the types that the browser's modules convert, which need no fallback. The
 /// compiler then leaves that code out.
 #[inline(always)]
-fn is_json<P>() -> bool {
+pub(crate) fn is_json<P>() -> bool {
     typeid::of::<P>() == typeid::of::<Value>() || typeid::of::<P>() == typeid::of::<String>()
 }
 

@@ -13,7 +13,7 @@ use crate::codec::cbor::json::key_name;
 use crate::collections::sort::collect_tree;
 use crate::lattice::Lattice as _;
 use crate::map::{DotMap, Optional, RecordMap};
-use crate::sequence::matching::is_another_record;
+use crate::sequence::matching::is_replaced;
 use crate::traits::view::{Action, Patches, View, ViewError};
 use crate::traits::view::{changed_entries, or_default, write_changes};
 use crate::traits::view::{each_entry, from_json, outranked, to_json, write};
@@ -163,7 +163,7 @@ impl<T: View> View for Optional<T> {
     }
 
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
-        if new.is_null() || is_another_record(old, new) {
+        if new.is_null() || is_replaced(&edit.to_json()?, old, new) {
             edit.remove();
         }
         match edit.get() {

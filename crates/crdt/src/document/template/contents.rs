@@ -25,7 +25,11 @@ impl<T: View> Default for Contents<T> {
 impl<T: Crdt> Contents<T> {
     /// Returns `template`, with those of its new events removed that the edits in `state` outrank.
     pub(crate) fn fitted(&self, template: &Causal<T>, state: &Causal<T>) -> Causal<T> {
-        self.without_outranked(template, state, &self.all)
+        // After a restart, the events that an earlier call has removed must be found again. A
+        // read-only device would otherwise take their removal for an edit.
+        let earlier = self.all.unknown_to(template.context());
+        let outranked = (self.outranked_by)(template, state, &earlier);
+        without(template, outranked.difference(&state.live_of(&outranked)))
     }
 
     pub(crate) fn add(&mut self, template: &Causal<T>) {
@@ -36,14 +40,14 @@ impl<T: Crdt> Contents<T> {
     pub(crate) fn complete(&self, version: &mut Causal<T>) {
         let later = live(self.all.store()).difference(version.context());
         let earlier = self.all.unknown_to(&later);
-        version.join(&self.without_outranked(&self.all, version, &earlier));
+        let outranked =
+            (self.outranked_by)(&self.all.unknown_to(version.context()), version, &earlier);
+        version.join(&without(&self.all, outranked));
     }
+}
 
-    fn without_outranked(&self, template: &Causal<T>, state: &Causal<T>, earlier: &T) -> Causal<T> {
-        let new = template.unknown_to(state.context());
-        let nothing = CausalContext::default();
-        let outranked = Digest::new(nothing.clone(), (self.outranked_by)(&new, state, earlier));
-        let removal = outranked.complete(Causal::<T>::default(), &nothing);
-        removal.unwrap_or_default().joined(template)
-    }
+fn without<T: Crdt>(template: &Causal<T>, events: CausalContext) -> Causal<T> {
+    let nothing = CausalContext::default();
+    let removal = Digest::new(nothing.clone(), events).complete(Causal::<T>::default(), &nothing);
+    removal.unwrap_or_default().joined(template)
 }

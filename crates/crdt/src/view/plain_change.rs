@@ -1,0 +1,91 @@
+//! The effect of a closure on the plain form of a value.
+
+use core::marker::PhantomData;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::causal::Edit;
+use crate::traits::view::{
+    View, ViewError, changed_entries, convert, input_to_json, is_json, to_json,
+};
+
+/// A `P` as JSON, before and after an edit.
+pub(crate) struct PlainChange<P> {
+    old: Value,
+    new: Value,
+    plain: PhantomData<P>,
+}
+
+impl<P: Serialize + DeserializeOwned> PlainChange<P> {
+    pub(crate) fn of<T: View, R>(
+        value: &T,
+        change: impl FnOnce(&mut P) -> R,
+    ) -> Result<(R, Self), ViewError> {
+        let mut plain = value.to_plain()?;
+        let (old, had_non_finite) = convert(&plain)?;
+        let result = change(&mut plain);
+        let new = if had_non_finite {
+            to_json(&plain)?
+        } else {
+            input_to_json(&plain)?
+        };
+        Ok((
+            result,
+            Self {
+                old,
+                new,
+                plain: PhantomData,
+            },
+        ))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.old == self.new
+    }
+
+    /// After an error, a part of the change may have been written.
+    pub(crate) fn write<T: View>(&self, edit: &mut Edit<'_, T>) -> Result<(), ViewError> {
+        T::write_changes(edit, &self.old, &self.new)?;
+        if is_json::<P>() {
+            return Ok(());
+        }
+        check_skipped(&self.old, &self.new, &to_json(&T::to_plain::<P>(edit)?)?)
+    }
+}
+
+/// A field that serde has begun to skip was cleared. This checks that it `reads` back as skipped.
+fn check_skipped(old: &Value, new: &Value, reads: &Value) -> Result<(), ViewError> {
+    match (old, new) {
+        (Value::Object(_), Value::Object(_)) => {
+            changed_entries(old, new, |key, old, new| match new {
+                Some(new) => check_skipped(old, new, &reads[key]),
+                None if reads.get(key).is_none() => Ok(()),
+                None => Err(ViewError::new(
+                    "serde skips its new value, which is not the field's empty one",
+                )),
+            })
+        }
+        // A set can read back in another order.
+        (Value::Array(old), Value::Array(new))
+            if reads
+                .as_array()
+                .is_some_and(|reads| key_count(reads) != key_count(new)) =>
+        {
+            (0..old.len().min(new.len())).try_for_each(|index| {
+                check_skipped(&old[index], &new[index], &reads[index])
+                    .map_err(|error| error.inside(index))
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn key_count<'a>(values: impl IntoIterator<Item = &'a Value>) -> usize {
+    let count = |value: &Value| match value {
+        Value::Array(items) => key_count(items),
+        Value::Object(fields) => fields.len() + key_count(fields.values()),
+        _ => 0,
+    };
+    values.into_iter().map(count).sum()
+}
