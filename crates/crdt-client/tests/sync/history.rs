@@ -221,3 +221,20 @@ async fn server_code_and_a_device_restore_each_others_versions() -> TestResult {
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn restore_by_server_code_keeps_a_later_frozen_template() -> TestResult {
+    let cluster = small_cluster().await;
+    let server = cluster.node(1).document::<Note>(NAME);
+    let version = server.save().await?;
+    let template = json!({"body": "Hello"});
+    server
+        .fill_frozen_template(&crdt::Doc::<Note>::freeze_template(&template)?)
+        .await?;
+    server.fill_template(&template).await?;
+    server.change(|note| note.body().push_str("!")).await?;
+
+    server.restore_version(&version).await?;
+    assert_eq!(server.read(|note| note.body.to_string()).await?, "Hello");
+    Ok(())
+}

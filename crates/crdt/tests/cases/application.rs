@@ -21,6 +21,7 @@ mod rich_text;
 mod text;
 mod text_set;
 mod tree;
+mod turns;
 mod unread_deltas;
 mod value;
 mod versions;

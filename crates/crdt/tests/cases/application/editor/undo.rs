@@ -307,7 +307,7 @@ fn redo_restores_a_shared_new_record_that_its_last_creator_has_undone() {
 
 #[test]
 fn undo_of_a_reset_skips_the_total_that_its_writer_has_brought_back() {
-    for (syncs_first, votes) in [(true, 11), (false, 21)] {
+    for syncs_first in [true, false] {
         let [mut a, mut b] = users(&json!({}));
         b.change(|book| book.votes().add(10));
         sync(&mut a, &mut b);
@@ -317,7 +317,7 @@ fn undo_of_a_reset_skips_the_total_that_its_writer_has_brought_back() {
             sync(&mut a, &mut b);
         }
         a.undo();
-        assert_eq!(sync(&mut a, &mut b)["votes"], votes);
+        assert_eq!(sync(&mut a, &mut b)["votes"], 11);
     }
 }
 

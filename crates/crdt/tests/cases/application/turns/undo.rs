@@ -1,0 +1,364 @@
+//! Undos that meet the undos and restores of other users.
+
+use crdt::Doc;
+use serde_json::{Value, json};
+
+use super::board::*;
+use super::scene::{User, change, in_card, pairs, remove_cards, sync, user, view};
+
+fn one_card() -> Value {
+    json!({"record_list": [{"title": "tea", "register": 0, "cell": [0]}]})
+}
+
+fn card(a: &mut User, b: &mut User) -> Value {
+    sync(a, b)["record_list"][0].take()
+}
+
+fn create_card(user: &mut User) {
+    change(user, &|board| board.record_list().push(|_| ()));
+}
+
+fn type_in_block(user: &mut User, text: &str) {
+    in_card(user, &|card| card.block().body().unwrap().push_str(text));
+}
+
+#[test]
+fn tick_is_undone_in_a_card_that_another_user_has_brought_back() {
+    for [mut a, mut b] in pairs(&json!({})) {
+        create_card(&mut a);
+        in_card(&mut a, &|card| card.flag().enable());
+        sync(&mut a, &mut b);
+        in_card(&mut b, &|card| card.title().push_str("mine"));
+        remove_cards(&mut b);
+        b.undo();
+        sync(&mut a, &mut b);
+
+        a.undo();
+        let card = card(&mut a, &mut b);
+        assert_eq!(json!([card["flag"], card["title"]]), json!([false, "mine"]));
+    }
+}
+
+#[test]
+fn tag_is_undone_after_a_restore_of_an_equal_set() {
+    for [mut a, mut b] in pairs(&json!({})) {
+        create_card(&mut a);
+        in_card(&mut a, &|card| card.tags().add(7));
+        let version = a.save().unwrap();
+        assert!(a.undo() && a.redo());
+        sync(&mut a, &mut b);
+        in_card(&mut b, &|card| card.register().set(1));
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["tags"], json!([]));
+    }
+}
+
+#[test]
+fn restore_of_equal_contents_writes_nothing() {
+    let card = json!({"title": "t", "block": {"Body": "b"}, "cell": [1], "counter": 1, "disabled": true,
+        "flag": true, "json": {"a": [1]}, "lines": ["a", "b"], "merged": [1], "register": 1,
+        "record_json": {"a": [1]}, "removed": [1], "resettable": 1, "rich_text": "r",
+        "summary": "s", "tags": [1]});
+    let mut a = user(1, &json!({"record_list": [card], "tree": [{}, {}]}));
+    let version = a.save().unwrap();
+    remove_cards(&mut a);
+    a.undo();
+    for on in [false, true] {
+        in_card(&mut a, &|card| {
+            card.register().set(u8::from(on));
+            card.counter().add(if on { 1 } else { -1 });
+            card.resettable().add(if on { 1 } else { -1 });
+            card.lines().move_item(0, 1).unwrap();
+            card.removed().remove(2);
+        });
+        let first = a.board.tree.children(None).next().unwrap();
+        change(&mut a, &|board| {
+            board.tree().move_node(first, None, 1).unwrap()
+        });
+    }
+
+    let before = a.save().unwrap();
+    a.restore_version(&version).unwrap();
+    assert_eq!(
+        User::open(&before).unwrap().merge(&a.save().unwrap()),
+        Ok(vec![])
+    );
+    assert_eq!(a.save().unwrap(), before);
+}
+
+#[test]
+fn undo_of_a_replacement_leaves_the_concurrent_replacement() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"record_json": {"k": {"by": "nobody"}}}]}))
+    {
+        for (user, name) in [(&mut a, "A"), (&mut b, "B")] {
+            in_card(user, &|card| {
+                card.record_json().set("/k", &json!({"by": name})).unwrap()
+            });
+        }
+        let both = card(&mut a, &mut b);
+
+        for _ in 0..2 {
+            a.undo();
+            assert_eq!(card(&mut a, &mut b)["record_json"]["k"], json!({"by": "B"}));
+            a.redo();
+            assert_eq!(card(&mut a, &mut b), both);
+        }
+        a.undo();
+        sync(&mut a, &mut b);
+        b.undo();
+        assert_eq!(
+            card(&mut a, &mut b)["record_json"]["k"],
+            json!({"by": "nobody"})
+        );
+    }
+}
+
+#[test]
+fn variant_returns_with_its_text_after_a_restore_was_undone() {
+    let mut a = user(1, &one_card());
+    in_card(&mut a, &|card| card.block().set_body());
+    type_in_block(&mut a, "essay");
+    let version = a.save().unwrap();
+    in_card(&mut a, &|card| card.block().set_divider());
+    a.restore_version(&version).unwrap();
+
+    assert!(a.undo() && a.undo());
+    assert_eq!(
+        view(&a)["record_list"][0]["block"],
+        json!({"Body": "essay"})
+    );
+}
+
+#[test]
+fn restored_record_has_a_value_that_was_overwritten_and_then_removed() {
+    for [mut a, mut b] in pairs(&one_card()) {
+        remove_cards(&mut a);
+        in_card(&mut b, &|card| {
+            card.register().set(1);
+            card.cell().set(1);
+        });
+        a.merge(&b.save().unwrap()).unwrap();
+        a.undo();
+        remove_cards(&mut b);
+
+        let card = card(&mut a, &mut b);
+        assert_eq!(json!([card["register"], card["cell"]]), json!([1, [1]]));
+    }
+}
+
+#[test]
+fn old_app_leaves_an_added_field_that_was_edited_after_its_restore() {
+    let mut new = user(1, &one_card());
+    let edit = |new: &mut User, value: u8| {
+        in_card(new, &|card| {
+            card.register().set(value);
+            card.counter().add(value.into());
+        });
+    };
+    edit(&mut new, 1);
+    let version = new.save().unwrap();
+    edit(&mut new, 2);
+    edit(&mut new, 4);
+    let mut old = Doc::<OldPage>::open(&new.save().unwrap()).unwrap();
+    old.restore_version(&version).unwrap();
+    new.merge(&old.save().unwrap()).unwrap();
+    edit(&mut new, 8);
+    old.merge(&new.save().unwrap()).unwrap();
+
+    old.undo();
+    new.merge(&old.save().unwrap()).unwrap();
+    let card = &new.board.record_list[0];
+    assert_eq!((card.register.get(), card.counter.value()), (Some(&8), 9));
+}
+
+#[test]
+fn cell_lists_a_value_once_that_two_users_bring_back() {
+    for restores in [false, true] {
+        let [[mut a, mut b], _] = pairs(&one_card());
+        let version = a.save().unwrap();
+        for user in [&mut a, &mut b] {
+            in_card(user, &|card| card.cell().set(1));
+            if restores {
+                user.restore_version(&version).unwrap()
+            } else {
+                assert!(user.undo())
+            }
+        }
+        assert_eq!(card(&mut a, &mut b)["cell"], json!([0]));
+    }
+}
+
+#[test]
+fn concurrent_tick_outlives_the_undo_and_so_does_its_card() {
+    for [mut a, mut b] in pairs(&json!({})) {
+        create_card(&mut a);
+        sync(&mut a, &mut b);
+        in_card(&mut a, &|card| card.flag().enable());
+        in_card(&mut b, &|card| card.flag().enable());
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["flag"], true);
+    }
+}
+
+#[test]
+fn overwritten_write_is_undone_only_after_the_later_one() {
+    for (b_undoes, expected) in [(true, 0), (false, 2)] {
+        let [[mut a, mut b], _] = pairs(&one_card());
+        in_card(&mut a, &|card| card.register().set(1));
+        sync(&mut a, &mut b);
+        in_card(&mut b, &|card| card.register().set(2));
+        if b_undoes {
+            b.undo();
+            assert_eq!(card(&mut a, &mut b)["register"], 1);
+        }
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["register"], expected);
+    }
+}
+
+#[test]
+fn undo_of_a_switch_leaves_the_same_switch_of_another_user() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"block": "Divider"}]})) {
+        let version = a.save().unwrap();
+        in_card(&mut a, &|card| card.block().set_body());
+        sync(&mut a, &mut b);
+        b.restore_version(&version).unwrap();
+        in_card(&mut b, &|card| card.block().set_body());
+        type_in_block(&mut b, "mine");
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["block"], json!({"Body": "mine"}));
+    }
+}
+
+#[test]
+fn removal_that_another_user_has_reverted_uses_up_one_undo() {
+    let start = json!({"record_list": [{}], "list": [{}], "optional": {}, "one_of": "Divider",
+        "or_map": {"0": {"title": "t"}}, "record_map": {"0": {}}, "tree": [{}],
+        "alone": {"title": "t", "tags": [1], "counter": 1, "resettable": 1, "json": {"a": [1]},
+            "record_json": {"a": [1], "b": 1}, "removed": [1]}});
+    let remove = |user: &mut User, place| {
+        let node = user.board.tree.children(None).next().unwrap();
+        change(user, &|board| match place {
+            0 => board.record_list().clear(),
+            1 => board.list().clear(),
+            2 => board.optional().remove(),
+            3 => board.one_of().clear(),
+            4 => board.or_map().clear(),
+            5 => board.record_map().clear(),
+            6 => board.tree().remove(node).unwrap(),
+            7 => board.alone().title().set(""),
+            8 => board.alone().tags().clear(),
+            9 => board.alone().counter().reset(),
+            10 => board.alone().resettable().reset(),
+            11 => board.alone().json().remove("/a").unwrap(),
+            12 => board.alone().record_json().remove("/a").unwrap(),
+            13 => board.alone().record_json().remove("/b").unwrap(),
+            _ => board.alone().removed().remove(1),
+        });
+    };
+    for place in 0..15 {
+        let [mut a, mut b] = [1, 2].map(|id| user(id, &start));
+        change(&mut a, &|board| board.alone().flag().enable());
+        let whole = sync(&mut a, &mut b);
+        let version = a.save().unwrap();
+        remove(&mut a, place);
+        sync(&mut a, &mut b);
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        assert!(a.undo());
+        assert_eq!(view(&a), whole, "removal {place}");
+        assert!(a.undo() && !a.board.alone.flag.is_enabled());
+    }
+}
+
+#[test]
+fn move_is_undone_after_another_user_has_moved_the_item_away_and_back() {
+    let nodes = ["a", "b", "c"].map(|title| json!({"value": {"title": title}}));
+    for [mut a, mut b] in pairs(&json!({"alone": {"lines": ["a", "b", "c"]}, "tree": nodes})) {
+        let start = view(&a);
+        let node = a.board.tree.children(None).next().unwrap();
+        let shift = |user: &mut User, from, to| {
+            change(user, &|board| {
+                board.alone().lines().move_item(from, to).unwrap();
+                board.tree().move_node(node, None, to).unwrap();
+            });
+        };
+        shift(&mut a, 0, 1);
+        sync(&mut a, &mut b);
+        shift(&mut b, 1, 2);
+        shift(&mut b, 2, 1);
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(sync(&mut a, &mut b), start);
+    }
+}
+
+#[test]
+fn undo_of_a_move_that_another_move_has_cancelled_leaves_that_one_to_undo() {
+    for [mut a, mut b] in pairs(&json!({"alone": {"lines": ["a", "b"]}})) {
+        change(&mut a, &|board| {
+            board.alone().lines().move_item(0, 1).unwrap()
+        });
+        let swapped = sync(&mut a, &mut b);
+        change(&mut b, &|board| {
+            board.alone().lines().move_item(0, 1).unwrap()
+        });
+        sync(&mut a, &mut b);
+        a.undo();
+        sync(&mut a, &mut b);
+
+        b.undo();
+        assert_eq!(view(&b), swapped);
+    }
+}
+
+#[test]
+fn deleted_text_returns_in_a_card_that_was_restored_without_its_tombstone() {
+    for [mut a, mut b] in pairs(&one_card()) {
+        let version = a.save().unwrap();
+        in_card(&mut a, &|card| card.title().set("teas"));
+        in_card(&mut a, &|card| card.title().set("tea"));
+        sync(&mut a, &mut b);
+        remove_cards(&mut b);
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["title"], "teas");
+    }
+}
+
+#[test]
+fn undo_that_has_skipped_a_step_spares_a_new_child_and_empties_a_shared_variant() {
+    for [mut a, mut b] in pairs(&json!({})) {
+        change(&mut a, &|board| {
+            board.tree().push(None, |_| ()).unwrap();
+            board.alone().block().set_body();
+            board.alone().block().body().unwrap().push_str("mine");
+        });
+        change(&mut a, &|board| board.alone().register().set(1));
+        change(&mut b, &|board| board.alone().block().set_body());
+        sync(&mut a, &mut b);
+        let folder = b.board.tree.children(None).next();
+        change(&mut b, &|board| {
+            board.alone().register().set(2);
+            board.tree().push(folder, |_| ()).unwrap();
+        });
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(a.board.tree.len(), 2);
+        assert_eq!(view(&a)["alone"]["block"], json!({"Body": ""}));
+    }
+}
