@@ -16,6 +16,8 @@ pub(super) struct Generator {
     issued: u32,
     /// Selects the field of a struct that most edits of this history go to.
     favourite: usize,
+    /// Whether the history increments counters, for which the model has no undo.
+    pub(super) has_counts: bool,
 }
 
 impl Generator {
@@ -107,6 +109,7 @@ impl Generator {
                 self.field_op(*current.unwrap_or(&variants[0]), view)
             }
             (Type::Register, 3..) => Op::Write(self.below(4)),
+            (Type::Counter, 3..) if !self.has_counts => Op::Add(0),
             (Type::Counter, 3..) => Op::Add(self.one_of(&[-1, 0, 1, 10, 100])),
             (Type::Set, 6..) => Op::Include(key),
             (Type::OrMap(value), 2..) | (Type::RecordMap(value), 4..) => {

@@ -140,6 +140,7 @@ impl<'a> Run<'a> {
             0 => Format::Compatible,
             _ => Format::Compact,
         };
+        generator.has_counts = format == Format::Compatible || seed % 64 == 7;
         log.push(format!("the format is {format:?}"));
         let id = generator.random();
         let mut first = Document::<Board>::new_with_random(ObjectId(1), id).with_format(format);
@@ -193,7 +194,7 @@ impl<'a> Run<'a> {
         let generator = &mut self.generator;
         let mut ops = Vec::new();
         let old = device.model.clone();
-        let mut is_recorded = generator.below(10) > 0;
+        let mut is_recorded = generator.below(10) > 0 && !generator.has_counts;
         let amends = generator.below(4) == 0;
         for _ in 0..generator.one_of(&[1, 1, 2, 3]) {
             let field = match generator.below(20) {

@@ -5,7 +5,7 @@
 //!
 //! Where the tables are silent, the model makes the same choice as the crate: the order of items
 //! without a position, the rank of JSON containers without a write, the numbers of generations, and
-//! the tombstones and zero totals that an undo leaves.
+//! the tombstones that an undo leaves.
 
 pub(super) mod json;
 mod place;

@@ -1,7 +1,6 @@
 //! The state of the model: two grow-only sets for each place of a document, merged by union.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hasher as _};
 
 use serde_json::Value;
 
@@ -12,19 +11,6 @@ use super::{Name, Situation};
 pub(crate) struct Id {
     pub(super) writer: u64,
     count: u64,
-}
-
-impl Id {
-    /// Returns the ID under which any user restores this fact.
-    pub(super) fn successor(self) -> Self {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u64(self.writer);
-        hasher.write_u64(self.count);
-        Self {
-            writer: hasher.finish(),
-            count: 1,
-        }
-    }
 }
 
 pub(crate) struct Writer {
@@ -188,19 +174,6 @@ impl Place {
 
     pub(super) fn state(&mut self, writer: &mut Writer, fact: Fact) {
         self.facts.insert(writer.next_id(), fact);
-    }
-
-    pub(super) fn knows(&self, id: Id) -> bool {
-        self.facts.contains_key(&id) || self.retracted.contains(&id)
-    }
-
-    /// States a fact under an ID that other writers may use too, or retracts that ID in advance.
-    pub(super) fn claim(&mut self, id: Id, fact: Option<Fact>) {
-        if let Some(fact) = fact {
-            self.facts.insert(id, fact);
-        } else {
-            self.retracted.insert(id);
-        }
     }
 
     /// Retracts the live facts of this place that match, and returns them.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::place::{Fact, Key, Node, Place, Writer};
-use super::{Situation, Type, Wins, generation, remove, sum, wins};
+use super::place::{Fact, Id, Key, Node, Place, Writer};
+use super::{Situation, Type, Wins, generation, wins};
 
 /// The states before and after each change of a step.
 type Step = Vec<[Place; 2]>;
@@ -32,7 +32,7 @@ impl Steps {
 
     pub(crate) fn record(&mut self, old: &Place, new: &Place, amends: bool) {
         self.is_open &= amends;
-        if (Change { old, new }).is_empty() {
+        if Change::between(old, new).is_empty() {
             return;
         }
         if !self.is_open {
@@ -62,7 +62,7 @@ impl Steps {
         let before = now.clone();
         for [old, new] in from.pop().unwrap().iter().rev() {
             Situation::RedoAfterOtherChanges.occurs_if(is_redo && new != now);
-            Change { old, new }.revert(kind, now, writer);
+            Change::between(old, new).revert(kind, now, writer);
         }
         to.push(vec![[before, now.clone()]]);
         self.is_open = false;
@@ -74,6 +74,8 @@ impl Steps {
 struct Change<'a> {
     old: &'a Place,
     new: &'a Place,
+    /// Whether the change has removed the enclosing record.
+    is_dropped: bool,
 }
 
 /// Returns the facts that are live in `place` and not in `other`.
@@ -96,10 +98,19 @@ fn has_content(place: &Place) -> bool {
 }
 
 impl<'a> Change<'a> {
+    fn between(old: &'a Place, new: &'a Place) -> Self {
+        Self {
+            old,
+            new,
+            is_dropped: false,
+        }
+    }
+
     fn child(self, key: &Key) -> Self {
         Self {
             old: self.old.child(key.clone()),
             new: self.new.child(key.clone()),
+            ..self
         }
     }
 
@@ -120,11 +131,10 @@ impl<'a> Change<'a> {
         let children = self.changed_children();
         match kind {
             _ if self.is_empty() => {}
-            Type::Register => self.revert_writes(now, writer),
-            Type::Counter => self.revert_counter(now, writer),
+            Type::Register => self.revert_register(now, writer),
             Type::Text => self.revert_text(now, writer),
             Type::Set => {
-                children.for_each(|(key, it)| it.revert_writes(now.child_mut(key), writer));
+                children.for_each(|(key, it)| _ = it.revert_writes(now.child_mut(key), writer));
             }
             Type::List(item) | Type::RecordList(item) => {
                 self.revert_moves(wins(kind), now, writer);
@@ -136,42 +146,37 @@ impl<'a> Change<'a> {
             Type::RecordMap(value) => children
                 .for_each(|(key, it)| it.revert_optional(*value, now.child_mut(key), writer)),
             Type::Optional(value) => self.revert_optional(*value, now, writer),
-            Type::Struct(fields) => {
+            Type::Struct(_) => {
                 // The facts of a struct's own place say that it exists as an item or record.
                 self.revert_writes(now, writer);
-                for &(name, kind) in fields {
-                    self.child(&name.into())
-                        .revert(kind, now.child_mut(name), writer);
-                }
+                self.revert_fields(kind, now, writer);
             }
-            Type::Json | Type::OneOf(_) => unreachable!("no step changes {kind:?}"),
+            Type::Counter | Type::Json | Type::OneOf(_) => unreachable!("no step changes {kind:?}"),
         }
     }
 
-    /// Restores the old writes with their times, if the step's write is live, or if the step only
-    /// removed and nothing has been written since.
-    fn revert_writes(self, now: &mut Place, writer: &mut Writer) {
-        let added = only_in(self.new, self.old);
-        let mut others = Vec::from_iter(now.live());
-        let mut own = Vec::new();
-        for (id, fact) in self.new.live() {
-            // The undo of a later step states a fact again, under a new ID of this writer.
-            let is_later = |id| self.new.live().all(|it| it.0 != id);
-            let same = others.iter().position(|it| it.0 == id);
-            let again = others
-                .iter()
-                .position(|it| it.0.writer == writer.id && is_later(it.0) && it.1 == fact);
-            // Another user's undo can restore an overwrite of a register too.
-            let is_overwrite = matches!(fact, Fact::Write { time: 1.., .. });
-            let restored =
-                (others.iter()).position(|it| is_overwrite && is_later(it.0) && it.1 == fact);
-            let found = same
-                .or(again)
-                .or(restored)
-                .map(|index| others.remove(index).0);
-            own.extend(found.filter(|_| self.old.live().all(|it| it.0 != id)));
+    /// Restores the old writes with their times, if the step's write or an equal later one is live,
+    /// or if the step only removed and nothing has been written since. Returns whether it did.
+    fn revert_writes(self, now: &mut Place, writer: &mut Writer) -> bool {
+        let mut later = Vec::from_iter(now.live().filter(|(id, _)| !is_live(self.new, *id)));
+        let (kept, added): (Vec<_>, Vec<_>) =
+            self.new.live().partition(|(id, _)| is_live(self.old, *id));
+        for (_, fact) in kept.iter().filter(|(id, _)| !is_live(now, *id)) {
+            let exact = later.iter().position(|(_, copy)| copy == fact);
+            let alike = later.iter().position(|(_, copy)| reads_alike(copy, fact));
+            exact.or(alike).map(|index| later.remove(index));
         }
-        let stands = !own.is_empty() || (added.is_empty() && others.is_empty());
+
+        let mut own = Vec::new();
+        for &(id, fact) in &added {
+            let copies = later.iter().filter(|(_, copy)| reads_alike(copy, fact));
+            if is_live(now, id) {
+                own.push(id);
+            } else {
+                own.extend(copies.map(|(id, _)| id));
+            }
+        }
+        let stands = !own.is_empty() || (added.is_empty() && later.is_empty());
         Situation::UndoOfOverwrittenWrite.occurs_if(!stands && !added.is_empty());
         if stands {
             now.retract(|id, _| own.contains(&id));
@@ -179,52 +184,15 @@ impl<'a> Change<'a> {
                 now.state(writer, fact);
             }
         }
+        stands
     }
 
-    /// Adds the opposite amount. Restores the removed totals of the writers that now have none,
-    /// unless another user has done so.
-    fn revert_counter(self, now: &mut Place, writer: &mut Writer) {
-        let writers = BTreeSet::from_iter(now.live().map(|(id, _)| id.writer));
-        let value = |place: &Place| sum(place.live().map(|(_, total)| total));
-        let is_as_left = writers.is_empty() || value(now) == value(self.new);
-        let mut added = Vec::new();
-        for (mut id, total) in self.new.live().filter(|it| !self.old.knows(it.0)) {
-            if id.writer == writer.id {
-                added.push(total.clone());
+    /// A write that has replaced the removed one must outlive a concurrent removal of its record.
+    fn revert_register(self, now: &mut Place, writer: &mut Writer) {
+        if !self.revert_writes(now, writer) && self.is_dropped {
+            for fact in now.retract(|_, _| true) {
+                now.state(writer, fact);
             }
-            while id.writer != writer.id && now.knows(id) {
-                now.retract(|it, _| it == id);
-                id = id.successor();
-            }
-        }
-        if !added.is_empty() && !writers.contains(&writer.id) {
-            return;
-        }
-        let mut own = now.retract(|id, _| id.writer == writer.id);
-        let mut is_kept = false;
-        for (id, total) in self.old.live() {
-            let mut next = id.successor();
-            while is_as_left && now.knows(next) && now.live().all(|it| it.0 != next) {
-                next = next.successor();
-            }
-            let is_taken = now.knows(next);
-            if self.new.live().any(|it| it.0 == id) {
-                continue;
-            }
-            if id.writer == writer.id && !(added.is_empty() && is_taken) {
-                if added.is_empty() {
-                    now.claim(next, None);
-                }
-                own.push(total.clone());
-                is_kept = true;
-            } else if !is_taken && !writers.contains(&id.writer) {
-                now.claim(next, Some(total.clone()));
-            }
-        }
-        let total = sum(&own) - sum(&added);
-        // A total of zero would keep an entry present that the step created.
-        if total != 0 || is_kept || (self.old.is_live() && !now.is_live()) {
-            now.state(writer, Fact::Total(total));
         }
     }
 
@@ -235,9 +203,8 @@ impl<'a> Change<'a> {
             now.delete(writer, |fact| *fact == Fact::Character(node, character));
         }
         for &(node, character) in old.difference(&new) {
-            // A character stays away if another user has since removed the text, or has deleted
-            // the character while the step removed the text.
-            let is_as_left = declares(now, node) == declares(self.new, node);
+            // A character that went with its text stays away if another user has deleted it.
+            let is_as_left = declares(self.new, node) || !declares(now, node);
             if is_as_left && !shown.contains(&(node, character)) {
                 Situation::UndoRestoresCharacter.occurs_if(true);
                 now.state(writer, Fact::Character(node, character));
@@ -257,11 +224,28 @@ impl<'a> Change<'a> {
 
     fn revert_moves(self, wins: Wins, now: &mut Place, writer: &mut Writer) {
         let existing = self.old.items(wins);
-        for id in self.new.children.keys().map(Key::item) {
+        let orders = [self.old, self.new, now].map(|list| list.items(wins));
+        let neighbours = |id| {
+            orders.each_ref().map(|order| {
+                let index = order.iter().position(|item| *item == id)?;
+                Some([index.wrapping_sub(1), index + 1].map(|index| order.get(index)))
+            })
+        };
+        let mut moved = Vec::from_iter(self.new.children.keys().map(Key::item).filter(|id| {
+            let [from, to] = [self.old, self.new].map(|list| list.position(*id));
+            from != to && (from.is_some() || existing.contains(id))
+        }));
+        let is_back = |id: &Id| matches!(neighbours(*id), [Some(old), Some(new), Some(now)] if old != new && old == now);
+        if moved.iter().all(is_back) {
+            moved.clear();
+        }
+
+        for id in moved {
             let [from, to, current] = [self.old, self.new, now].map(|it| it.position(id));
-            let is_target = |fact: &Fact| fact.is_position_of(id) && fact.node() == to;
-            let stands = current == to || now.live().any(|it| is_target(it.1));
-            if from != to && stands && (from.is_some() || existing.contains(&id)) {
+            let is_at = |fact: &Fact, node| fact.is_position_of(id) && fact.node() == node;
+            let stands = current == to || now.live().any(|it| is_at(it.1, to));
+            let is_target = |fact: &Fact| is_at(fact, if stands { to } else { current });
+            if stands || matches!(neighbours(id), [_, Some(new), Some(now)] if new == now) {
                 // The position of a concurrent move stays, and wins.
                 now.delete(writer, |fact| {
                     is_target(fact) || matches!(fact, Fact::RestoredPosition(_, it) if *it == id)
@@ -280,10 +264,8 @@ impl<'a> Change<'a> {
             let id = key.item();
             let [before, after, is_present] =
                 [self.old, self.new, now].map(|it| it.items(wins).contains(&id));
-            let is_list_removed = self.old.position(id).is_some() && now.position(id).is_none();
             let item = now.child_mut(id);
             match wins {
-                _ if !after && is_list_removed => {}
                 Wins::Removal if is_present != after => {
                     Situation::UndoInRemovedRecord.occurs_if(after);
                 }
@@ -300,46 +282,90 @@ impl<'a> Change<'a> {
     fn revert_entry(self, kind: Type, now: &mut Place, writer: &mut Writer) {
         Situation::UndoOfRemovalKeepsUpdate.occurs_if(!self.new.is_live() && now.is_live());
         if now.is_live() || !self.new.is_live() {
-            self.revert(kind, now, writer);
+            let is_dropped = !self.new.is_live();
+            Self { is_dropped, ..self }.revert(kind, now, writer);
         }
         if !self.old.is_live() && !has_content(now) {
             now.clear();
         }
     }
 
+    /// Reverts the creation of one generation, and returns whether that has removed it.
+    fn revert_creation(self, kind: Type, now: &mut Place, writer: &mut Writer) -> bool {
+        let creators = now.live().filter(|(_, fact)| **fact == Fact::Created);
+        let own = creators
+            .map(|(id, _)| id)
+            .filter(|id| id.writer == writer.id);
+        let own = Vec::from_iter(own.take(self.new.creations()));
+        let mut rest = now.clone();
+        self.revert_fields(kind, &mut rest, writer);
+
+        if !own.is_empty() && now.creations() > self.new.creations() {
+            rest.retract(|id, _| own.contains(&id));
+            *now = rest;
+            return false;
+        }
+        // A record that another user has restored or created goes only if it has nothing else.
+        if now.creations() == 0 || own.is_empty() && rest.children.values().any(has_content) {
+            return false;
+        }
+        now.clear();
+        now.state(writer, Fact::Removed);
+        true
+    }
+
+    fn revert_fields(self, kind: Type, now: &mut Place, writer: &mut Writer) {
+        let Type::Struct(fields) = kind else {
+            unreachable!("each record is a struct");
+        };
+        for &(name, kind) in fields {
+            self.child(&name.into())
+                .revert(kind, now.child_mut(name), writer);
+        }
+    }
+
     fn revert_optional(self, kind: Type, now: &mut Place, writer: &mut Writer) {
         let [before, after, current] = [self.old, self.new, now].map(generation);
-        if current != after {
-            return Situation::UndoInRemovedRecord.occurs_if(after.is_some());
-        }
-        if let Some(key) = &after {
-            // A record that another user has restored is that user's write.
-            let is_own = (now.child(key.clone()).live())
-                .any(|(id, fact)| id.writer == writer.id && *fact == Fact::Created);
-            if before != after && !is_own {
+        let created = after
+            .as_ref()
+            .filter(|key| self.child(key).old.creations() == 0);
+        if let Some(key) = created {
+            if !self
+                .child(key)
+                .revert_creation(kind, now.child_mut(key.clone()), writer)
+            {
                 return;
             }
-            let has_other_creator =
-                now.child(key.clone()).creations() > self.child(key).new.creations();
-            if before == after || has_other_creator {
-                return self
-                    .child(key)
-                    .revert(kind, now.child_mut(key.clone()), writer);
-            }
-            remove(now, writer);
+        } else if current != after {
+            return Situation::UndoInRemovedRecord.occurs_if(after.is_some());
+        } else if let Some(key) = after.filter(|key| Some(key) == before.as_ref()) {
+            return self.child(&key).revert(kind, now.child_mut(key), writer);
         }
-        if let Some(key) = before {
+
+        if let Some(key) = before.filter(|key| now.child(key.clone()).creations() == 0) {
             let mut removed = self.child(&key).new.clone();
             removed.retract(|_, fact| *fact == Fact::Removed);
             let removal = Change {
                 old: self.child(&key).old,
                 new: &removed,
+                is_dropped: !removed.is_live(),
             };
             let value = now.child_mut(key);
             value.retract(|_, fact| *fact == Fact::Removed);
             Situation::UndoOfRemovalKeepsUpdate.occurs_if(value.is_live());
             removal.revert(kind, value, writer);
         }
+    }
+}
+
+fn is_live(place: &Place, id: Id) -> bool {
+    place.live().any(|(live, _)| live == id)
+}
+
+fn reads_alike(a: &Fact, b: &Fact) -> bool {
+    match (a, b) {
+        (Fact::Write { content: a, .. }, Fact::Write { content: b, .. }) => a == b,
+        _ => a == b,
     }
 }
 
