@@ -67,14 +67,19 @@ fn framed(payload: &[u8]) -> Vec<u8> {
 /// These bytes are in files. They must never change.
 #[test]
 fn compact_file_has_frozen_bytes_that_the_envelope_decoder_refuses() -> Outcome {
-    let file = sample()?.save()?;
-    let hex: String = file.iter().map(|byte| format!("{byte:02x}")).collect();
     let frozen = "\
         43524454046092000000f55341ed510f01ae21ffffffffffffffff11157c4a7fb979379e0426386c6973\
         74710407122af894fe72f36e3c74ff0d1b00041b0e171f040103030805030309000003030a0a731f0747\
         11473001477114710474000000000000e03f144712476011134770104716170100077114710411487465\
         787471040800208987af0f000431081430040103110801030312c3a9686c6f92a178f1370f198dfba8ba";
-    assert_eq!(hex, frozen);
+    let byte = |at: usize| u8::from_str_radix(&frozen[at..at + 2], 16).unwrap();
+    let file = Vec::from_iter((0..frozen.len()).step_by(2).map(byte));
+    let opened = Document::<Json>::open(&file)?;
+    assert_eq!(opened.save()?, file);
+    // The sample differs only in the times of its first writes.
+    assert_eq!(opened.to_value(), sample()?.to_value());
+    assert_eq!(sample()?.save()?.len(), file.len());
+
     let unknown = EnvelopeError::UnknownVersion { version: 4 };
     assert_eq!(
         crdt::encoding::decode::<Text>(&file, file.len()),

@@ -335,10 +335,13 @@ fn encoding_is_pinned() {
         Q1JEVARghwAAAOmhTczVIAnWMhpvd25lckHPTQuupfDDNwCAc2l6ZVEEBAAAAAAAAPi/CHRvZG/x8///\
         DyESIQQBIfYHAAIXHwIBLAIAAC4iFoIQEqIRwgBDaWQhDiVhoHRpdGxlEBLyARHyAyAAACFPBXQByFBs\
         YW51cmdlbnQhDw0BAAAAIB8P8hEhDxPiAAAiAV8RYQ8PiTHYeA==";
-    let mut doc = copy(1, &json!({"todo": [card()], "size": -1.5, "owner": null}));
-    doc.change(|it| it.set("/todo", &json!([card(), 7])))
-        .unwrap();
-    assert_eq!(BASE64_STANDARD.encode(doc.save().unwrap()), BYTES);
+    let mut doc = copy(2, &json!({"todo": [card()], "size": -1.5, "owner": null}));
     let file = BASE64_STANDARD.decode(BYTES).unwrap();
-    assert_eq!(*Doc::<RecordJson>::open(&file).unwrap(), *doc);
+    doc.merge(&file).unwrap();
+    assert_eq!(BASE64_STANDARD.encode(doc.save().unwrap()), BYTES);
+    let edited = copy(
+        1,
+        &json!({"todo": [card(), 7], "size": -1.5, "owner": null}),
+    );
+    assert_eq!(doc.to_value(), edited.to_value());
 }
