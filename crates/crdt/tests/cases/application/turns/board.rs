@@ -163,17 +163,19 @@ fields! {
         if chooser.pick_some(2, 5) == 1 { edit.reset() } else { edit.add(chooser.amount()) }
     };
     Merged<GSet<u32>>: |this| Plain::new(Kind::Merged, this.iter()), |edit, chooser| {
-        edit.update(|set| drop(set.insert(chooser.token()))).unwrap()
+        edit.update(|set| drop(set.insert(chooser.token()))).unwrap();
     };
     Text: |this| Plain::new(Kind::Tokens, this.chars()), |edit, chooser| {
         let (range, letter) = keystroke(edit.len(), chooser);
-        edit.splice(range, &letter).unwrap()
+        edit.splice(range, &letter).unwrap();
     };
     RichText: |this| rich_text(this), |edit, chooser| {
         let start = chooser.pick_some(1, edit.len().max(1));
-        match chooser.pick_some(3, 5) {
-            1 if !edit.is_empty() => edit.format(start.., "bold", true).unwrap(),
-            2 if !edit.is_empty() => edit.unformat(..=start, "bold").unwrap(),
+        // A toolbar toggles the format.
+        let is_bold = edit.attributes_at(start).map(|formats| formats.contains_key("bold"));
+        match (chooser.pick_some(2, 5), is_bold) {
+            (1 | 2, Some(false)) => edit.format(start.., "bold", true).unwrap(),
+            (1 | 2, Some(true)) => edit.unformat(..=start, "bold").unwrap(),
             _ => {
                 let (range, letter) = keystroke(edit.len(), chooser);
                 edit.splice(range, &letter).unwrap();
@@ -201,7 +203,7 @@ fields! {
             (_, 5) => edit.set(pointer, &json!([chooser.token()])),
             _ => edit.set(pointer, &chooser.pick_some(1, 2).into()),
         }
-        .unwrap()
+        .unwrap();
     };
 }
 

@@ -190,8 +190,13 @@ impl Undo<'_> {
             );
         }
 
+        // The old app cannot read what was written in a record's added fields, so it may spare it.
+        let is_spared = self.is_in_old_app
+            && !now.parts.is_empty()
+            && !now.shown.is_empty()
+            && result.shown == now.shown;
         // The items themselves tell whether they must be there.
-        if now == after && (now.kind != Kind::Order || result.ids() == before.ids()) {
+        if now == after && !is_spared && (now.kind != Kind::Order || result.ids() == before.ids()) {
             result.descend_from(before, turn);
             return require(
                 result.looks_like(before),

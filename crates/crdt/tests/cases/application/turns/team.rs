@@ -255,7 +255,7 @@ impl Team {
             Action::Undo => user.judge_undo(0, id, now, result, turn)?,
             Action::Redo => user.judge_undo(1, id, now, result, turn)?,
             Action::Restore(version) => {
-                check_restore(&self.versions[version].1, now, result, turn)?
+                check_restore(&self.versions[version].1, now, result, turn)?;
             }
             _ => result.descend_from(now, turn),
         }
@@ -349,13 +349,13 @@ impl User {
         result: &mut Plain,
         turn: usize,
     ) -> Verdict {
-        result.descend_from(now, turn);
+        let mut now = now.clone();
         let mut has_skipped = false;
         while let Some(step) = self.stacks[stack].pop() {
             let undo = Undo {
                 before: &step.before,
                 after: &step.after,
-                now,
+                now: &now,
                 // Directly after its step, the old app must revert the fields that it lacks, too.
                 is_in_old_app: matches!(self.app, App::Old(_)) && step.turn + 1 < turn,
                 turn,
@@ -367,9 +367,12 @@ impl User {
                 }
                 return undo.check(result).map_err(in_step);
             }
-            undo.check(&mut now.clone()).map_err(in_step)?;
+            let mut unchanged = now.clone();
+            undo.check(&mut unchanged).map_err(in_step)?;
+            now = unchanged;
             has_skipped = true;
         }
+        result.descend_from(&now, turn);
         Ok(())
     }
 }
