@@ -316,7 +316,8 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// another list; it loses its concurrent edits, and the fields that `P` leaves out. Items that
     /// look alike in `P` cannot be told apart, so include the field that names them.
     ///
-    /// In JSON, a new string is a text if its field is one in the other items of its array.
+    /// In JSON, a new string is a text if its field is one in the other items of its array. In a
+    /// `Json`, concurrent objects merge, so an enum there needs `#[serde(tag)]` to stay readable.
     ///
     /// ```
     /// use crdt::{Crdt, Doc, RecordList, Register, Text};

@@ -3,6 +3,8 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
+#[cfg(feature = "json")]
+use alloc::vec::Vec;
 use core::ops::Deref;
 use smallvec::SmallVec;
 
@@ -60,6 +62,9 @@ pub struct Events {
     pub(crate) refusal: Option<usize>,
     #[cfg(feature = "json")]
     pub(crate) undo: UndoState,
+    /// The variants of each enum in the plain type whose changes are being written.
+    #[cfg(feature = "json")]
+    pub(crate) plain_enums: Vec<&'static [&'static str]>,
 }
 
 /// Who makes a change.
@@ -109,6 +114,8 @@ impl Events {
             refusal: None,
             #[cfg(feature = "json")]
             undo: UndoState::default(),
+            #[cfg(feature = "json")]
+            plain_enums: Vec::new(),
             #[cfg(feature = "postcard")]
             format: crate::codec::Format::default(),
         }
@@ -254,6 +261,7 @@ impl Events {
             known: None,
             refusal: None,
             touched: SmallVec::new(),
+            plain_enums: Vec::new(),
             ..*self
         }
     }

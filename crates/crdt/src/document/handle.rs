@@ -1,5 +1,7 @@
 //! The handle that changes, saves and synchronises a document.
 
+#[cfg(feature = "json")]
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem;
 use core::ops::Deref;
@@ -78,7 +80,7 @@ pub struct Document<T> {
     #[cfg(feature = "cluster")]
     pub(crate) templates: Templates,
     #[cfg(feature = "json")]
-    pub(super) template_contents: Option<alloc::boxed::Box<super::template::Contents<T>>>,
+    pub(super) template_contents: Option<Box<super::template::Contents<T>>>,
 }
 
 /// The templates that were filled in through one handle.

@@ -43,6 +43,7 @@ impl View for Json {
         write_back(
             &edit.to_template(),
             [old, new],
+            &[],
             &mut |pointer, operation| operation.apply_to_json(edit, pointer),
         )
     }

@@ -26,14 +26,21 @@ type Apply<'a> = &'a mut dyn FnMut(&str, Operation<'_>) -> Result<(), JsonError>
 pub(super) fn write_back(
     marked: &Value,
     [old, new]: [&Value; 2],
+    enums: &[&[&str]],
     apply: Apply<'_>,
 ) -> Result<(), ViewError> {
     let kinds = Kinds::of(marked);
-    Writer { kinds, apply }.write(["", ""], marked, [old, new])
+    Writer {
+        kinds,
+        enums,
+        apply,
+    }
+    .write(["", ""], marked, [old, new])
 }
 
 struct Writer<'a> {
     kinds: Kinds,
+    enums: &'a [&'a [&'a str]],
     apply: Apply<'a>,
 }
 
@@ -45,6 +52,7 @@ impl Writer<'_> {
         [old, new]: [&Value; 2],
     ) -> Result<(), ViewError> {
         let is_same_object = marked_text(held).or(marked_text(new)).is_none()
+            && !self.is_switch(old, new)
             && (pointer.is_empty() || !is_replaced(held, old, new));
         match (held, new) {
             (Value::Object(_), Value::Object(_)) if is_same_object => {
@@ -90,6 +98,24 @@ impl Writer<'_> {
             }?;
         }
         Ok(())
+    }
+
+    /// Returns whether an enum has changed its variant. Written key by key, two concurrent switches
+    /// would leave both variants, which serde cannot read.
+    fn is_switch(&self, old: &Value, new: &Value) -> bool {
+        let [old, new] = [old, new].map(|value| {
+            value
+                .as_object()
+                .filter(|keys| keys.len() == 1)?
+                .keys()
+                .next()
+        });
+        let Some((old, new)) = old.zip(new).filter(|(old, new)| old != new) else {
+            return false;
+        };
+        self.enums
+            .iter()
+            .any(|variants| variants.contains(&old.as_str()) && variants.contains(&new.as_str()))
     }
 
     fn apply(&mut self, pointer: &str, operation: Operation<'_>) -> Result<(), ViewError> {

@@ -1,6 +1,6 @@
 //! Finds the edits between two plain copies of a list, whose items carry no identity.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString as _};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use crate::traits::view::{ViewError, changed_entries};
 /// The fields that identify a record.
 const KEYS: [&str; 3] = ["id", "_id", "uuid"];
 
-const AMBIGUOUS: &str = "it is not clear which items were edited, added or removed; give them a \
+const AMBIGUOUS: &str = "it is not clear which items were edited, added or removed; give records a \
                          field `id`, or edit items and add or remove their neighbours in separate calls";
 const INDISTINCT: &str =
     "the plain type does not tell the items apart; include their `id` or title";
@@ -50,7 +50,9 @@ pub(crate) fn item_changes<'a>(
     let old = items(old)?;
     let new = items(new)?;
     let view = items(view)?;
-    check_order(old, view)?;
+    if is_rearranged(old, view) {
+        return set_changes(view, old, new);
+    }
     let has_hidden = zip(view, old).any(|(view, old)| omits(view, old));
 
     let mut matching = Matching::new(old, new);
@@ -89,7 +91,7 @@ pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, V
             for change in item_changes(view, [old, new], &|_| true)? {
                 match change {
                     ItemChange::Update { index, old, new } => {
-                        items[index] = patched(&items[index], old, new)?
+                        items[index] = patched(&items[index], old, new)?;
                     }
                     ItemChange::Remove { index } => drop(items.remove(index)),
                     ItemChange::Insert { index, value } => items.insert(index, value.clone()),
@@ -180,9 +182,24 @@ impl<'a> Matching<'a> {
         }
         self.pair_moved_duplicates([&old, &new]);
 
-        for hunk in differences {
+        for run in differences.chunk_by(|later, earlier| later.old.start == earlier.old.end) {
+            let [last, first] = [&run[0], &run[run.len() - 1]];
+            let hunk = Hunk::between(
+                (first.old.start, first.new.start),
+                (last.old.end, last.new.end),
+            );
             let gone = Vec::from_iter(hunk.old.filter(|from| !self.is_taken[*from]));
             let come = Vec::from_iter(hunk.new.filter(|to| self.sources[*to].is_none()));
+            if let [from] = gone[..] {
+                let mut alike = come
+                    .iter()
+                    .filter(|to| likeness(&self.old[from], &self.new[**to]).is_some());
+                if let (Some(&to), None) = (alike.next(), alike.next()) {
+                    self.pair(from, to);
+                    continue;
+                }
+            }
+
             let may_be_edited = |from: &usize| has_parts(*from) && key(&self.old[*from]).is_none();
             let is_aligned = gone.len() == come.len() && !self.looks_shifted(&gone, &come);
             if !is_aligned && !come.is_empty() && gone.iter().any(may_be_edited) {
@@ -328,16 +345,37 @@ fn likeness(old: &Value, new: &Value) -> Option<usize> {
     Some(prefix.count() + suffix.count()).filter(|shared| 2 * shared >= old.len())
 }
 
-/// Checks that the items of `plain` have the indices of the `view` that it was read from.
-fn check_order(plain: &[Value], view: &[Value]) -> Result<(), ViewError> {
+/// Returns the edits of a list that the plain type reads as a set, in an order of its own.
+fn set_changes<'a>(
+    view: &[Value],
+    old: &[Value],
+    new: &'a [Value],
+) -> Result<Vec<ItemChange<'a>>, ViewError> {
+    let [held, before, after] =
+        [view, old, new].map(|items| BTreeSet::from_iter(items.iter().map(Value::to_string)));
+    if held != before || before.len() < old.len() || after.len() < new.len() {
+        return Err(ViewError::new(REARRANGED));
+    }
+    let added = new
+        .iter()
+        .filter(|item| !before.contains(&item.to_string()));
+    let removed = (0..view.len())
+        .rev()
+        .filter(|index| !after.contains(&view[*index].to_string()));
+    let insertions =
+        zip(view.len().., added).map(|(index, value)| ItemChange::Insert { index, value });
+    Ok(insertions
+        .chain(removed.map(|index| ItemChange::Remove { index }))
+        .collect())
+}
+
+/// Returns whether the items of `plain` have other indices than in the `view` that it was read from.
+fn is_rearranged(plain: &[Value], view: &[Value]) -> bool {
     // A plain type may also have rounded or normalised a value, which then occurs nowhere.
     let differing = zip(plain, view).find(|(plain, view)| !may_be_read_from(plain, view));
     let is_elsewhere =
         differing.is_some_and(|(plain, _)| view.iter().any(|item| may_be_read_from(plain, item)));
-    if plain.len() != view.len() || is_elsewhere {
-        return Err(ViewError::new(REARRANGED));
-    }
-    Ok(())
+    plain.len() != view.len() || is_elsewhere
 }
 
 /// Ignores the arrays, because a set can have any order.

@@ -63,7 +63,7 @@ where
             match new {
                 None => edit.remove(&key),
                 Some(new) if edit.contains_key(&key) => {
-                    edit.update(key, |value| write_changes(value, old, new))?
+                    edit.update(key, |value| write_changes(value, old, new))?;
                 }
                 Some(new) => {
                     edit.update(key.clone(), |value| write(value, new))?;
@@ -119,7 +119,7 @@ where
             match new {
                 None => edit.remove(&key),
                 Some(new) if edit.contains_key(&key) => {
-                    edit.update(key, |value| write_changes(value, old, new))?
+                    edit.update(key, |value| write_changes(value, old, new))?;
                 }
                 Some(new) => edit.update(key, |value| write(value, new))?,
             }

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::causal::Edit;
+use crate::codec::cbor::{json, tree};
 use crate::traits::view::{
     View, ViewError, changed_entries, convert, input_to_json, is_json, to_json,
 };
@@ -46,10 +47,12 @@ impl<P: Serialize + DeserializeOwned> PlainChange<P> {
 
     /// After an error, a part of the change may have been written.
     pub(crate) fn write<T: View>(&self, edit: &mut Edit<'_, T>) -> Result<(), ViewError> {
-        T::write_changes(edit, &self.old, &self.new)?;
         if is_json::<P>() {
-            return Ok(());
+            return T::write_changes(edit, &self.old, &self.new);
         }
+        edit.parts().2.plain_enums =
+            json::enums_in::<P>(tree::write(&self.old).map_err(ViewError::new)?);
+        T::write_changes(edit, &self.old, &self.new)?;
         check_skipped(&self.old, &self.new, &to_json(&T::to_plain::<P>(edit)?)?)
     }
 }

@@ -11,7 +11,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::tree::{Readable, SKIPPED, Tree};
-pub(crate) use reading::{read_with_defaults, restore};
+pub(crate) use reading::{enums_in, read_with_defaults, restore};
 
 /// The most keys that nest in each other as text. A deeper map appears as a list of pairs, and is
 /// not read back. Each level escapes the inner keys again, which doubles their backslashes.

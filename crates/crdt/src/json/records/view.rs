@@ -40,7 +40,8 @@ impl View for RecordJson {
 
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
         let marked = Held::Object(&edit.root).to_value_with(super::text);
-        write_back(&marked, [old, new], &mut |pointer, operation| {
+        let enums = edit.parts().2.plain_enums.clone();
+        write_back(&marked, [old, new], &enums, &mut |pointer, operation| {
             operation.apply_to_records(edit, pointer)
         })
     }

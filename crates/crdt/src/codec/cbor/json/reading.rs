@@ -90,13 +90,21 @@ pub(crate) fn read_with_defaults<T: DeserializeOwned>(
     Err((keys, reason))
 }
 
-/// What the failed reads of a tree have revealed.
+/// Returns the variants of each enum that `T` reads from `tree`. JSON does not tell them from keys.
+pub(crate) fn enums_in<T: DeserializeOwned>(mut tree: Tree) -> Vec<&'static [&'static str]> {
+    let trace = RefCell::default();
+    let _only_traced = T::deserialize(Limit::default().apply(Restoring::root(&mut tree, &trace)));
+    trace.into_inner().enums
+}
+
+/// What the reads of a tree have revealed.
 #[derive(Default)]
 struct Trace {
     /// The indices of the items and entries around the last error, innermost first.
     indices: Vec<usize>,
     /// The fields that take no `null`, each with the type of its struct.
     null_refusers: Vec<(TypeId, Tree)>,
+    enums: Vec<&'static [&'static str]>,
 }
 
 struct Restoring<'a> {
@@ -266,7 +274,15 @@ impl<'de> Deserializer<'de> for Restoring<'_> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Visited<'de, V> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Visited<'de, V> {
+        if !self.trace.borrow().enums.contains(&variants) {
+            self.trace.borrow_mut().enums.push(variants);
+        }
         let unit_variant = |name: &str| (!name.starts_with('{')).then(|| name.into());
         self.parsed(unit_variant).traced(|tree, trace| {
             if let Some([variant]) = tree.as_map_mut().map(|entries| &mut entries[..]) {

@@ -30,7 +30,7 @@ fn later_template_outlives_the_restore_of_an_earlier_version() {
             .alone()
             .record_json()
             .push("/tags", &json!(1))
-            .unwrap()
+            .unwrap();
     });
 
     a.restore_version(&version).unwrap();
@@ -192,7 +192,7 @@ fn write_of_version_0_1_3_outranks_a_template_that_is_filled_over_it() {
     for [mut a, mut b] in pairs(&json!({})) {
         // That version gave a first write the time of a template.
         change(&mut a, &|board| {
-            board.alone().register().set_at(Timestamp(0), 1)
+            board.alone().register().set_at(Timestamp(0), 1);
         });
         sync(&mut a, &mut b);
         fill(&mut b, &json!({"alone": {"register": 0}}));

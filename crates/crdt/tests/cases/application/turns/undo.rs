@@ -76,7 +76,7 @@ fn restore_of_equal_contents_writes_nothing() {
         });
         let first = a.board.tree.children(None).next().unwrap();
         change(&mut a, &|board| {
-            board.tree().move_node(first, None, 1).unwrap()
+            board.tree().move_node(first, None, 1).unwrap();
         });
     }
 
@@ -95,7 +95,7 @@ fn undo_of_a_replacement_leaves_the_concurrent_replacement() {
     {
         for (user, name) in [(&mut a, "A"), (&mut b, "B")] {
             in_card(user, &|card| {
-                card.record_json().set("/k", &json!({"by": name})).unwrap()
+                card.record_json().set("/k", &json!({"by": name})).unwrap();
             });
         }
         let both = card(&mut a, &mut b);
@@ -182,9 +182,9 @@ fn cell_lists_a_value_once_that_two_users_bring_back() {
         for user in [&mut a, &mut b] {
             in_card(user, &|card| card.cell().set(1));
             if restores {
-                user.restore_version(&version).unwrap()
+                user.restore_version(&version).unwrap();
             } else {
-                assert!(user.undo())
+                assert!(user.undo());
             }
         }
         assert_eq!(card(&mut a, &mut b)["cell"], json!([0]));
@@ -308,11 +308,11 @@ fn move_is_undone_after_another_user_has_moved_the_item_away_and_back() {
 fn undo_of_a_move_that_another_move_has_cancelled_leaves_that_one_to_undo() {
     for [mut a, mut b] in pairs(&json!({"alone": {"lines": ["a", "b"]}})) {
         change(&mut a, &|board| {
-            board.alone().lines().move_item(0, 1).unwrap()
+            board.alone().lines().move_item(0, 1).unwrap();
         });
         let swapped = sync(&mut a, &mut b);
         change(&mut b, &|board| {
-            board.alone().lines().move_item(0, 1).unwrap()
+            board.alone().lines().move_item(0, 1).unwrap();
         });
         sync(&mut a, &mut b);
         a.undo();

@@ -6,7 +6,7 @@ use crdt::view::{View as _, ViewError};
 use crdt::{Doc, RecordJson};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::board::*;
 use super::chooser::Chooser;
@@ -147,7 +147,7 @@ fn plain_change_gives_any_order_of_repeated_items() {
     for _ in 0..200 {
         let numbers = Value::from_iter((0..choices.pick(8)).map(|_| choices.pick(5)));
         change_plain(&mut a, &|board| {
-            board["alone"]["record_json"]["k"] = numbers.clone()
+            board["alone"]["record_json"]["k"] = numbers.clone();
         })
         .unwrap();
         assert_eq!(a.board.alone.record_json.get("/k"), Some(numbers));
@@ -172,7 +172,7 @@ fn plain_change_keeps_texts_and_the_fields_that_its_type_lacks() {
     })
     .unwrap();
     doc.change_plain(|lists: &mut BTreeMap<String, Vec<Task>>| {
-        lists.get_mut("open").unwrap()[0].title.push('!')
+        lists.get_mut("open").unwrap()[0].title.push('!');
     })
     .unwrap();
 
@@ -282,6 +282,36 @@ fn plain_change_to_a_value_that_serde_skips_is_not_dropped() {
     let mut a = user(1, &json!({"list": [{}]}));
     let refused = a.change_plain(|page: &mut PlainPage| page.board.list[0].flag = true);
     assert_eq!(refused.unwrap_err().pointer, "/board/list/0/flag");
+}
+
+#[test]
+fn enums_and_sets_in_json_stay_editable_after_concurrent_plain_changes() {
+    #[derive(Serialize, Deserialize)]
+    enum Status {
+        Open(u8),
+        Late(u8),
+        Done(u8),
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Task {
+        status: Status,
+        tags: BTreeSet<u8>,
+    }
+
+    let edit = |doc: &mut Doc<RecordJson>, change: fn(&mut Task)| doc.change_plain(change).unwrap();
+    let mut a = Doc::<RecordJson>::new().unwrap();
+    a.fill_template(&json!({"status": {"Open": 0}, "tags": [1]}))
+        .unwrap();
+    let mut b = Doc::open(&a.save().unwrap()).unwrap();
+    edit(&mut a, |task| task.status = Status::Late(1));
+    edit(&mut b, |task| task.status = Status::Done(1));
+    for doc in [&mut a, &mut b] {
+        edit(doc, |task| task.tags.extend([2]));
+    }
+    a.merge(&b.save().unwrap()).unwrap();
+
+    edit(&mut a, |task| task.tags = [1, 3].into());
+    assert_eq!(a.get("/tags"), Some(json!([1, 3])));
 }
 
 #[test]
