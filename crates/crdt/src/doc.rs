@@ -316,8 +316,9 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// another list; it loses its concurrent edits, and the fields that `P` leaves out. Items that
     /// look alike in `P` cannot be told apart, so include the field that names them.
     ///
-    /// In JSON, a new string is a text if its field is one in the other items of its array. In a
-    /// `Json`, concurrent objects merge, so an enum there needs `#[serde(tag)]` to stay readable.
+    /// In JSON, a new string is a text if its field is one in the other items of its array. An enum
+    /// with `#[serde(tag)]` merges field by field, so give its fields defaults. Any other enum with
+    /// fields needs a `RecordJson`, because a `Json` keeps both of two concurrent variants.
     ///
     /// ```
     /// use crdt::{Crdt, Doc, RecordList, Register, Text};

@@ -53,7 +53,7 @@ impl Writer<'_> {
     ) -> Result<(), ViewError> {
         let is_same_object = marked_text(held).or(marked_text(new)).is_none()
             && !self.is_switch(old, new)
-            && (pointer.is_empty() || !is_replaced(held, old, new));
+            && (pointer.is_empty() || !is_replaced(held, old, new)?);
         match (held, new) {
             (Value::Object(_), Value::Object(_)) if is_same_object => {
                 changed_entries(old, new, |key, old, new| {

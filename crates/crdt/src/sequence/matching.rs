@@ -17,6 +17,8 @@ const AMBIGUOUS: &str = "it is not clear which items were edited, added or remov
                          field `id`, or edit items and add or remove their neighbours in separate calls";
 const INDISTINCT: &str =
     "the plain type does not tell the items apart; include their `id` or title";
+const PARTIAL: &str =
+    "a record with another ID needs all fields, but the plain type leaves some out";
 const REARRANGED: &str = "the plain type has dropped or reordered items; read a list into a `Vec`";
 
 /// One edit of a list. Its indices refer to the list after the earlier edits.
@@ -56,7 +58,7 @@ pub(crate) fn item_changes<'a>(
     let has_hidden = zip(view, old).any(|(view, old)| omits(view, old));
 
     let mut matching = Matching::new(old, new);
-    if old.len() == new.len() && !has_hidden && old.iter().all(|item| name(item).is_none()) {
+    if old.len() == new.len() && !has_hidden && old.iter().all(is_quantity) {
         // Equal numbers or flags are no evidence of a move.
         (0..old.len()).for_each(|index| matching.pair(index, index));
     }
@@ -74,7 +76,7 @@ pub(crate) fn item_changes<'a>(
 pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, ViewError> {
     match (view, old, new) {
         (Value::Object(fields), Value::Object(_), Value::Object(_))
-            if !is_replaced(view, old, new) =>
+            if !is_replaced(view, old, new)? =>
         {
             let mut fields = fields.clone();
             changed_entries(old, new, |key, old, new| {
@@ -104,9 +106,15 @@ pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, V
     }
 }
 
-/// Returns whether `new` is another record than `old`, and can replace it without losing a field.
-pub(crate) fn is_replaced(view: &Value, old: &Value, new: &Value) -> bool {
-    is_another_record(old, new) && !omits(view, old)
+/// Returns whether `new` is another record than `old`, rather than the same one under a new key.
+pub(crate) fn is_replaced(view: &Value, old: &Value, new: &Value) -> Result<bool, ViewError> {
+    let mut fields = new.as_object().into_iter().flatten();
+    let is_other = is_another_record(old, new)
+        && fields.any(|(name, field)| !KEYS.contains(&name.as_str()) && old[name] != *field);
+    if is_other && omits(view, old) {
+        return Err(ViewError::new(PARTIAL));
+    }
+    Ok(is_other)
 }
 
 /// Returns whether the two values have different keys.
@@ -193,7 +201,7 @@ impl<'a> Matching<'a> {
             if let [from] = gone[..] {
                 let mut alike = come
                     .iter()
-                    .filter(|to| likeness(&self.old[from], &self.new[**to]).is_some());
+                    .filter(|to| extends(&self.old[from], &self.new[**to]));
                 if let (Some(&to), None) = (alike.next(), alike.next()) {
                     self.pair(from, to);
                     continue;
@@ -223,6 +231,18 @@ impl<'a> Matching<'a> {
     /// Returns `false` if an item without a unique [`name`] has left or changed places, so that the
     /// user may have meant another one.
     fn is_certain(&self) -> bool {
+        // If items were only removed, their whole contents name them.
+        let is_kept = |(source, new): (&Option<usize>, &Value)| {
+            source.is_some_and(|from| self.old[from] == *new)
+        };
+        let only_removes = self.sources.is_sorted() && zip(&self.sources, self.new).all(is_kept);
+        let name = |item: &Value| {
+            if only_removes {
+                Some(item.to_string())
+            } else {
+                name(item)
+            }
+        };
         let names = Vec::from_iter(self.old.iter().map(name));
         let mut is_named = vec![false; names.len()];
         for (index, _) in unique_pairs([(); 2].map(|()| names.iter().enumerate())) {
@@ -304,6 +324,16 @@ impl<'a> Matching<'a> {
     }
 }
 
+/// Returns whether `item` consists of one number or flag.
+fn is_quantity(item: &Value) -> bool {
+    match item {
+        Value::Object(fields) => {
+            fields.len() == 1 && key(item).is_none() && fields.values().all(is_quantity)
+        }
+        _ => !item.is_string() && !item.is_array(),
+    }
+}
+
 fn move_within<T>(items: &mut Vec<T>, from: usize, to: usize) {
     let item = items.remove(from);
     items.insert(to, item);
@@ -335,6 +365,12 @@ fn name(item: &Value) -> Option<String> {
         Value::Array(items) => items.iter().find_map(name),
         _ => item.as_object()?.values().find_map(name),
     })
+}
+
+fn extends(old: &Value, new: &Value) -> bool {
+    name(old)
+        .zip(name(new))
+        .is_some_and(|(old, new)| new.contains(&old))
 }
 
 /// Counts the bytes that two names share at their ends, if those are at least half of the old one.
@@ -375,7 +411,11 @@ fn is_rearranged(plain: &[Value], view: &[Value]) -> bool {
     let differing = zip(plain, view).find(|(plain, view)| !may_be_read_from(plain, view));
     let is_elsewhere =
         differing.is_some_and(|(plain, _)| view.iter().any(|item| may_be_read_from(plain, item)));
-    plain.len() != view.len() || is_elsewhere
+    let held = BTreeSet::from_iter(view.iter().map(Value::to_string));
+    let is_swapped = zip(plain, view).any(|(plain, view)| {
+        plain != view && held.contains(&plain.to_string()) && plain.is_array()
+    });
+    plain.len() != view.len() || is_elsewhere || is_swapped
 }
 
 /// Ignores the arrays, because a set can have any order.
@@ -401,8 +441,16 @@ fn omits(view: &Value, plain: &Value) -> bool {
         (Value::Object(fields), Value::Object(plain)) => fields.iter().any(|(key, field)| {
             plain
                 .get(key)
-                .map_or(!field.is_null(), |plain| omits(field, plain))
+                .map_or(!is_blank(field), |plain| omits(field, plain))
         }),
         _ => false,
+    }
+}
+
+fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        _ => value.is_null() || value == "",
     }
 }

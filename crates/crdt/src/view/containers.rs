@@ -163,7 +163,7 @@ impl<T: View> View for Optional<T> {
     }
 
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
-        if new.is_null() || is_replaced(&edit.to_json()?, old, new) {
+        if new.is_null() || is_replaced(&edit.to_json()?, old, new)? {
             edit.remove();
         }
         match edit.get() {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::causal::Edit;
 use crate::codec::cbor::{json, tree};
 use crate::traits::view::{
-    View, ViewError, changed_entries, convert, input_to_json, is_json, to_json,
+    View, ViewError, convert, each_entry, each_item, input_to_json, is_json, to_json,
 };
 
 /// A `P` as JSON, before and after an edit.
@@ -53,31 +53,23 @@ impl<P: Serialize + DeserializeOwned> PlainChange<P> {
         edit.parts().2.plain_enums =
             json::enums_in::<P>(tree::write(&self.old).map_err(ViewError::new)?);
         T::write_changes(edit, &self.old, &self.new)?;
-        check_skipped(&self.old, &self.new, &to_json(&T::to_plain::<P>(edit)?)?)
+        check_skipped(&self.new, &to_json(&T::to_plain::<P>(edit)?)?)
     }
 }
 
-/// A field that serde has begun to skip was cleared. This checks that it `reads` back as skipped.
-fn check_skipped(old: &Value, new: &Value, reads: &Value) -> Result<(), ViewError> {
-    match (old, new) {
-        (Value::Object(_), Value::Object(_)) => {
-            changed_entries(old, new, |key, old, new| match new {
-                Some(new) => check_skipped(old, new, &reads[key]),
-                None if reads.get(key).is_none() => Ok(()),
-                None => Err(ViewError::new(
-                    "serde skips its new value, which is not the field's empty one",
-                )),
-            })
-        }
+/// A field that serde skips in `new` was left empty. This checks that it `reads` back as skipped.
+fn check_skipped(new: &Value, reads: &Value) -> Result<(), ViewError> {
+    match (new, reads) {
+        (Value::Object(new), Value::Object(_)) => each_entry(reads, |key, reads| {
+            let skipped =
+                || ViewError::new("serde skips its new value, which is not the empty one");
+            check_skipped(new.get(key).ok_or_else(skipped)?, reads)
+        }),
         // A set can read back in another order.
-        (Value::Array(old), Value::Array(new))
-            if reads
-                .as_array()
-                .is_some_and(|reads| key_count(reads) != key_count(new)) =>
-        {
-            (0..old.len().min(new.len())).try_for_each(|index| {
-                check_skipped(&old[index], &new[index], &reads[index])
-                    .map_err(|error| error.inside(index))
+        (Value::Array(new), Value::Array(items)) if key_count(items) > key_count(new) => {
+            let mut new = new.iter();
+            each_item(reads, |reads| {
+                new.next().map_or(Ok(()), |new| check_skipped(new, reads))
             })
         }
         _ => Ok(()),

@@ -177,7 +177,7 @@ impl Departure {
 }
 
 /// Returns the `inserted` nodes that an undo [may remove](may_remove). A child that the step has
-/// not `touched` counts as another user's content.
+/// not `touched` counts as another user's content, and a node that stays keeps its ancestors.
 fn removable<T: Undo>(
     edit: &mut Edit<'_, Tree<T>>,
     inserted: Vec<(Dot, Inverse<T>)>,
@@ -185,6 +185,7 @@ fn removable<T: Undo>(
 ) -> Vec<Dot> {
     let (tree, _, events) = edit.parts();
     let mut ids = Vec::new();
+    let mut spared = BTreeSet::new();
     for (id, content) in inserted {
         if events.undo.has_skipped
             && tree
@@ -197,8 +198,11 @@ fn removable<T: Undo>(
             .is_some_and(|now| may_remove(now, || content, true, events))
         {
             ids.push(id);
+            continue;
         }
+        spared.extend(tree.index().upwards(tree.parent(id)));
     }
+    ids.retain(|id| !spared.contains(id));
     ids
 }
 

@@ -343,14 +343,15 @@ fn deleted_text_returns_in_a_card_that_was_restored_without_its_tombstone() {
 fn undo_that_has_skipped_a_step_spares_a_new_child_and_empties_a_shared_variant() {
     for [mut a, mut b] in pairs(&json!({})) {
         change(&mut a, &|board| {
-            board.tree().push(None, |_| ()).unwrap();
+            let (top, ()) = board.tree().push(None, |_| ()).unwrap();
+            board.tree().push(Some(top), |_| ()).unwrap();
             board.alone().block().set_body();
             board.alone().block().body().unwrap().push_str("mine");
         });
         change(&mut a, &|board| board.alone().register().set(1));
         change(&mut b, &|board| board.alone().block().set_body());
         sync(&mut a, &mut b);
-        let folder = b.board.tree.children(None).next();
+        let folder = b.board.tree.iter().last().map(|(id, _)| id);
         change(&mut b, &|board| {
             board.alone().register().set(2);
             board.tree().push(folder, |_| ()).unwrap();
@@ -358,7 +359,7 @@ fn undo_that_has_skipped_a_step_spares_a_new_child_and_empties_a_shared_variant(
         sync(&mut a, &mut b);
 
         a.undo();
-        assert_eq!(a.board.tree.len(), 2);
+        assert_eq!(a.board.tree.len(), 3);
         assert_eq!(view(&a)["alone"]["block"], json!({"Body": ""}));
     }
 }

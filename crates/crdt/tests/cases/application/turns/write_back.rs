@@ -261,6 +261,22 @@ fn plain_change_never_guesses_at_the_cost_of_an_omitted_field() {
     assert!(!accepts(|order| _ = order.lines.remove(0)));
     assert!(accepts(|order| order.id = 2));
     assert_eq!(doc.to_value(), order(2, 1));
+
+    doc.change(|json| json.set("", &json!({"first": order(1, 2)})))
+        .unwrap();
+    let mut accepts = |change: fn(&mut Order)| {
+        doc.change_plain(|all: &mut BTreeMap<String, Order>| all.values_mut().for_each(change))
+            .is_ok()
+    };
+    assert!(!accepts(|order| *order = Order {
+        id: 2,
+        lines: Vec::new()
+    }));
+    assert!(accepts(|order| _ = order.lines.remove(0)));
+    assert_eq!(
+        doc.get("/first/lines"),
+        Some(json!([{"name": "b", "count": 2}]))
+    );
 }
 
 #[test]
@@ -282,6 +298,8 @@ fn plain_change_to_a_value_that_serde_skips_is_not_dropped() {
     let mut a = user(1, &json!({"list": [{}]}));
     let refused = a.change_plain(|page: &mut PlainPage| page.board.list[0].flag = true);
     assert_eq!(refused.unwrap_err().pointer, "/board/list/0/flag");
+    let refused = a.change_plain(|page: &mut PlainPage| page.board.list.push(Plain { flag: true }));
+    assert_eq!(refused.unwrap_err().pointer, "/board/list/1/flag");
 }
 
 #[test]
@@ -312,6 +330,18 @@ fn enums_and_sets_in_json_stay_editable_after_concurrent_plain_changes() {
 
     edit(&mut a, |task| task.tags = [1, 3].into());
     assert_eq!(a.get("/tags"), Some(json!([1, 3])));
+}
+
+#[test]
+fn set_of_pairs_loses_the_right_item_of_an_array_in_another_order() {
+    let mut doc = Doc::<RecordJson>::new().unwrap();
+    doc.fill_template(&json!({"cells": [[3, 4], [1, 2]]}))
+        .unwrap();
+    let remove = |all: &mut BTreeMap<String, BTreeSet<(u8, u8)>>| {
+        all.get_mut("cells").unwrap().remove(&(1, 2))
+    };
+    assert_eq!(doc.change_plain(remove), Ok(true));
+    assert_eq!(doc.to_value(), json!({"cells": [[3, 4]]}));
 }
 
 #[test]
