@@ -46,15 +46,18 @@ impl Undo for Node {
         let created = (is_replaced && is_container).then(|| Box::new(self.clone()));
         Inverse::new(move |node: &mut NodeEdit<'_>| {
             let (now, _, events) = node.parts();
-            if let Some(left) = created.filter(|left| left.head() == now.head())
-                && !may_remove(
-                    now,
-                    || inverse_of([None, Some(&*left)], &live(&*left)),
-                    has_own_event(&now.parts.0, events),
-                    events,
-                )
-            {
-                return;
+            if let Some(left) = created.filter(|left| left.head() == now.head()) {
+                // The old value would hide others' content, unless they have created the container too.
+                let creations = now
+                    .parts
+                    .0
+                    .unordered()
+                    .filter(|head| Some(*head) == left.head());
+                let is_shared = creations.count() > 1 && has_own_event(&now.parts.0, events);
+                let content = || inverse_of([None, Some(&*left)], &live(&*left));
+                if !may_remove(now, content, is_shared, events) {
+                    return;
+                }
             }
 
             // Another replica may have replaced the container with a value of another type.

@@ -363,3 +363,20 @@ fn undo_that_has_skipped_a_step_spares_a_new_child_and_empties_a_shared_variant(
         assert_eq!(view(&a)["alone"]["block"], json!({"Body": ""}));
     }
 }
+
+#[test]
+fn undo_of_a_json_replacement_hides_nothing_that_another_user_has_added() {
+    for [mut a, mut b] in pairs(&json!({"alone": {"json": {"a": 1}}})) {
+        change(&mut a, &|board| {
+            board.alone().json().set("/a", &json!({})).unwrap();
+        });
+        sync(&mut a, &mut b);
+        change(&mut b, &|board| {
+            board.alone().json().set("/a/b", &json!(2)).unwrap();
+        });
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(view(&a)["alone"]["json"], json!({"a": {"b": 2}}));
+    }
+}
