@@ -108,6 +108,27 @@ impl Plain {
         }
     }
 
+    /// Returns whether nothing of `earlier` has changed. Items and entries speak for themselves:
+    /// the order need not list an item that is gone, and an empty entry need not exist.
+    fn keeps(&self, earlier: &Self) -> bool {
+        let is_implied =
+            self.kind == Kind::Entry || (self.kind == Kind::Order && self.ids() != earlier.ids());
+        self.kind == earlier.kind
+            && (self.shown == earlier.shown || is_implied)
+            && keys([self, earlier])
+                .iter()
+                .all(|key| self.part(key).keeps(earlier.part(key)))
+    }
+
+    fn has_child_of(&self, node: &str) -> bool {
+        let mut places = self.part("order").shown.iter();
+        places.any(|place| {
+            place
+                .split_once('<')
+                .is_some_and(|(_, parent)| parent == node)
+        })
+    }
+
     fn ids(&self) -> BTreeSet<&str> {
         self.shown
             .iter()
@@ -160,7 +181,10 @@ impl Undo<'_> {
         } = self;
         if before == after {
             result.descend_from(now, turn);
-            return require(result == now, "a field that the step did not touch stays");
+            return require(
+                result.keeps(now),
+                "a field that the step did not touch stays",
+            );
         }
 
         if self.is_in_old_app && now.is_added {
@@ -226,6 +250,13 @@ impl Undo<'_> {
 
     fn check_parts(self, result: &mut Plain) -> Verdict {
         for key in keys([self.before, self.after, self.now, result]) {
+            // A child that stays is content of the node that the step has inserted.
+            if !self.before.parts.contains_key(&key)
+                && result.has_child_of(&key)
+                && result.part(&key).keeps(self.now.part(&key))
+            {
+                continue;
+            }
             let part = Self {
                 before: self.before.part(&key),
                 after: self.after.part(&key),
