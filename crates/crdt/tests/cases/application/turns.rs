@@ -19,6 +19,7 @@ mod write_back;
 
 use std::ops::Range;
 
+use crate::samples::sample;
 use board::{CONTAINERS, FIELDS};
 use chooser::Chooser;
 use team::Team;
@@ -31,10 +32,10 @@ fn setting(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// By default, each field occurs twice.
+/// By default, each field occurs twice, and in a full run twice in each container.
 fn seeds() -> Range<usize> {
     let Some(range) = setting("TURN_SEEDS") else {
-        return 0..2 * FIELDS.len();
+        return 0..sample(2, 16) * FIELDS.len();
     };
     let (start, end) = range.split_once("..").expect("TURN_SEEDS is START..END");
     let seeds = start.parse().unwrap()..end.parse().unwrap();
@@ -78,7 +79,7 @@ fn random_histories_agree_with_the_oracle() {
 
 #[test]
 fn all_short_histories_agree_with_the_oracle() {
-    let depth = setting("TURN_DEPTH").map_or(1, |depth| depth.parse().unwrap());
+    let depth = setting("TURN_DEPTH").map_or(sample(1, 2), |depth| depth.parse().unwrap());
     let alone = FIELDS.map(|field| ("alone", field));
     let nested = CONTAINERS.map(|container| ["flag", "title"].map(|field| (container, field)));
     for &(container, field) in alone.iter().chain(nested[1..].as_flattened()) {
