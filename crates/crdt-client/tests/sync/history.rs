@@ -225,7 +225,7 @@ async fn server_code_and_a_device_restore_each_others_versions() -> TestResult {
 #[tokio::test]
 async fn restore_by_server_code_keeps_a_later_frozen_template() -> TestResult {
     let cluster = small_cluster().await;
-    let server = cluster.node(1).document::<Note>(NAME);
+    let server = cluster.node(1).document::<Note>("blank");
     let version = server.save().await?;
     let template = json!({"body": "Hello"});
     server
