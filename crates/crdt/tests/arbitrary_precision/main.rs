@@ -47,3 +47,22 @@ fn template_of_version_0_1_3_is_not_added_again() {
     text.fill_template(&heading()).unwrap();
     assert_eq!(text.to_string(), "Tea\n");
 }
+
+#[derive(Debug, Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Setting(Value);
+
+impl crdt::Merge for Setting {
+    fn merge(&mut self, other: &Self) {
+        if self.0.as_u64() < other.0.as_u64() {
+            self.clone_from(other);
+        }
+    }
+}
+
+#[test]
+fn template_of_version_0_1_3_with_a_merged_number_is_not_added_again() {
+    let released = include_bytes!("setting.crdt");
+    let mut doc = Doc::<(crdt::Text, Merged<Setting>)>::open(released).unwrap();
+    doc.fill_template(&json!(["Tea", 7])).unwrap();
+    assert_eq!((doc.0.to_string(), &doc.1.0), ("Tea".into(), &json!(7)));
+}
