@@ -330,12 +330,14 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// struct Plain { title: String, done: bool }
     ///
     /// let mut ada = Doc::<RecordList<Task>>::new()?;
-    /// ada.change_plain(|tasks: &mut Vec<Plain>| tasks.push(Plain { title: "tea".into(), done: false }))?;
+    /// let tea = Plain { title: "tea".into(), done: false };
+    /// ada.change_plain(|tasks: &mut Vec<Plain>| tasks.push(tea))?;
     /// let mut ben = Doc::<RecordList<Task>>::open(&ada.save()?)?;
     /// ada.change_plain(|tasks: &mut Vec<Plain>| tasks[0].done = true)?;
     /// ben.change_plain(|tasks: &mut Vec<Plain>| tasks[0].title.insert_str(0, "green "))?;
     /// ada.merge(&ben.save()?)?;
-    /// assert_eq!((ada[0].title.to_string(), ada[0].done.get()), ("green tea".into(), Some(&true)));
+    /// assert_eq!(ada[0].title.to_string(), "green tea");
+    /// assert_eq!(ada[0].done.get(), Some(&true));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
@@ -493,7 +495,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> From<Document<T>> for Doc<T
 }
 
 impl<T: fmt::Debug> fmt::Debug for Doc<T> {
-    /// Formats the contents as a reader sees them. For the dots, format [`document`](Self::document).
+    /// Formats the contents as a reader sees them. For the dots, format
+    /// [`document`](Self::document).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let contents: &T = self;
         if f.alternate() {

@@ -50,7 +50,8 @@
 //! - Another user has already brought back what the step removed.
 //! - The step created a record or variant that has other users' content, and that stays. It stays
 //!   if the undo has skipped a step to get there. Outside lists and trees, it also stays if another
-//!   user has removed it and brought it back. A `Json` container that has replaced a value always stays.
+//!   user has removed it and brought it back. A `Json` container that has replaced a value stays
+//!   in any case.
 //!
 //! # Limits
 //!

@@ -191,8 +191,8 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
 
     /// Adds the plain data `plain` to the document as its initial content (a *template*), and
     /// returns once it is stored. However many nodes and WebSocket clients add the same template,
-    /// the document gets one copy of it. See [`Document::fill_template`]. Fill in all templates of a
-    /// document through one handle, in the order of their releases.
+    /// the document gets one copy of it. See [`Document::fill_template`]. Fill in all templates of
+    /// a document through one handle, in the order of their releases.
     ///
     /// # Errors
     /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if `plain` does not
@@ -205,7 +205,8 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         self.fill_frozen_template(&frozen).await
     }
 
-    /// Adds the result of [`crdt::Doc::freeze_template`] like [`fill_template`](Self::fill_template).
+    /// Adds the result of [`crdt::Doc::freeze_template`] like
+    /// [`fill_template`](Self::fill_template).
     ///
     /// # Errors
     /// The errors of `fill_template`.

@@ -78,7 +78,8 @@ type Show<'a> = &'a mut dyn FnMut(&str, &str, &dyn Debug);
 fn show_fields<S: Struct>(this: &S, hides_empty: bool, show: Show<'_>) {
     let count = fold!(StructVisitor, [], count: usize = 0, |_field: Crdt| *count += 1);
     for position in 0..count {
-        fold!(StructVisitor, [this: &'a S, position: usize, hides_empty: bool], show: Show<'a> = show,
+        fold!(StructVisitor, [this: &'a S, position: usize, hides_empty: bool],
+            show: Show<'a> = show,
             |field: Crdt| {
                 let value = field.of(this);
                 let is_hidden = *hides_empty && value.__unknown().is_some() && value.is_bottom();

@@ -107,7 +107,8 @@ impl<E: Enum<Fields: Undo> + 'static> OneOf<E> {
                     return;
                 }
                 if chosen.is_some_and(|chosen| both.0.unordered().all(|name| *name != chosen)) {
-                    // Like a switch, leave no tombstones, which would keep an earlier text from returning.
+                    // Like a switch, leave no tombstones, which would keep an earlier text from
+                    // returning.
                     let spared = outside_variant(&both.1);
                     remove_observed(&mut both.second(), &spared);
                 } else {

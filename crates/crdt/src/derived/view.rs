@@ -108,7 +108,8 @@ fn change_field<S: ViewFields>(
     new: &Value,
 ) -> Option<Viewed> {
     let edit = project(edit, |all| all);
-    fold!(ViewVisitor, [edit: Edit<'a, S>, name: (&'a str, &'a str), old: &'a Value, new: &'a Value],
+    fold!(ViewVisitor,
+        [edit: Edit<'a, S>, name: (&'a str, &'a str), old: &'a Value, new: &'a Value],
         result: Option<Viewed> = None,
         |field: View| if (field.variant, field.name) == *name {
             *result = Some(view::write_changes(&mut project(edit, field.get_mut), old, new));
@@ -131,7 +132,9 @@ pub fn copy<S: ViewFields>(this: &S, variant: &str, edit: &mut Edit<'_, S>) -> V
 pub fn outranked_by<S: ViewFields>([this, document, earlier]: [&S; 3]) -> CausalContext {
     fold!(ViewVisitor, [this: &'a S, document: &'a S, earlier: &'a S],
         events: CausalContext = CausalContext::default(),
-        |field: View| events.join(&field.of(this).outranked_by(field.of(document), field.of(earlier)))
+        |field: View| {
+            events.join(&field.of(this).outranked_by(field.of(document), field.of(earlier)));
+        }
     )
 }
 

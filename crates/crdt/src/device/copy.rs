@@ -28,7 +28,8 @@ pub fn copy_file<T: DocumentType + View>(
     copy.save()
 }
 
-/// Returns the file that adds the `frozen` template to the document `name`, after the `earlier` ones.
+/// Returns the file that adds the `frozen` template to the document `name`, after the `earlier`
+/// ones.
 pub fn template_file<T: DocumentType + View>(
     state: &Causal<T>,
     name: &str,

@@ -72,7 +72,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Adds a template like [`fill_template`](Self::fill_template), from the bytes that
-    /// [`freeze_template`](Self::freeze_template) has returned for this or an earlier version of `T`.
+    /// [`freeze_template`](Self::freeze_template) has returned for this or an earlier version of
+    /// `T`.
     ///
     /// # Errors
     /// The errors of [`merge`](Self::merge), if `frozen` is not an intact template of this type.

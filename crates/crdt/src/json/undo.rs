@@ -47,7 +47,8 @@ impl Undo for Node {
         Inverse::new(move |node: &mut NodeEdit<'_>| {
             let (now, _, events) = node.parts();
             if let Some(left) = created.filter(|left| left.head() == now.head()) {
-                // The old value would hide others' content, unless they have created the container too.
+                // The old value would hide others' content, unless they have created the container
+                // too.
                 let creations = now
                     .parts
                     .0

@@ -19,7 +19,8 @@ impl<T: Merge> View for Merged<T> {
     fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
         let mut value = Encoded::from_plain(json).map_err(ViewError::new)?;
         if HAS_ARBITRARY_PRECISION && edit.parts().2.author == Author::Template {
-            // Version 0.1.3 kept the wrapped numbers of `serde_json`, and the template's ID must stay.
+            // Version 0.1.3 kept the wrapped numbers of `serde_json`, and the template's ID must
+            // stay.
             let wrapped = Tree::serialized(json).map_err(ViewError::new)?;
             let wrapped = Encoded::from_plain(&wrapped).ok();
             value = wrapped

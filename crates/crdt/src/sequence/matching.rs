@@ -16,7 +16,8 @@ use evidence::{
 };
 
 const AMBIGUOUS: &str = "it is not clear which items were edited, added or removed; give records a \
-                         field `id`, or edit items and add or remove their neighbours in separate calls";
+                         field `id`, or edit items and add or remove their neighbours in \
+                         separate calls";
 const INDISTINCT: &str =
     "the plain type does not tell the items apart; include their `id` or title";
 const PARTIAL: &str =

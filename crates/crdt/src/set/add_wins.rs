@@ -422,7 +422,8 @@ impl<E: Clone + Eq + Debug + Hash> Crdt for AddWinsSet<E> {}
 impl<E: Debug> Debug for AddWinsSet<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if wants_contents(f) {
-            // Concurrent adds store one element several times, and this type need not be comparable here.
+            // Concurrent adds store one element several times, and this type need not be comparable
+            // here.
             let mut shown = alloc::collections::BTreeSet::new();
             let elements = self.adds.iter().map(|(_, element)| element);
             return f

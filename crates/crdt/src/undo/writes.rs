@@ -46,7 +46,8 @@ impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for Register<V>
     }
 }
 
-/// A reader of these cells sees every write, so a value that two users bring back must be one event.
+/// A reader of these cells sees every write, so a value that two users bring back must be one
+/// event.
 macro_rules! undo_of_siblings {
     ($($name:ident: $field:ident),*) => {
         $(impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for $name<V> {

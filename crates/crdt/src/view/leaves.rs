@@ -39,7 +39,11 @@ macro_rules! leaves {
                 Ok(())
             }
 
-            fn write_changes($edit: &mut Edit<'_, Self>, $old: &Value, $new: &Value) -> Result<(), ViewError> {
+            fn write_changes(
+                $edit: &mut Edit<'_, Self>,
+                $old: &Value,
+                $new: &Value,
+            ) -> Result<(), ViewError> {
                 $change;
                 Ok(())
             }

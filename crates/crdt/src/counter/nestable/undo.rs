@@ -104,7 +104,8 @@ fn changes(old: &Counter, new: &Counter) -> Vec<Change> {
 }
 
 impl Edit<'_, Counter> {
-    /// Takes back the increments that `change` has added, and brings back those that it has removed.
+    /// Takes back the increments that `change` has added, and brings back those that it has
+    /// removed.
     fn revert(&mut self, change: &Change, now: Option<&Chain>) {
         let [before, after] = [&change.before, &change.after].map(Option::as_ref);
         let copy = after

@@ -66,7 +66,8 @@ pub(super) fn likeness(old: &Value, new: &Value) -> Option<usize> {
     Some(prefix.count() + suffix.count()).filter(|shared| 2 * shared >= old.len())
 }
 
-/// Returns whether the items of `plain` have other indices than in the `view` that it was read from.
+/// Returns whether the items of `plain` have other indices than in the `view` that it was read
+/// from.
 pub(super) fn is_rearranged(plain: &[Value], view: &[Value]) -> bool {
     // A plain type may also have rounded or normalised a value, which then occurs nowhere.
     let differing = zip(plain, view).find(|(plain, view)| !may_be_read_from(plain, view));

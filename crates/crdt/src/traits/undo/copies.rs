@@ -34,7 +34,8 @@ pub(crate) fn missing_from<S: DotStore>(store: &S, removed: &S) -> S {
     removed.unknown_to(&all.difference(&without_copies(&all, &live(store))))
 }
 
-/// Writes copies of all events of `removed` with one offset, which keeps the order of their writers.
+/// Writes copies of all events of `removed` with one offset, which keeps the order of their
+/// writers.
 pub(crate) fn reissue<S: DotStore>(edit: &mut Edit<'_, S>, mut removed: S) {
     let (store, _, events) = edit.parts();
     let original = live(&removed);

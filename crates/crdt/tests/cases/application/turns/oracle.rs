@@ -27,8 +27,8 @@ pub(super) struct Plain {
     pub(super) parts: BTreeMap<String, Self>,
     /// Whether the older app lacks this field.
     pub(super) is_added: bool,
-    /// The turn that created this record, order or set of formats. One that a user makes again by hand
-    /// is another one, even if it looks the same.
+    /// The turn that created this record, order or set of formats. One that a user makes again by
+    /// hand is another one, even if it looks the same.
     birth: usize,
 }
 
