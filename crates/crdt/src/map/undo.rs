@@ -145,19 +145,28 @@ impl<T: Undo> Optional<T> {
     }
 
     /// Returns the edit that restores this value after its removal. The value keeps its generation,
-    /// so the updates that were concurrent with the removal appear in it.
+    /// so the updates that were concurrent with the removal appear in it. The concurrent values
+    /// that it hid return too, because an earlier step's undo can uncover them.
     fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
-        // The undo of a shared creation can hide the value without clearing it.
-        let rest = self
-            .generation()
-            .and_then(|generation| new.value_of(generation));
-        let value = inverse_of([self.get(), rest], dots);
-        let generation = self.generation();
-        let creators = generation.map_or(0, |generation| self.creator_count(generation));
+        let mut removed = Vec::new();
+        for &generation in self.store.keys() {
+            if self.is_created(generation) && !new.is_created(generation) {
+                // The undo of a shared creation can hide the value without clearing it.
+                let values = [self.value_of(generation), new.value_of(generation)];
+                removed.push((
+                    generation,
+                    self.creator_count(generation),
+                    inverse_of(values, dots),
+                ));
+            }
+        }
+
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            if let Some(generation) = generation.filter(|generation| !edit.is_created(*generation))
-            {
+            for (generation, creators, value) in removed {
+                if edit.is_created(generation) {
+                    continue;
+                }
                 edit.generations().update(generation, |entry| {
                     entry.first().clear();
                     (0..creators).for_each(|_| entry.first().add(true));

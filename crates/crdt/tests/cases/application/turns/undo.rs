@@ -380,3 +380,20 @@ fn undo_of_a_json_replacement_hides_nothing_that_another_user_has_added() {
         assert_eq!(view(&a)["alone"]["json"], json!({"a": {"b": 2}}));
     }
 }
+
+#[test]
+fn concurrent_replacement_returns_after_both_were_removed_and_brought_back() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"record_json": {"k": {}}}]})) {
+        for (user, name) in [(&mut a, "A"), (&mut b, "B")] {
+            in_card(user, &|card| {
+                card.record_json().set("/k", &json!({"by": name})).unwrap();
+            });
+        }
+        sync(&mut a, &mut b);
+        remove_cards(&mut a);
+
+        a.undo();
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["record_json"]["k"], json!({"by": "B"}));
+    }
+}

@@ -342,7 +342,11 @@ impl<'a> Change<'a> {
             return self.child(&key).revert(kind, now.child_mut(key), writer);
         }
 
-        if let Some(key) = before.filter(|key| now.child(key.clone()).creations() == 0) {
+        for (key, change) in self.changed_children() {
+            let is_removed = change.old.creations() > 0 && change.new.creations() == 0;
+            if !is_removed || now.child(key.clone()).creations() > 0 {
+                continue;
+            }
             let mut removed = self.child(&key).new.clone();
             removed.retract(|_, fact| *fact == Fact::Removed);
             let removal = Change {
