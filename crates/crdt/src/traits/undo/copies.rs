@@ -2,7 +2,7 @@
 //!
 //! A copy keeps its event's counter, and adds a multiple of [`REISSUE_OFFSET`] to the writer's ID.
 //!
-//! **Invariant.** Whoever writes a copy has seen or cancelled all copies with a smaller offset. At
+//! **Invariant.** The writer of a copy has seen or cancelled all copies with a smaller offset. At
 //! most one copy of an event is therefore live, however many replicas restore it.
 
 use super::live;

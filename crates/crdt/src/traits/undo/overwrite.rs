@@ -13,7 +13,7 @@ impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
     /// Returns none if another user has replaced the change's result.
     ///
     /// A write that is still live stands only for itself, so an equal concurrent write stays. Once
-    /// it is gone, every write that `reads_alike` stands for it, whoever has made that one.
+    /// it is gone, every write that `reads_alike` stands for it, regardless of its writer.
     pub(crate) fn take_back(
         &self,
         now: &mut DotFun<V>,
