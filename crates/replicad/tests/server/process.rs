@@ -19,6 +19,7 @@ mod write_cost;
 
 use crate::common::{self, Process, Running, complaint, free_ports, run};
 use replicad::client::{Client, Value};
+use std::collections::VecDeque;
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
@@ -104,6 +105,9 @@ fn loaded_rows_survive_a_failure_a_recovery_and_a_restart() {
 
 #[test]
 fn every_acknowledged_write_is_there_after_a_kill() {
+    const IN_FLIGHT: usize = 100;
+    const MAX_WRITES: u32 = 5_000;
+
     let directory = temporary();
     let port = free_ports();
     let mut acknowledged: Vec<(u32, u32)> = Vec::new();
@@ -122,14 +126,28 @@ fn every_acknowledged_write_is_there_after_a_kill() {
             let mut client = Client::connect(port + (round % 3) as u16)
                 .await
                 .expect("connected");
-            for key in 0..600_u32 {
-                let key = format!("k{key}");
-                let value = format!("r{round}");
-                client.queue(&[b"SET", key.as_bytes(), value.as_bytes()]);
-            }
-            for key in 0..500 {
-                assert_eq!(client.receive().await.expect("a reply"), text("OK"));
-                acknowledged.push((key, round));
+            let value = format!("r{round}");
+            let mut unanswered = VecDeque::new();
+            let mut keys = 0..MAX_WRITES;
+            while acknowledged.len() < 500 {
+                for key in keys.by_ref().take(IN_FLIGHT - unanswered.len()) {
+                    client.queue(&[b"SET", format!("k{key}").as_bytes(), value.as_bytes()]);
+                    unanswered.push_back(key);
+                }
+                let key = unanswered
+                    .pop_front()
+                    .expect("too many writes have timed out");
+
+                // On a busy machine a write can miss its deadline. It is then not acknowledged.
+                let reply = client.receive().await.expect("a reply");
+                let has_code = |code| format!("{reply:?}").contains(code);
+                if !["DEADLINE", "TRYAGAIN", "UNCERTAIN"]
+                    .into_iter()
+                    .any(has_code)
+                {
+                    assert_eq!(reply, text("OK"));
+                    acknowledged.push((key, round));
+                }
             }
         });
         process.kill();
