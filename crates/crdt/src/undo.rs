@@ -51,7 +51,7 @@
 //! - The step created a record or variant that has other users' content, and that stays. It stays
 //!   if the undo has skipped a step to get there. Outside lists and trees, it also stays if another
 //!   user has removed it and brought it back. A `Json` container that has replaced a value stays
-//!   in any case.
+//!   unless another user has created it too.
 //!
 //! # Limits
 //!

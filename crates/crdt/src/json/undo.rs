@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use super::Json;
 use super::assign::discard;
 use super::node::{Head, Node, NodeEdit, edit_array, edit_object, edit_text, register};
+use super::store::Boxed;
 use crate::causal::{CausalContext, Edit};
 use crate::sequence::{List, Text};
 use crate::traits::undo::{
@@ -56,7 +57,7 @@ impl Undo for Node {
                     .filter(|head| Some(*head) == left.head());
                 let is_shared = creations.count() > 1 && has_own_event(&now.parts.0, events);
                 let content = || inverse_of([None, Some(&*left)], &live(&*left));
-                if !may_remove(now, content, is_shared, events) {
+                if !may_remove(&without_hidden(now, &left), content, is_shared, events) {
                     return;
                 }
             }
@@ -77,6 +78,21 @@ impl Undo for Node {
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
         restore_field(&self.parts, edit, |it| &mut it.parts);
         discard_tombstones(edit, [self.array().is_some(), self.text().is_some()]);
+    }
+}
+
+/// Returns the container that `node` shows, under the heads of `left`. Concurrent writes can have
+/// added other heads and containers, which an undo reveals rather than hides.
+fn without_hidden(node: &Node, left: &Node) -> Node {
+    let mut containers = node.parts.1.get().cloned().unwrap_or_default();
+    let (object, (array, text)) = &mut containers;
+    match node.head() {
+        Some(Head::Object) => (*array, *text) = Default::default(),
+        Some(Head::Array) => (*object, *text) = Default::default(),
+        _ => (*object, *array) = Default::default(),
+    }
+    Node {
+        parts: (left.parts.0.clone(), Boxed::new(containers)),
     }
 }
 

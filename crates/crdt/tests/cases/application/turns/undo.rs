@@ -397,3 +397,19 @@ fn concurrent_replacement_returns_after_both_were_removed_and_brought_back() {
         assert_eq!(card(&mut a, &mut b)["record_json"]["k"], json!({"by": "B"}));
     }
 }
+
+#[test]
+fn undo_of_a_json_replacement_reveals_a_concurrent_edit_of_the_old_value() {
+    for [mut a, mut b] in pairs(&json!({"alone": {"json": {"a": {"x": 1}}}})) {
+        change(&mut a, &|board| {
+            board.alone().json().set("/a", &json!([])).unwrap();
+        });
+        change(&mut b, &|board| {
+            board.alone().json().set("/a/y", &json!(2)).unwrap();
+        });
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(view(&a)["alone"]["json"], json!({"a": {"x": 1, "y": 2}}));
+    }
+}
