@@ -13,6 +13,7 @@ use super::diff::{Hunk, hunks, item_hunks, unique_pairs};
 use crate::traits::view::{ViewError, changed_entries};
 use evidence::{
     KEYS, extends, is_another_record, is_quantity, is_rearranged, key, likeness, name, omits,
+    omits_except,
 };
 
 const AMBIGUOUS: &str = "it is not clear which items were edited, added or removed; give records a \
@@ -91,7 +92,7 @@ pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, V
             })?;
             Ok(fields.into())
         }
-        (Value::Array(items), _, Value::Array(_)) if omits(view, old) => {
+        (Value::Array(items), _, Value::Array(_)) if omits_except(view, old, Value::is_null) => {
             let mut items = items.clone();
             for change in item_changes(view, [old, new], &|_| true)? {
                 match change {
@@ -111,9 +112,12 @@ pub(crate) fn patched(view: &Value, old: &Value, new: &Value) -> Result<Value, V
 
 /// Returns whether `new` is another record than `old`, rather than the same one under a new key.
 pub(crate) fn is_replaced(view: &Value, old: &Value, new: &Value) -> Result<bool, ViewError> {
-    let mut fields = new.as_object().into_iter().flatten();
+    let mut fields = [old, new]
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flatten();
     let is_other = is_another_record(old, new)
-        && fields.any(|(name, field)| !KEYS.contains(&name.as_str()) && old[name] != *field);
+        && fields.any(|(name, _)| !KEYS.contains(&name.as_str()) && old[name] != new[name]);
     if is_other && omits(view, old) {
         return Err(ViewError::new(PARTIAL));
     }
@@ -197,10 +201,12 @@ impl<'a> Matching<'a> {
             let gone = Vec::from_iter(hunk.old.filter(|from| !self.is_taken[*from]));
             let come = Vec::from_iter(hunk.new.filter(|to| self.sources[*to].is_none()));
             if let [from] = gone[..] {
-                let mut alike = come
-                    .iter()
-                    .filter(|to| extends(&self.old[from], &self.new[**to]));
-                if let (Some(&to), None) = (alike.next(), alike.next()) {
+                let item = &self.old[from];
+                let is_alike = |new| extends(item, new) || likeness(item, new).is_some();
+                let mut alike = come.iter().filter(|to| is_alike(&self.new[**to]));
+                if let (Some(&to), None) = (alike.next(), alike.next())
+                    && extends(item, &self.new[to])
+                {
                     self.pair(from, to);
                     continue;
                 }
@@ -229,18 +235,6 @@ impl<'a> Matching<'a> {
     /// Returns `false` if an item without a unique [`name`] has left or changed places, so that the
     /// user may have meant another one.
     fn is_certain(&self) -> bool {
-        // If items were only removed, their whole contents name them.
-        let is_kept = |(source, new): (&Option<usize>, &Value)| {
-            source.is_some_and(|from| self.old[from] == *new)
-        };
-        let only_removes = self.sources.is_sorted() && zip(&self.sources, self.new).all(is_kept);
-        let name = |item: &Value| {
-            if only_removes {
-                Some(item.to_string())
-            } else {
-                name(item)
-            }
-        };
         let names = Vec::from_iter(self.old.iter().map(name));
         let mut is_named = vec![false; names.len()];
         for (index, _) in unique_pairs([(); 2].map(|()| names.iter().enumerate())) {

@@ -60,8 +60,11 @@ where
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
         changed_entries(old, new, |name, old, new| {
             let key: K = key(name)?;
+            if is_removed(edit.get(&key), old, new)? {
+                edit.remove(&key);
+            }
             match new {
-                None => edit.remove(&key),
+                None => {}
                 Some(new) if edit.contains_key(&key) => {
                     edit.update(key, |value| write_changes(value, old, new))?;
                 }
@@ -116,8 +119,11 @@ where
     fn write_changes(edit: &mut Edit<'_, Self>, old: &Value, new: &Value) -> Result<(), ViewError> {
         changed_entries(old, new, |name, old, new| {
             let key: K = key(name)?;
+            if is_removed(edit.get(&key), old, new)? {
+                edit.remove(&key);
+            }
             match new {
-                None => edit.remove(&key),
+                None => {}
                 Some(new) if edit.contains_key(&key) => {
                     edit.update(key, |value| write_changes(value, old, new))?;
                 }
@@ -275,4 +281,16 @@ fn key<K: DeserializeOwned>(name: &str) -> Result<K, ViewError> {
         plain.or_else(|| from_json(&name.parse().ok()?).ok())
     };
     from_json(&name.into()).or_else(|error| parsed().ok_or(error))
+}
+
+/// Returns whether a plain change removes the entry `held`, or puts another record in its place.
+fn is_removed(
+    held: Option<&impl View>,
+    old: &Value,
+    new: Option<&Value>,
+) -> Result<bool, ViewError> {
+    match (held, new) {
+        (Some(held), Some(new)) => is_replaced(&held.to_json()?, old, new),
+        _ => Ok(new.is_none()),
+    }
 }

@@ -75,9 +75,16 @@ pub(super) fn is_rearranged(plain: &[Value], view: &[Value]) -> bool {
         differing.is_some_and(|(plain, _)| view.iter().any(|item| may_be_read_from(plain, item)));
     let held = BTreeSet::from_iter(view.iter().map(Value::to_string));
     let is_swapped = zip(plain, view).any(|(plain, view)| {
-        plain != view && held.contains(&plain.to_string()) && plain.is_array()
+        plain != view && held.contains(&plain.to_string()) && has_array(plain)
     });
     plain.len() != view.len() || is_elsewhere || is_swapped
+}
+
+fn has_array(value: &Value) -> bool {
+    value.is_array()
+        || value
+            .as_object()
+            .is_some_and(|fields| fields.values().any(has_array))
 }
 
 /// Ignores the arrays, because a set can have any order.
@@ -96,14 +103,18 @@ fn may_be_read_from(plain: &Value, view: &Value) -> bool {
 
 /// Returns whether `view` has a field with a value that `plain` lacks.
 pub(super) fn omits(view: &Value, plain: &Value) -> bool {
+    omits_except(view, plain, is_blank)
+}
+
+pub(super) fn omits_except(view: &Value, plain: &Value, is_empty: fn(&Value) -> bool) -> bool {
     match (view, plain) {
         (Value::Array(items), Value::Array(plain)) => {
-            zip(items, plain).any(|(item, plain)| omits(item, plain))
+            zip(items, plain).any(|(item, plain)| omits_except(item, plain, is_empty))
         }
         (Value::Object(fields), Value::Object(plain)) => fields.iter().any(|(key, field)| {
-            plain
-                .get(key)
-                .map_or(!is_blank(field), |plain| omits(field, plain))
+            plain.get(key).map_or(!is_empty(field), |plain| {
+                omits_except(field, plain, is_empty)
+            })
         }),
         _ => false,
     }

@@ -3,7 +3,7 @@
 use crdt::json::text;
 use crdt::laws::Choices;
 use crdt::view::{View as _, ViewError};
-use crdt::{Doc, RecordJson};
+use crdt::{Doc, RecordJson, RecordList, RecordMap, Register, Text};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -272,11 +272,72 @@ fn plain_change_never_guesses_at_the_cost_of_an_omitted_field() {
         id: 2,
         lines: Vec::new()
     }));
-    assert!(accepts(|order| _ = order.lines.remove(0)));
-    assert_eq!(
-        doc.get("/first/lines"),
-        Some(json!([{"name": "b", "count": 2}]))
-    );
+    assert!(!accepts(|order| order.lines.retain_mut(|line| {
+        line.count -= 1;
+        line.count > 0
+    })));
+    assert_eq!(doc.get("/first"), Some(order(1, 2)));
+}
+
+#[derive(Serialize, Deserialize)]
+struct Person {
+    id: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+}
+
+#[test]
+fn other_record_in_a_map_inherits_no_omitted_field() {
+    let mut doc = Doc::<RecordMap<String, RecordJson>>::new().unwrap();
+    doc.fill_template(&json!({"owner": {"id": 1, "name": "a", "phone": "1"}}))
+        .unwrap();
+    for name in [Some("b".to_owned()), None] {
+        let replace = |all: &mut BTreeMap<String, Person>| {
+            _ = all.insert("owner".into(), Person { id: 2, name })
+        };
+        assert_eq!(doc.change_plain(replace).unwrap_err().pointer, "/owner");
+    }
+}
+
+#[test]
+fn blank_field_that_the_plain_type_omits_stays_in_a_register() {
+    #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+    struct Contact {
+        id: u8,
+        name: String,
+        phone: String,
+    }
+    impl crdt::encoding::Shape for Contact {
+        const SHAPE: u32 = 1;
+    }
+
+    let contacts = |name| json!([{"id": 1, "name": name, "phone": ""}]);
+    let mut doc = Doc::<Register<Vec<Contact>>>::new().unwrap();
+    doc.fill_template(&contacts("a")).unwrap();
+    doc.change_plain(|all: &mut Vec<Person>| all[0].name = Some("b".into()))
+        .unwrap();
+    assert_eq!(doc.to_json().unwrap(), contacts("b"));
+}
+
+#[test]
+fn new_neighbour_that_contains_an_edited_title_does_not_take_its_place() {
+    let mut doc = Doc::<RecordList<Text>>::new().unwrap();
+    doc.fill_template(&json!(["tea"])).unwrap();
+    let edit = |titles: &mut Vec<String>| *titles = vec!["Tea".into(), "steak".into()];
+    assert!(doc.change_plain(edit).is_err());
+}
+
+#[test]
+fn set_of_records_with_pairs_loses_the_right_item() {
+    type Cell = BTreeMap<String, (u8, u8)>;
+
+    let mut doc = Doc::<RecordJson>::new().unwrap();
+    doc.fill_template(&json!({"cells": [{"at": [3, 4]}, {"at": [1, 2]}]}))
+        .unwrap();
+    let remove =
+        |all: &mut BTreeMap<String, BTreeSet<Cell>>| all.get_mut("cells").unwrap().pop_first();
+    doc.change_plain(remove).unwrap();
+    assert_eq!(doc.to_value(), json!({"cells": [{"at": [3, 4]}]}));
 }
 
 #[test]
