@@ -8,11 +8,11 @@
 //! | [`ResettableCounter`] | yes | yes; frees memory | the runs of equal increments since the last reset |
 //! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, multiplied by the writers that have reset it |
 //!
-//! Use [`ResettableCounter`] in an application's document: its resets, undos and restores are
-//! exact. [`Counter`] can also be nested, and stays small under any number of increments. Use
-//! [`PnCounter`] for a standalone number without a causal context. [`RunningTotalCounter`] also
-//! resets exactly and does not grow with the number of increments, but it cannot be removed from a
-//! container.
+//! Use [`ResettableCounter`] in an application's document: no reset, undo or restore makes it count
+//! an increment twice. [`Counter`] can also be nested, and stays small under any number of
+//! increments. Use [`PnCounter`] for a standalone number without a causal context.
+//! [`RunningTotalCounter`] also resets exactly and does not grow with the number of increments, but
+//! it cannot be removed from a container.
 
 mod grow_only;
 mod nestable;

@@ -44,8 +44,8 @@ use crate::traits::{Choices, Generate, Sample as _};
 /// | [`ResettableCounter`](crate::ResettableCounter) | only the increment survives | yes | the increments, unless they are equal and consecutive |
 /// | [`RunningTotalCounter`](crate::RunningTotalCounter) | only the increment survives | no | the writers, multiplied by the writers that have reset it |
 ///
-/// Use `ResettableCounter` in an application's document, where it is exact under every undo and
-/// restore. For counts that a program makes in large numbers, use `Counter`, or
+/// Use `ResettableCounter` in an application's document, where no undo or restore makes it count an
+/// increment twice. For counts that a program makes in large numbers, use `Counter`, or
 /// `RunningTotalCounter` if resets race with increments and must be exact.
 ///
 /// # Details
