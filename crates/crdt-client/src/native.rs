@@ -4,6 +4,7 @@
 
 mod builder;
 mod client;
+mod dial;
 mod directory;
 mod document;
 mod error;

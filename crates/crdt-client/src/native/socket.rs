@@ -11,6 +11,7 @@ use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use {std::io, std::sync::Arc, tokio_rustls::rustls::ClientConfig, tokio_tungstenite::Connector};
 
 use super::Error;
+use super::dial::dial;
 
 /// The size of the read buffer. The library clears all of it before each read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
@@ -53,15 +54,16 @@ impl Nodes {
         let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
         let config = Some(config.max_message_size(Some(MAX_FRAME_BYTES)));
         #[cfg(feature = "tls")]
-        let connecting = tokio_tungstenite::connect_async_tls_with_config(
-            request,
-            config,
-            true,
-            self.connector(url)?,
-        );
+        let connector = self.connector(url)?;
+
+        let socket = dial(url).await?;
+        #[cfg(feature = "tls")]
+        let connecting =
+            tokio_tungstenite::client_async_tls_with_config(request, socket, config, connector);
         #[cfg(not(feature = "tls"))]
-        let connecting = tokio_tungstenite::connect_async_with_config(request, config, true);
+        let connecting = tokio_tungstenite::client_async_with_config(request, socket, config);
         let (mut sink, mut frames) = connecting.await?.0.split();
+
         let reading = async {
             while let Some(frame) = frames.next().await {
                 if let Message::Binary(frame) = frame? {
