@@ -8,6 +8,7 @@ mod dial;
 mod directory;
 mod document;
 mod error;
+mod lock;
 mod shared;
 mod slot;
 mod socket;

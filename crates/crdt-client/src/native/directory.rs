@@ -22,6 +22,7 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 
 use super::Error;
+use super::lock::Lock;
 
 const CHUNKS: &str = "crdt";
 const NAME: &str = "name";
@@ -40,7 +41,7 @@ const REPLICAS: &str = "replicas";
 /// All methods block.
 pub(super) struct Directory {
     path: PathBuf,
-    lock: File,
+    lock: Lock,
 }
 
 /// The files of one document.
@@ -62,14 +63,11 @@ impl Directory {
             new.into_iter().try_for_each(sync_parent)?;
             private().open(path.join(LOCK))
         };
-        let lock = create().map_err(at(&path))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            // Android has no such lock, and gives each app a directory of its own.
-            Err(TryLockError::Error(error)) if error.kind() == ErrorKind::Unsupported => {}
+        let lock = match Lock::acquire(create().map_err(at(&path))?, &path) {
+            Ok(lock) => lock,
             Err(TryLockError::WouldBlock) => return Err(Error::Locked(path)),
             Err(TryLockError::Error(error)) => return Err(at(&path)(error)),
-        }
+        };
         let directory = Self { path, lock };
         #[cfg(unix)]
         directory.restrict()?;
@@ -114,7 +112,7 @@ impl Directory {
     }
 
     pub(super) fn unlock(&self) {
-        let _closing_unlocks_too = self.lock.unlock();
+        self.lock.release();
     }
 
     /// Hides the files that version 0.1.2 left readable for other users. The lock's mode shows
@@ -123,7 +121,7 @@ impl Directory {
     fn restrict(&self) -> Result<(), Error> {
         use std::os::unix::fs::PermissionsExt as _;
 
-        let metadata = self.lock.metadata().map_err(at(&self.path))?;
+        let metadata = fs::metadata(self.path.join(LOCK)).map_err(at(&self.path))?;
         if metadata.permissions().mode() & 0o077 == 0 {
             return Ok(());
         }
