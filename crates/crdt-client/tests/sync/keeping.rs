@@ -74,6 +74,29 @@ async fn template_of_a_reader_is_no_error_but_an_edit_of_it_is() -> TestResult {
     Ok(())
 }
 
+#[tokio::test]
+async fn template_of_a_forbidden_or_deleted_note_is_no_unconfirmed_edit() -> TestResult {
+    let cluster = cluster(1).await;
+    cluster.node(1).delete(NAME).await?;
+    for (token, error) in [("none", SyncError::Denied), ("write", SyncError::Deleted)] {
+        let laptop = Laptop::new();
+        laptop.network.lead_to(&serve(cluster.node(1)));
+        let client = start_as(&laptop, token).await?;
+        let note = client.document::<Note>(NAME).await?;
+        note.update(|note| note.fill_template(&json!({"body": "tea"})))?;
+        assert_eq!(verdict(note.stored()).await, Err(error));
+        client.close().await?;
+
+        let client = start_as(&laptop, token).await?;
+        assert!(client.unconfirmed().await?.is_empty());
+        let note = client.document::<Note>(NAME).await?;
+        note.update(|note| note.fill_template(&json!({"body": "tea"})))?;
+        assert!(store(&note, "!").await.is_err());
+        assert_eq!(Vec::from_iter(client.unconfirmed().await?), [NAME]);
+    }
+    Ok(())
+}
+
 #[test]
 fn template_with_a_whole_float_is_the_one_that_javascript_writes() -> TestResult {
     let mut document = Document::<Json>::new()?;

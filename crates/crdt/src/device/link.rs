@@ -41,6 +41,10 @@ pub(super) struct NodeLink {
     /// The numbers of the latest confirmed change, and of the latest refused one.
     pub(super) stored: u64,
     pub(super) refused: u64,
+    /// The edits up to this count are only templates, of a document that is forbidden or deleted.
+    pub(super) waived: u64,
+    /// False once the copy is known to have more than its templates.
+    may_have_only_templates: bool,
     /// The numbers of the changes that the node has neither confirmed nor refused.
     pub(super) unconfirmed: VecDeque<u64>,
     /// Counts the messages and the changes of the stage that may concern the application.
@@ -109,6 +113,8 @@ impl NodeLink {
             edits: marks.is_unconfirmed.into(),
             stored: 0,
             refused: 0,
+            waived: 0,
+            may_have_only_templates: false,
             unconfirmed: VecDeque::new(),
             events: 0,
             is_loaded: !marks.is_loading,

@@ -11,7 +11,8 @@ pub struct Status {
     pub is_loaded: bool,
     /// Whether this device is connected to a node that has opened the document for it.
     pub is_online: bool,
-    /// Whether a write quorum holds all changes of this device and their causal dependencies.
+    /// Whether a write quorum holds all changes of this device and their causal dependencies. A
+    /// forbidden or deleted document that has only templates counts as unchanged.
     pub is_stored: bool,
     /// Whether the device's access token allowed only reading when the document was last opened.
     pub is_read_only: bool,

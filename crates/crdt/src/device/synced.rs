@@ -189,7 +189,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
     }
 
     pub(super) fn is_stored(&self) -> bool {
-        self.link.stored >= self.edit_count()
+        self.link.stored.max(self.link.waived) >= self.edit_count()
     }
 
     /// Returns whether the document needs a channel, even at the expense of an idle document.

@@ -87,6 +87,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         let templates = self.document.templates().context().event_count();
         // The withheld edits may be no more than a template that the application has now named.
         let may_be_template = mem::replace(&mut link.noticed_templates, templates) != templates;
+        link.may_have_only_templates |= may_be_template;
         // A refresh waits for the changes in flight, and later edits wait for the refresh.
         let needs_refresh = link.channel < link.wanted_channel;
         let may_refresh = needs_refresh && link.unconfirmed.is_empty();
@@ -97,8 +98,27 @@ impl<D: Syncable + ?Sized> Synced<D> {
             self.send_edits(outbox);
         }
         self.review_refusal(outbox);
+        self.waive_templates();
         let link = &mut self.link;
         if link.is_open() && link.company.advance(link.channel, outbox) {
+            link.events += 1;
+        }
+    }
+
+    /// Stops counting templates as unconfirmed edits, if the device may never upload them.
+    fn waive_templates(&mut self) {
+        let is_barred = matches!(
+            self.link.error,
+            Some(SyncError::Denied | SyncError::Deleted)
+        );
+        if !is_barred || !self.link.may_have_only_templates || self.is_stored() {
+            return;
+        }
+
+        let link = &mut self.link;
+        link.may_have_only_templates = !self.document.has_edits_beyond(&Digest::default());
+        if link.may_have_only_templates {
+            link.waived = link.edits;
             link.events += 1;
         }
     }
