@@ -86,6 +86,8 @@ pub(super) struct State {
 
 struct Opening {
     budget: Budget,
+    /// Whether the device has needed a permit. It gives that up if the read stalls.
+    is_large: bool,
     catch_up: Option<OwnedSemaphorePermit>,
 }
 
@@ -127,7 +129,7 @@ impl State {
 
     /// Returns the cost of the work that is due, apart from the decoding of a reply.
     pub(super) fn step_cost(&self) -> Cost {
-        if self.opening.values().any(|it| it.catch_up.is_some()) {
+        if self.opening.values().any(|opening| opening.is_large) {
             return Cost::Large;
         }
         let reading = self.pass_cost().max(Cost::of_input(self.digest_bytes));
@@ -141,6 +143,25 @@ impl State {
             digest.max(self.pass_cost()) == Cost::Large
         };
         self.opening.len() < MAX_OPENING && self.waiting.values().next().is_some_and(is_large)
+    }
+
+    pub(super) fn holds_catch_up(&self) -> bool {
+        self.opening
+            .values()
+            .any(|opening| opening.catch_up.is_some())
+    }
+
+    /// Returns whether a device that has given up its permit has yet to be served.
+    pub(super) fn has_stalled_catch_up(&self) -> bool {
+        self.opening
+            .values()
+            .any(|opening| opening.is_large && opening.catch_up.is_none())
+    }
+
+    pub(super) fn release_catch_ups(&mut self) {
+        for opening in self.opening.values_mut() {
+            opening.catch_up = None;
+        }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -188,7 +209,12 @@ impl State {
                         self.cache.use_protocol_1(member);
                     }
                     let catch_up = catch_up.take();
-                    self.opening.insert(member, Opening { budget, catch_up });
+                    let opening = Opening {
+                        budget,
+                        is_large: catch_up.is_some(),
+                        catch_up,
+                    };
+                    self.opening.insert(member, opening);
                 }
                 Err(error) => self.close(member, error),
             }

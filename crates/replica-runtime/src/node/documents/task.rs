@@ -28,6 +28,9 @@ const PAUSE_FACTOR: u32 = 4;
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
+/// The time for which a room may keep a permit for a catch-up while it waits for the replicas.
+const STALL: Duration = Duration::from_millis(250);
+
 pub(super) struct Task {
     room: Arc<Room>,
     kind: TypeId,
@@ -43,12 +46,17 @@ pub(super) struct Task {
     pause: Option<BoxFuture<'static, ()>>,
     /// The room's place in the queue for catch-ups. However many devices wait, it has only one.
     catch_up: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
+    /// Ends the room's use of such permits.
+    stall: Option<BoxFuture<'static, ()>>,
+    /// Whether a reply may cause a catch-up that has no permit.
+    has_stalled: bool,
 }
 
 enum Event {
     Input,
     Replied(Result<Reply, Error>),
     MayCatchUp(Option<OwnedSemaphorePermit>),
+    Stalled,
     Resumed,
     KeyChanged,
     Announced(Announcement),
@@ -73,6 +81,8 @@ impl Task {
             requested_at: Instant::now(),
             pause: None,
             catch_up: None,
+            stall: None,
+            has_stalled: false,
         }
     }
 
@@ -87,6 +97,7 @@ impl Task {
             event = tokio::select! {
                 reply = finish(&mut self.request) => Event::Replied(reply),
                 () = finish(&mut self.pause) => Event::Resumed,
+                () = finish(&mut self.stall) => Event::Stalled,
                 permit = finish(&mut self.catch_up) => Event::MayCatchUp(permit),
                 () = self.room.has_input.notified(), if is_idle => Event::Input,
                 key = self.changes.recv(), if is_idle => {
@@ -106,8 +117,9 @@ impl Task {
             Event::Replied(Ok(reply)) => {
                 let bytes = reply.chunks.iter().map(Bytes::len).sum();
                 cost = Cost::of_input(bytes);
-                // The members of a loaded document do not wait for other documents.
-                if self.is_loading && cost == Cost::Large {
+                // The members of a loaded document do not wait for other documents, except after a
+                // stall, whose end could otherwise start any number of catch-ups at once.
+                if self.has_stalled || (self.is_loading && cost == Cost::Large) {
                     let _waiting = Share::new(&self.room.resources.memory, bytes);
                     let loads = Arc::clone(&self.room.resources.loads);
                     decoder = loads.acquire_owned().await.ok();
@@ -170,18 +182,29 @@ impl Task {
                 state.charge(member, share);
             }
         }
-        if !state.needs_catch_up() {
-            self.catch_up = None;
-        } else if self.catch_up.is_none() {
-            let permits = Arc::clone(&state.resources.catch_ups);
-            self.catch_up = Some(Box::pin(async { permits.acquire_owned().await.ok() }));
-        }
+        self.review_catch_ups(state);
         let is_freed = state.is_idle() && engine.documents().remove(state, self.kind);
         if is_freed {
             // The last reference to the room may be dropped on a worker.
             state.empty(&SyncError::unavailable("the document was closed"));
         }
         !is_freed
+    }
+
+    /// Queues for a permit if a device needs one, and limits the time for which the room holds any.
+    fn review_catch_ups(&mut self, state: &State) {
+        self.has_stalled = state.has_stalled_catch_up();
+        if self.has_stalled || !state.needs_catch_up() {
+            self.catch_up = None;
+        } else if self.catch_up.is_none() {
+            let permits = Arc::clone(&state.resources.catch_ups);
+            self.catch_up = Some(Box::pin(async { permits.acquire_owned().await.ok() }));
+        }
+
+        self.stall = None;
+        if state.holds_catch_up() {
+            self.stall = Some(Box::pin(time::sleep_until(self.requested_at + STALL)));
+        }
     }
 
     fn handle(&mut self, state: &mut State, event: Event) {
@@ -193,6 +216,7 @@ impl Task {
             }
             Event::Input | Event::Replied(_) | Event::Resumed => {}
             Event::MayCatchUp(permit) => state.admit(permit),
+            Event::Stalled => state.release_catch_ups(),
             Event::KeyChanged => state.cache.handle_key_changed(),
             Event::Announced(announcement) => state.cache.handle_announcement(&announcement),
             Event::Tick => {
