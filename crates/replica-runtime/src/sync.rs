@@ -24,6 +24,8 @@ mod limits;
 mod output;
 mod reader;
 mod session;
+mod socket;
+mod tokens;
 
 use axum::Router;
 use axum::extract::ConnectInfo;
@@ -49,6 +51,7 @@ use crate::node::Node;
 use crate::node::documents::{Registry, Resources, Served, Types};
 use crate::system::lock;
 use http::Gate;
+use tokens::Tokens;
 
 /// A device's permission for one document, as returned by the hook of [`Node::sync_server`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,6 +99,7 @@ pub struct Server {
     unauthorised: Arc<AtomicUsize>,
     /// Notified when the server has too many connections, or too many of those.
     is_full: Notify,
+    tokens: Tokens,
 }
 
 impl AccessRequest {
@@ -152,6 +156,7 @@ impl Node<Documents> {
             output_bytes: Arc::default(),
             unauthorised: Arc::default(),
             is_full: Notify::new(),
+            tokens: Tokens::default(),
         }
     }
 }
@@ -201,6 +206,9 @@ impl Server {
     ///
     /// On a public network, put a proxy in front that provides TLS. A socket has ten seconds for
     /// its HTTP request, and less while many others are sending theirs.
+    ///
+    /// For load balancers, a plain `GET /` has the status 200 while the node is
+    /// [ready](Node::ready), and otherwise 503. The same holds for [`routes`](Self::routes).
     ///
     /// # Errors
     /// None at present: the server retries if it cannot accept a socket.

@@ -8,6 +8,7 @@
 mod authorisation;
 mod budgets;
 mod client;
+mod fairness;
 mod golden;
 mod history;
 mod isolation;

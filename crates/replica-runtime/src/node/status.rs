@@ -71,8 +71,8 @@ pub struct SyncStatus {
     /// - `denied`, `undecided`: the result of the authorisation hook.
     /// - `read_only`: a change from a reader. Current clients send none.
     /// - `wrong_type`, `deleted`, `too_large`, `incompatible`: that `SyncError`.
-    /// - `connections`, `open_documents`, `total_memory_bytes`, `total_buffer_bytes`: that field of
-    ///   `sync::Limits`.
+    /// - `connections`, `connections_per_token`, `open_documents`, `total_memory_bytes`,
+    ///   `total_buffer_bytes`: that field of `sync::Limits`.
     /// - `decoded_document`, `queued_output` and the like: the `what` of a `SyncError::OverLimit`.
     /// - `failure`: a document that the node could not read or store.
     pub refusals: BTreeMap<String, u64>,

@@ -1,20 +1,23 @@
 //! The socket of one device, from its upgrade to its end.
 
-use axum::extract::ws::{Message, WebSocket};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;
-use crdt::document::cluster::internal::{CONNECTION, PROTOCOL_2, ToDevice, encode};
+use crdt::document::cluster::internal::{CONNECTION, ToDevice, encode};
 use futures_util::stream::SplitSink;
 use futures_util::{SinkExt as _, StreamExt as _};
+use hyper::upgrade::Upgraded;
 use std::sync::Arc;
 use tokio::time;
+use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Server;
+use super::limits::Rate;
 use super::output::Output;
 use super::reader::read;
 use super::session::Session;
+use super::socket::{self, Socket};
 use crate::node::documents::Share;
 
 /// The size of the frames of a long message. A device sees only whole frames, and leaves a node
@@ -24,13 +27,18 @@ const FRAME_BYTES: usize = 4 << 10;
 struct Writer {
     server: Arc<Server>,
     output: Arc<Output>,
-    sink: SplitSink<WebSocket, Message>,
+    sink: SplitSink<Socket, Message>,
 }
 
-pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) {
+pub(super) async fn run(
+    server: Arc<Server>,
+    stream: Upgraded,
+    upgrade: Parts,
+    is_protocol_2: bool,
+) {
     let _counted = Share::new(&server.resources().connections, 1);
-    let is_protocol_2 = socket.protocol().is_some_and(|it| it == PROTOCOL_2);
-    let (sink, frames) = socket.split();
+    let messages = Arc::new(Rate::new(server.limits.messages_per_second, 1));
+    let (sink, frames) = socket::open(stream, Arc::clone(&messages)).await.split();
     let output = Arc::new(Output::new(&server, is_protocol_2));
     let mut writer = Writer {
         server: Arc::clone(&server),
@@ -45,7 +53,7 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
     }));
     let session = Session::new(&server, Arc::clone(&output), upgrade);
     tokio::select! {
-        Err(error) = read(frames, &session) => output.close(error),
+        Err(error) = read(frames, &messages, &session) => output.close(error),
         error = session.send_heartbeats() => output.close(error),
         Some(error) = session.make_way() => output.close(error),
         never = session.reauthorise() => match never {},
@@ -58,7 +66,7 @@ pub(super) async fn run(server: Arc<Server>, socket: WebSocket, upgrade: Parts) 
 }
 
 impl Writer {
-    async fn run(&mut self) -> Result<(), axum::Error> {
+    async fn run(&mut self) -> Result<(), Error> {
         if self.output.is_protocol_2 {
             self.send(&ToDevice::Protocol2).await?;
         }
@@ -85,7 +93,7 @@ impl Writer {
 
     /// Sends the replicas if they have changed. This needs no authorisation, because a device whose
     /// documents are all closed must learn of a restore too. The list holds only hashes.
-    async fn list_replicas(&mut self, listed: &mut Vec<(u64, u64)>) -> Result<(), axum::Error> {
+    async fn list_replicas(&mut self, listed: &mut Vec<(u64, u64)>) -> Result<(), Error> {
         if !self.output.is_protocol_2 {
             return Ok(());
         }
@@ -97,13 +105,13 @@ impl Writer {
         self.send(&ToDevice::Replicas(replicas)).await
     }
 
-    async fn send(&mut self, message: &ToDevice) -> Result<(), axum::Error> {
+    async fn send(&mut self, message: &ToDevice) -> Result<(), Error> {
         let mut stream = Vec::new();
         encode(CONNECTION, message, &mut stream);
         self.write(stream.into()).await
     }
 
-    async fn write(&mut self, mut stream: Bytes) -> Result<(), axum::Error> {
+    async fn write(&mut self, mut stream: Bytes) -> Result<(), Error> {
         while !stream.is_empty() {
             let frame = stream.split_to(stream.len().min(FRAME_BYTES));
             self.sink.send(Message::Binary(frame)).await?;

@@ -1,15 +1,20 @@
 //! The HTTP side of a connection: accepting its socket, and upgrading it to a WebSocket.
 
-use axum::extract::{ConnectInfo, Request, State, WebSocketUpgrade};
-use axum::http::header::{CONNECTION, HOST, ORIGIN};
+use axum::extract::{ConnectInfo, FromRequestParts as _, Request, State, WebSocketUpgrade};
+use axum::http::header::{
+    CONNECTION, HOST, ORIGIN, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+    UPGRADE,
+};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::serve::Listener;
 use axum::{Extension, Router};
-use crdt::document::cluster::internal::{MAX_FRAME_BYTES, PROTOCOL, PROTOCOL_2};
+use crdt::document::cluster::internal::{PROTOCOL, PROTOCOL_2};
+use futures_util::FutureExt as _;
 use hyper::server::conn::http1;
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use std::collections::VecDeque;
@@ -19,17 +24,12 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{self, Instant};
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Server, connection};
 use crate::net::descriptors;
 use crate::system::lock;
-
-/// The size of a connection's read buffer. The library's default would dominate its memory.
-const READ_BUFFER_BYTES: usize = 2 << 10;
-
-/// The space in a connection's write buffer beside one frame.
-const PONG_BYTES: usize = 4 << 10;
 
 /// The file descriptors for the node's peers: two connections each way with each of 16 peers, as
 /// many that are being replaced, and 64 unauthenticated ones.
@@ -77,7 +77,7 @@ impl Gate {
     }
 
     pub(super) fn routes<S: Clone + Send + Sync + 'static>(self: Arc<Self>) -> Router<S> {
-        Router::new().route("/", get(upgrade)).with_state(self)
+        Router::new().route("/", get(respond)).with_state(self)
     }
 
     /// Accepts sockets. Unlike [`axum::serve()`], bounds those that have not been upgraded yet.
@@ -138,13 +138,29 @@ impl Gate {
     }
 }
 
-async fn upgrade(
-    State(gate): State<Arc<Gate>>,
-    socket: WebSocketUpgrade,
-    request: Request,
-) -> Response {
+async fn respond(State(gate): State<Arc<Gate>>, request: Request) -> Response {
+    let (request, _) = request.into_parts();
+    if [UPGRADE, SEC_WEBSOCKET_KEY]
+        .iter()
+        .any(|name| request.headers.contains_key(name))
+    {
+        return upgrade(&gate, request).await;
+    }
+    match gate.server.node.ready().now_or_never() {
+        Some(Ok(())) => (StatusCode::OK, "ready\n").into_response(),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n").into_response(),
+    }
+}
+
+/// Lets axum check the request, but takes over the stream, because axum would hide its fragments.
+async fn upgrade(gate: &Gate, mut request: Parts) -> Response {
+    let stream = request.extensions.get::<OnUpgrade>().cloned();
+    let socket = match WebSocketUpgrade::from_request_parts(&mut request, &()).await {
+        Ok(socket) => socket,
+        Err(rejection) => return rejection.into_response(),
+    };
+
     let server = Arc::clone(&gate.server);
-    let (mut request, _) = request.into_parts();
     let refuse = |status: StatusCode, cause, reason: String| {
         gate.server.resources().count_refusal(cause);
         (status, [(CONNECTION, "close")], reason).into_response()
@@ -153,31 +169,47 @@ async fn upgrade(
         return refuse(StatusCode::FORBIDDEN, "origin", reason);
     }
     let socket = socket.protocols([PROTOCOL_2, PROTOCOL]);
-    if socket.selected_protocol().is_none() {
+    let Some(protocol) = socket.selected_protocol() else {
         let reason =
             format!("this server speaks only the subprotocols {PROTOCOL_2} and {PROTOCOL}");
         return refuse(StatusCode::BAD_REQUEST, "subprotocol", reason);
-    }
+    };
     let Ok(slot) = Arc::clone(&gate.slots).try_acquire_owned() else {
         server.is_full.notify_waiters();
         let limit = server.limits.connections;
         let reason = format!("this node has reached its limit of {limit} connections");
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "connections", reason);
     };
+
     // The parts of the request would keep the whole read buffer of the HTTP connection alive.
     for value in request.headers.values_mut() {
         *value = HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone());
     }
     request.uri = request.uri.to_string().parse().unwrap_or(request.uri);
-    socket
-        .read_buffer_size(READ_BUFFER_BYTES)
-        // Each frame is flushed, so only the automatic replies to pings can pile up.
-        .write_buffer_size(0)
-        .max_write_buffer_size(MAX_FRAME_BYTES + PONG_BYTES)
-        .max_frame_size(MAX_FRAME_BYTES)
-        .max_message_size(MAX_FRAME_BYTES)
-        .on_upgrade(|socket| async move {
-            connection::run(server, socket, request).await;
-            drop(slot);
-        })
+
+    let key = request
+        .headers
+        .get(SEC_WEBSOCKET_KEY)
+        .map(HeaderValue::as_bytes);
+    let accept = [(
+        SEC_WEBSOCKET_ACCEPT,
+        derive_accept_key(key.unwrap_or_default()),
+    )];
+    let is_protocol_2 = protocol == PROTOCOL_2;
+    tokio::spawn(async move {
+        if let Some(stream) = stream
+            && let Ok(stream) = stream.await
+        {
+            connection::run(server, stream, request, is_protocol_2).await;
+        }
+        drop(slot);
+    });
+    let switch = [(CONNECTION, "upgrade"), (UPGRADE, "websocket")];
+    (
+        StatusCode::SWITCHING_PROTOCOLS,
+        switch,
+        accept,
+        [(SEC_WEBSOCKET_PROTOCOL, protocol)],
+    )
+        .into_response()
 }

@@ -7,8 +7,8 @@ use tokio::time::{self, Instant};
 
 use crate::system::lock;
 
-/// The limits of a [`Server`](super::Server). All apply to each connection, except for
-/// `connections` and those on memory and buffers. None applies to server code or to replication.
+/// The limits of a [`Server`](super::Server). All apply to each connection, except for those on
+/// connections, memory and buffers. None applies to server code or to replication.
 ///
 /// The size limit of a document's content is the node's
 /// [`max_value_bytes`](replica::Config::max_value_bytes). Its history may be 16 times as large.
@@ -25,6 +25,12 @@ pub struct Limits {
     /// is too low, the server accepts fewer connections, so that its peers and its store still get
     /// file descriptors.
     pub connections: usize,
+    /// The maximum number of connections that one token has authorised. By default there is no
+    /// limit, because all devices may share a token. Set one if each user has a token of their own.
+    ///
+    /// A connection counts for the first token that has given it access, and each browser tab has a
+    /// connection. The server ends a further one with `SyncError::Unavailable`.
+    pub connections_per_token: usize,
     /// The maximum number of documents that one connection has open. The default is 256.
     pub open_documents: usize,
     /// The messages per second that a device may send before the server delays them. Opening a
@@ -78,6 +84,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             connections: 1 << 14,
+            connections_per_token: usize::MAX,
             open_documents: 256,
             messages_per_second: 500,
             bytes_per_second: 2 << 20,

@@ -1,6 +1,5 @@
 //! Reads the frames of one device, within its rates and the node's buffers.
 
-use axum::extract::ws::{Message, WebSocket};
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
@@ -13,9 +12,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{self, Instant};
+use tokio_tungstenite::tungstenite::Message;
 
 use super::limits::Rate;
 use super::session::{Advance, Session};
+use super::socket::Socket;
 
 /// The least that a frame counts for the rate of bytes, so that empty frames are not free.
 const MIN_FRAME_BYTES: usize = 64;
@@ -29,7 +30,7 @@ const FRAME_TIME: Duration = Duration::from_secs(1);
 struct Reader<'a> {
     session: &'a Session<'a>,
     decoder: Decoder,
-    messages: Rate,
+    messages: &'a Rate,
     /// The long message that is arriving, and the time at which it got its buffer.
     long: Option<(Advance, Instant)>,
     /// The bytes that are still to come of a refused long message.
@@ -37,7 +38,8 @@ struct Reader<'a> {
 }
 
 pub(super) async fn read(
-    mut frames: SplitStream<WebSocket>,
+    mut frames: SplitStream<Socket>,
+    messages: &Rate,
     session: &Session<'_>,
 ) -> Result<Infallible, SyncError> {
     let limits = &session.server.limits;
@@ -45,7 +47,7 @@ pub(super) async fn read(
     let mut reader = Reader {
         session,
         decoder: Decoder::default(),
-        messages: Rate::new(limits.messages_per_second, 1),
+        messages,
         long: None,
         refused_bytes: 0,
     };
@@ -73,7 +75,9 @@ pub(super) async fn read(
         let frame = match frame.transpose().map_err(SyncError::unavailable)? {
             Some(Message::Binary(frame)) => frame,
             Some(Message::Ping(_) | Message::Pong(_)) => Bytes::new(),
-            Some(Message::Text(_)) => return Err(SyncError::incompatible("a frame is not binary")),
+            Some(Message::Text(_) | Message::Frame(_)) => {
+                return Err(SyncError::incompatible("a frame is not binary"));
+            }
             Some(Message::Close(_)) | None => {
                 return Err(SyncError::unavailable("the device left"));
             }

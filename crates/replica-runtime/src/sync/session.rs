@@ -8,7 +8,7 @@ use crdt::document::cluster::internal::{
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time;
@@ -17,6 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::channel::{Change, Channel, Link, Reservation};
 use super::limits::Rate;
 use super::output::Output;
+use super::tokens::Place;
 use super::{Access, AccessRequest, Server};
 use crate::node::documents::{Application, Budget, Served, Share};
 use crate::system::lock;
@@ -51,6 +52,7 @@ pub(super) struct Session<'a> {
     suspended: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
     /// One until the hook has first granted access, and then zero.
     unauthorised: Mutex<Share>,
+    place: OnceLock<Place>,
 }
 
 /// The permission to open a document.
@@ -82,6 +84,7 @@ impl<'a> Session<'a> {
             channels: Mutex::default(),
             suspended: Mutex::default(),
             unauthorised: Mutex::new(unauthorised),
+            place: OnceLock::new(),
         }
     }
 
@@ -200,7 +203,7 @@ impl<'a> Session<'a> {
                 self.server.resources().count_refusal("undecided");
                 return Err(SyncError::unavailable("the token cannot be checked"));
             }
-            Access::Read | Access::Write => lock(&self.unauthorised).set(0),
+            Access::Read | Access::Write => self.admit(&open.token)?,
         }
         let served = self.server.types.of(&open.name);
         let served = served.filter(|it| it.shape == open.shape);
@@ -209,6 +212,26 @@ impl<'a> Session<'a> {
             access,
             served: served.ok_or(SyncError::WrongType)?,
         })
+    }
+
+    /// Counts the connection for the first token that gives it access. Beyond the limit, ends it.
+    fn admit(&self, token: &str) -> Result<(), SyncError> {
+        if self.was_authorised() {
+            return Ok(());
+        }
+
+        let limit = self.server.limits.connections_per_token;
+        let Some(place) = self.server.tokens.take_place(token, limit) else {
+            let error = self
+                .server
+                .resources()
+                .exhausted("connections_per_token", limit);
+            self.output.close(error.clone());
+            return Err(error);
+        };
+        self.place.get_or_init(|| place);
+        lock(&self.unauthorised).set(0);
+        Ok(())
     }
 
     async fn open(&self, id: u64, open: Box<OpenRequest>, mut advance: Advance) {

@@ -224,6 +224,14 @@ impl RawSocket {
         self.socket.send(frame).bounded().await.unwrap();
     }
 
+    /// Sends the frames in one write.
+    pub(crate) async fn send_frames(&mut self, frames: Vec<Message>) {
+        for frame in frames {
+            self.socket.feed(frame).bounded().await.unwrap();
+        }
+        self.socket.flush().bounded().await.unwrap();
+    }
+
     /// Returns the next frame, unless the socket has ended.
     pub(crate) async fn receive_frame(&mut self) -> Option<Message> {
         self.socket.next().bounded().await?.ok()
