@@ -5,7 +5,7 @@ import { checkArgument, CrdtError } from "./error.js";
 /** Replaces each lone surrogate, which Rust cannot hold, with U+FFFD. Positions stay the same. */
 export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\ufffd");
 
-/** Returns JSON text. Refuses the values that `JSON.stringify` would silently change. */
+/** Returns JSON text. Calls `toJSON`, but refuses the other changes of `JSON.stringify`. */
 export function encode(value: unknown): string {
   try {
     return JSON.stringify(value, checked);
@@ -29,8 +29,7 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function checked(this: Record<string, unknown>, key: string): unknown {
-  const value = this[key];
+function checked(this: unknown, key: string, value: unknown): unknown {
   if (typeof value === "string") {
     checkArgument(wellFormed(value) === value, "a string contains half of a surrogate pair");
   } else if (typeof value === "number") {
@@ -40,8 +39,6 @@ function checked(this: Record<string, unknown>, key: string): unknown {
   } else if (value !== null && typeof value !== "boolean") {
     const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
     checkArgument(kind === "Object" || kind === "Array", `a value of type ${kind} is not JSON`);
-    const hasMethod = typeof (value as { toJSON?: unknown }).toJSON === "function";
-    checkArgument(!hasMethod, "an object with `toJSON` is not JSON; pass the method's result");
   }
   return value;
 }

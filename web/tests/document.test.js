@@ -192,7 +192,7 @@ test("a value that JSON would change is refused, but an undefined field is left 
   const page = await open(newName("lists"));
   const codes = await page.evaluate(async () => {
     doc.edit.set("", { kept: 1, absent: undefined });
-    const objects = [new Date(), new URL(location), { toJSON: () => 1 }, Object(true), Object(1)];
+    const objects = [new Map(), { toJSON: () => NaN }, Object(true), Object(1)];
     const values = [...objects, [undefined], new Array(2), Symbol(), new Uint8Array(1)];
     const calls = values.flatMap((it) => [
       () => doc.edit.set("/x", it),
@@ -205,6 +205,18 @@ test("a value that JSON would change is refused, but an undefined field is left 
   });
   assert.deepEqual(codes, ["invalidArgument"]);
   await gives(page, () => doc.value, { kept: 1 });
+});
+
+test("an object with toJSON is stored as JSON.stringify writes it", async () => {
+  const page = await open(newName("records"));
+  await page.evaluate(() => {
+    doc.edit.set("/due", new Date(0));
+    doc.edit.set("/more", [new URL("https://example.com"), { toJSON: () => ({ own: 1 }) }]);
+  });
+  await gives(page, () => doc.value, {
+    due: "1970-01-01T00:00:00.000Z",
+    more: ["https://example.com/", { own: 1 }],
+  });
 });
 
 test("an optional argument of an edit can be absent or undefined", async () => {
