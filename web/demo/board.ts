@@ -89,6 +89,8 @@ function wireCard(view: HTMLElement, id: string): void {
   const urgent = inputOf(view, "urgent");
   unbinders.set(id, bindInput(inputOf(view, "title"), board, field(id, "title")));
   urgent.onchange = () => board.edit.set(field(id, "urgent"), urgent.checked);
+  // In Firefox, a click does not move the caret of a field inside a draggable element.
+  view.onpointerdown = ({ target }) => void (view.draggable = target !== inputOf(view, "title"));
   view.ondragstart = (event) => event.dataTransfer?.setData("application/x-card", id);
   for (const button of view.querySelectorAll("button")) {
     button.onclick = () => {
