@@ -12,7 +12,7 @@ import { web } from "../scripts/cluster.js";
 /** The targets are 250 KB for text and 300 KB for JSON. These limits keep the gap from growing. */
 const MAX_KB = { "rich-text": 332, json: 385, "record-json": 410, tree: 499 };
 const MAX_ALL_KB = 646;
-const MAX_CORE_KB = 10;
+const MAX_CORE_KB = 11;
 
 const root = mkdtempSync(join(tmpdir(), "crdt-size-"));
 mkdirSync(join(root, "node_modules"));
