@@ -28,6 +28,7 @@ export class Client {
   readonly #listening = new AbortController();
   #isPersistent: boolean;
   #closing?: Promise<void>;
+  #closedReason = "the client is closed";
   /** Continues `close` once the device has finished its work. */
   #onClosed?: () => void;
   /** Counts the calls of `forget`, which outdate a copy that is being read. */
@@ -98,7 +99,8 @@ export class Client {
     if (!slot) {
       const content = withCode("localCopy", () => open(name, random(), copy.bytes, marksOf(copy)));
       const storage = { database: this.#database, copy, error, isPersistent: this.#isPersistent };
-      slot = new Slot(name, type.name, content, storage, this.#connection);
+      const onForgotten = () => this.#discard(name, "another tab has forgotten the document");
+      slot = new Slot(name, type.name, content, storage, this.#connection, onForgotten);
       this.#slots.set(name, slot);
       device.insert(name, slot.link);
       // Another tab may have saved since the copy was read.
@@ -147,17 +149,13 @@ export class Client {
 
   /**
    * Closes a document and deletes its local copy, even unconfirmed edits. The cluster keeps its
-   * copy. Another tab that has the document open saves it again.
+   * copy. Other tabs close the document too.
    */
   async forget(name: string): Promise<void> {
     this.#checkName(name);
     this.#checkOpen();
-    this.#forgotten += 1;
-    this.#slots.get(name)?.users.forEach((user) => user.close());
-    this.#connection.device.remove(name);
-    this.#connection.wake();
-    this.#free(name);
-    if (this.#database.isEnabled) await this.#database.update(name, (records) => records.clear());
+    this.#discard(name, "the application has forgotten the document");
+    if (this.#database.isEnabled) await this.#database.update(name, (records) => records.forget());
     this.#database.announce(name);
   }
 
@@ -179,10 +177,15 @@ export class Client {
     return (this.#closing ??= this.#close());
   }
 
-  /** Closes the client and deletes its storage, even unconfirmed edits. Other tabs stop saving. */
+  /** Closes the client and deletes its storage, even unconfirmed edits. Other tabs close too. */
   async erase(): Promise<void> {
     await this.close().catch(() => {});
     await this.#database.erase();
+  }
+
+  /** @internal Keeps Vue from wrapping the client in a proxy, which has no private fields. */
+  get [Symbol.toStringTag](): string {
+    return "Client";
   }
 
   #checkName(name: string): void {
@@ -192,7 +195,7 @@ export class Client {
   }
 
   #checkOpen(): void {
-    if (this.#closing) throw new CrdtError("closed", "the client is closed");
+    if (this.#closing) throw new CrdtError("closed", this.#closedReason);
   }
 
   async #storedNames(which: "all" | "unconfirmed"): Promise<Set<string>> {
@@ -203,7 +206,9 @@ export class Client {
 
   async #close(): Promise<void> {
     this.#listening.abort();
-    for (const slot of this.#slots.values()) slot.users.forEach((user) => user.close());
+    for (const slot of this.#slots.values()) {
+      slot.users.forEach((user) => user.end(this.#closedReason));
+    }
     this.#connection.device.close(performance.now());
     this.#connection.wake();
     await new Promise<void>((resolve) => (this.#onClosed = resolve));
@@ -246,12 +251,28 @@ export class Client {
       for (const it of names) this.#connection.noteStorageChange(it);
       return;
     }
+    if (this.#database.isErased) {
+      this.#closedReason = "another tab has erased the storage";
+      for (const name of this.#slots.keys()) this.#discard(name, this.#closedReason);
+      void this.close().catch(() => {});
+      this.disconnect();
+      return;
+    }
     this.#connection.device.lose_storage();
     this.#connection.wake();
     for (const slot of this.#slots.values()) {
       slot.saver.error = this.#database.failure();
       slot.afterSave();
     }
+  }
+
+  /** Closes a document without saving or uploading it. */
+  #discard(name: string, reason: string): void {
+    this.#forgotten += 1;
+    this.#slots.get(name)?.users.forEach((user) => user.end(reason));
+    this.#connection.device.remove(name);
+    this.#connection.wake();
+    this.#free(name);
   }
 
   #free(name: string): void {

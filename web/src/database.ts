@@ -1,8 +1,9 @@
 // One user's IndexedDB database. Both of its object stores have the key [document, chunk ID].
 // `chunks` has the bytes. `unconfirmed` marks the chunks with edits that the cluster may lack.
 //
-// Version 0.1.2 of the package can share the database, and never lists two further kinds of keys in
-// `chunks`: [0, document] has the `Access` of a document, and [1] the device's record of replicas.
+// Earlier versions of the package can share the database. None lists the further keys in `chunks`:
+// [0, document] has the `Access` of a document, [1] has the device's record of replicas, and
+// [2, document, generation] records that a generation of the document's copy was forgotten.
 
 import { CrdtError } from "./error.js";
 import { LOADING, random, READ_ONLY, UNCONFIRMED, WITHHELD } from "./wasm.js";
@@ -17,6 +18,7 @@ const LOADING_PREFIX = "loading-";
 
 const REPLICAS_KEY = [1];
 const accessKey = (document: string) => [0, document];
+const forgottenKey = (document: string, generation: number) => [2, document, generation];
 
 /** Returns whether none of these chunks has the cluster's contents. */
 export const areLoading = (ids: Iterable<string>) =>
@@ -35,12 +37,20 @@ export interface Listing {
   ids: string[];
   marked: string[];
   access: Access;
+  /** The number of times that the document has been forgotten. */
+  generation: number;
 }
 
 /** A listing with its chunks, concatenated. */
 export type Copy = Listing & { bytes: Uint8Array };
 
-export const NO_COPY: Copy = { bytes: new Uint8Array(), ids: [], marked: [], access: {} };
+export const NO_COPY: Copy = {
+  bytes: new Uint8Array(),
+  ids: [],
+  marked: [],
+  access: {},
+  generation: 0,
+};
 
 /** Returns the bits of a copy's marks. */
 export function marksOf({ ids, marked, access }: Listing): number {
@@ -52,6 +62,8 @@ export function marksOf({ ids, marked, access }: Listing): number {
 }
 
 export class Database {
+  /** Whether another client has deleted the database. */
+  isErased = false;
   readonly #name: string;
   readonly #canExist: boolean;
   #channel?: BroadcastChannel;
@@ -186,7 +198,8 @@ export class Database {
         .finally(() => clearTimeout(timer));
     });
     // A tab that saved again would undo the user's logout.
-    database.onversionchange = () => {
+    database.onversionchange = ({ newVersion }) => {
+      this.isErased = newVersion === null;
       this.close("another client has erased or upgraded the storage");
       this.onChange();
     };
@@ -220,13 +233,18 @@ export class Records {
     // An array sorts after every string.
     const range = IDBKeyRange.bound([this.document], [this.document, []]);
     const idsIn = async (store: IDBObjectStore) => (await keysIn(store, range)).map(([, id]) => id);
-    const [ids, marked, access] = await Promise.all([
+    const forgotten = IDBKeyRange.bound(
+      forgottenKey(this.document, 0),
+      forgottenKey(this.document, Infinity),
+    );
+    const [ids, marked, access, generation] = await Promise.all([
       idsIn(this.#chunks),
       idsIn(this.#marks),
       result(this.#chunks.get(accessKey(this.document))) as Promise<Access | undefined>,
+      result(this.#chunks.count(forgotten)),
     ]);
     // Version 0.1.2 leaves the access of a forgotten document behind.
-    return { ids, marked, access: (ids.length > 0 && access) || {} };
+    return { ids, marked, access: (ids.length > 0 && access) || {}, generation };
   }
 
   async read(ids: string[]): Promise<Uint8Array> {
@@ -254,10 +272,11 @@ export class Records {
     this.unmark(id);
   }
 
-  async clear(): Promise<void> {
-    const { ids, marked } = await this.list();
+  async forget(): Promise<void> {
+    const { ids, marked, generation } = await this.list();
     for (const id of new Set([...ids, ...marked])) this.remove(id);
     this.setAccess({});
+    this.#chunks.put(true, forgottenKey(this.document, generation));
   }
 
   setAccess(access: Access): void {

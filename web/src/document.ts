@@ -1,7 +1,8 @@
-import { checkArgument, CrdtError, reportLater, withCode } from "./error.js";
+import { checkArgument, CrdtError, reportLater, unlessRefused, withCode } from "./error.js";
 import { isRecord } from "./json.js";
 import type { Slot } from "./slot.js";
 import type { Events, HistoryMode, JsonObject, JsonValue, Patch, Status } from "./types.js";
+import { textIn } from "./value.js";
 
 type Listeners = { [K in keyof Events]: Set<(value: Events[K]) => void> };
 
@@ -21,7 +22,8 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   readonly #subscribers = new Set<() => void>();
   /** Whether the subscribers have yet to hear of an event. */
   #hasNews = false;
-  #closedStatus?: Status;
+  /** What a closed handle reads as. */
+  #last?: { status: Status & { error: CrdtError }; value: unknown; presence: Events["presence"] };
 
   /** @internal */
   constructor(slot: Slot) {
@@ -43,25 +45,25 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** The contents, as frozen plain data. A part that has not changed remains the same object. */
   get value(): Value {
-    return this.#slot.value as Value;
+    return (this.#last ?? this.#shared).value as Value;
   }
 
   /** A closed handle keeps its last status, but is offline with the error `closed`. */
   get status(): Status {
-    return this.#closedStatus ?? this.#shared.status;
+    return (this.#last ?? this.#shared).status;
   }
 
   /** The values of the other clients, which are untrusted. It is empty while offline. */
   get presence(): Events["presence"] {
-    return this.#shared.others;
+    return this.#last?.presence ?? this.#shared.others;
   }
 
   get canUndo(): boolean {
-    return this.#slot.call("canUndo");
+    return !this.closed && this.#slot.call("canUndo");
   }
 
   get canRedo(): boolean {
-    return this.#slot.call("canRedo");
+    return !this.closed && this.#slot.call("canRedo");
   }
 
   /** Measures the whole document. The server limits its content and its history separately. */
@@ -71,7 +73,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Returns the characters of a text. */
   text(pointer = ""): string {
-    return this.#slot.call("text", [pointer]);
+    return this.#last ? textIn(this.#last.value, pointer) : this.#slot.call("text", [pointer]);
   }
 
   /** Returns a position that follows the edits of a text, and is valid on every device. */
@@ -81,12 +83,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Returns the position of a cursor, or `null` if it is malformed or its text is missing. */
   resolve(pointer: string, cursor: unknown): number | null {
-    try {
-      return this.#slot.call("resolve", [pointer, cursor]);
-    } catch (error) {
-      if (error instanceof CrdtError && error.code === "invalidArgument") return null;
-      throw error;
-    }
+    return unlessRefused(() => this.#slot.call<number>("resolve", [pointer, cursor])) ?? null;
   }
 
   /** Replaces a range of a text. In `Json`, this creates a missing text. */
@@ -152,11 +149,12 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Shows up to 4 KiB of JSON to the other clients. It is never stored. `null` removes it. */
   setPresence(value: JsonValue): void {
-    this.#slot.setPresence(value);
+    if (!this.closed) this.#slot.setPresence(value);
   }
 
   /** Sets some fields of this client's presence, and keeps the others, such as a selection. */
   updatePresence(fields: JsonObject): void {
+    if (this.closed) return;
     const { ownPresence } = this.#slot;
     this.#slot.setPresence({ ...(isRecord(ownPresence) ? ownPresence : {}), ...fields });
   }
@@ -220,15 +218,28 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return this.#waitFor(() => saver.error ?? (saver.version >= version || undefined));
   }
 
-  /** Ends this handle, its listeners and its waits. Its edits are still saved and uploaded. */
+  /**
+   * Ends this handle and its waits. Its edits are still saved and uploaded. It keeps its last value,
+   * and its subscribers and status listeners run once more.
+   */
   close(): void {
+    this.end("the application has closed it");
+  }
+
+  /** @internal */
+  end(reason: string): void {
+    if (this.closed) return;
     const slot = this.#shared;
-    if (!slot.users.delete(this)) return;
-    const error = this.#closedError();
-    this.#closedStatus = Object.freeze({ ...slot.status, online: false, error });
+    const message = `this handle of the document "${this.name}" is closed: ${reason}`;
+    const error = new CrdtError("closed", message);
+    const status = Object.freeze({ ...slot.status, online: false, error });
+    this.#last = { status, value: unlessRefused(() => slot.value), presence: new Map() };
+
+    slot.users.delete(this);
     slot.release();
-    for (const listeners of Object.values(this.#listeners)) listeners.clear();
-    this.#subscribers.clear();
+    this.#listeners.change.clear();
+    this.#listeners.presence.clear();
+    this.emit("status", status);
     this.settle();
   }
 
@@ -258,9 +269,24 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     }
   }
 
-  /** @internal Returns the ID of the step. With `pointer`, only the edits of that text count. */
+  /** @internal Returns the ID of the step. With a direct `pointer`, only its steps count. */
   travel(direction: "undo" | "redo", pointer?: string): number | null {
     return this.#slot.travel(direction, pointer);
+  }
+
+  /** @internal Hides the steps so far from the undo of editors. */
+  clearFieldSteps(): void {
+    this.#shared.steps.clear();
+  }
+
+  /** @internal */
+  get jsonKind(): Slot["jsonKind"] {
+    return this.#shared.jsonKind;
+  }
+
+  /** @internal Keeps Vue from wrapping the handle in a proxy, which has no private fields. */
+  get [Symbol.toStringTag](): string {
+    return "SharedDocument";
   }
 
   /** @internal The ID of the latest new undo step. */
@@ -274,12 +300,8 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   }
 
   get #slot(): Slot {
-    if (this.closed) throw this.#closedError();
+    if (this.#last) throw this.#last.status.error;
     return this.#shared;
-  }
-
-  #closedError(): CrdtError {
-    return new CrdtError("closed", `this handle of the document "${this.name}" is closed`);
   }
 
   #outcome(isOk: boolean | undefined): Outcome {
@@ -289,7 +311,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   #waitFor(check: () => Outcome): Promise<void> {
     return new Promise((resolve, reject) => {
       const waiter = () => {
-        const outcome = this.closed ? this.#closedError() : check();
+        const outcome = this.#last?.status.error ?? check();
         if (outcome === undefined) return;
         this.#waiters.delete(waiter);
         if (outcome === true) resolve();

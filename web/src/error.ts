@@ -47,3 +47,12 @@ export function reportLater(error: unknown): void {
     throw error;
   });
 }
+
+/** @internal Returns nothing instead of throwing a `CrdtError`. */
+export function unlessRefused<T>(call: () => T): T | undefined {
+  try {
+    return call();
+  } catch (error) {
+    if (!(error instanceof CrdtError)) throw error;
+  }
+}

@@ -5,6 +5,9 @@ import { type Content, type Link, LOADING, READ_ONLY, UNCONFIRMED, WITHHELD } fr
 /** Each save lists the document's chunks, so more than this many are compacted. */
 const MAX_CHUNKS = 200;
 
+/** The most transactions that write ahead of one save. Further edits wait for that save. */
+const MAX_AHEAD = 8;
+
 /** The count for a mark whose chunk this tab does not upload. No confirmation reaches it. */
 const FOREIGN = Infinity;
 
@@ -17,6 +20,7 @@ interface Owner {
   readonly isFreed: boolean;
   /** Publishes the changes of the document, of its link and of the saver. */
   afterSave(): void;
+  onForgotten(): void;
 }
 
 /** The result of a transaction, which counts only once that is durable. */
@@ -33,6 +37,9 @@ interface Saved {
  * chunks that were read. A mark is written with its chunk, passes to a chunk that replaces it, and
  * is removed only after the cluster has confirmed a state that includes the chunk. In the same way,
  * a tab takes over the withheld edits of others before it can release them.
+ *
+ * A page that unloads may get only one more answer from IndexedDB, so local edits are written ahead
+ * of that transaction. If such a write fails, the transaction saves the edits again.
  */
 export class Saver {
   /** The version of the document that is durable. */
@@ -43,6 +50,13 @@ export class Saver {
   #marks: Map<string, number>;
   /** The stored state of withholding, as this tab last left it. */
   #edits: Access["edits"];
+  /** The generation of the copy, once that has been read. */
+  #generation?: number;
+  /** Whether a transaction has yet to write its chunk, which will include the edits so far. */
+  #isReading = false;
+  /** The writes since the last save began, and the version of the last edit in them. */
+  #ahead: Promise<void>[] = [];
+  #aheadVersion = 0;
 
   constructor(
     private readonly owner: Owner,
@@ -54,10 +68,26 @@ export class Saver {
     this.#known = new Set(copy.ids);
     this.#marks = new Map(copy.marked.map((id) => [id, owner.link.edit_count()]));
     this.#edits = copy.access.edits;
+    if (!error) this.#generation = copy.generation;
+  }
+
+  /** Starts to write the local edits, without reading first. */
+  writeAhead(): void {
+    const { name, editedVersion } = this.owner;
+    const isDue = editedVersion > this.#aheadVersion && this.#ahead.length < MAX_AHEAD;
+    if (!isDue || this.error || this.#isReading) return;
+
+    this.#aheadVersion = editedVersion;
+    const written = this.database.update(name, (records) => this.#appendUnread(records));
+    const announce = () => this.database.announce(name);
+    this.#ahead.push(written.then(announce, () => (this.#known = undefined)));
   }
 
   async save(isWhole: boolean): Promise<void> {
     const { name } = this.owner;
+    this.writeAhead();
+    await Promise.all(this.#ahead);
+    this.#ahead = [];
     try {
       const saved = await this.database.update(name, (it) => this.#exchange(it, isWhole));
       if (!saved) return;
@@ -71,17 +101,43 @@ export class Saver {
       this.#known = undefined;
       throw error;
     } finally {
+      this.#isReading = false;
       this.owner.afterSave();
+    }
+  }
+
+  /** Reads and writes at once, and aborts if the stored copy is not the one that the chunk extends. */
+  async #appendUnread(records: Records): Promise<void> {
+    if (this.owner.isFreed || this.#isReading || !this.#known) return;
+    const isWithheld = this.owner.link.marks() & WITHHELD;
+    const base = [...this.#known];
+    const listing = records.list();
+    // If the write throws, nothing else waits for the listing.
+    listing.catch(() => {});
+    if (base.length === 0) records.setAccess({});
+    this.#append(records, this.#known, false);
+
+    const { ids, access, generation } = await listing;
+    const stored = new Set(ids);
+    const hasBase = base.length === 0 ? stored.size === 0 : base.every((id) => stored.has(id));
+    const wouldUpload = isWithheld && access.edits !== "withheld";
+    if (!hasBase || wouldUpload || generation !== this.#generation) {
+      throw new Error("the stored copy has changed");
     }
   }
 
   async #exchange(records: Records, isWhole: boolean): Promise<Saved | undefined> {
     const { content, link } = this.owner;
-    const { ids, marked, access } = await records.list();
+    this.#isReading = true;
+    const { ids, marked, access, generation } = await records.list();
     const unknown = ids.filter((id) => !this.#known?.has(id));
     const needsAll = ids.length - unknown.length !== this.#known?.size;
     const bytes = await records.read(needsAll ? ids : unknown);
+    this.#isReading = false;
     if (this.owner.isFreed) return;
+    if (generation > (this.#generation ?? generation)) return void this.owner.onForgotten();
+    this.#generation = generation;
+
     const marks = this.#compareMarks(marked, access);
     if (needsAll || unknown.length > 0 || marks !== 0) content.merge(bytes, needsAll, marks);
     this.owner.afterSave();
@@ -89,7 +145,7 @@ export class Saver {
     const adopted = marks & UNCONFIRMED ? link.edit_count() : FOREIGN;
     this.#marks = new Map(marked.map((id) => [id, Math.min(this.#countOf(id), adopted)]));
     for (const [id, count] of this.#marks) {
-      if (!link.stored(count)) continue;
+      if (!this.#isSettled(count)) continue;
       records.unmark(id);
       this.#marks.delete(id);
     }
@@ -118,6 +174,12 @@ export class Saver {
     return hasEdits && !isReadOnly ? UNCONFIRMED : 0;
   }
 
+  /** The templates of a forbidden document are never confirmed, and need no mark. */
+  #isSettled(count: number): boolean {
+    const { link } = this.owner;
+    return link.stored(count) || (count !== FOREIGN && !(link.marks() & UNCONFIRMED));
+  }
+
   #countOf(id: string): number {
     return this.#marks.get(id) ?? FOREIGN;
   }
@@ -140,7 +202,7 @@ export class Saver {
       known.clear();
       this.#marks.clear();
     }
-    const isMarked = !link.stored(count);
+    const isMarked = !this.#isSettled(count);
     const id = records.add(chunk, isMarked, wasLoading && !isLoaded);
     known.add(id);
     if (isMarked) this.#marks.set(id, count);

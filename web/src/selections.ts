@@ -1,7 +1,7 @@
 // The editors' selections in the presence. All values from other clients are untrusted.
 
 import type { SharedDocument } from "./document.js";
-import { CrdtError } from "./error.js";
+import { unlessRefused } from "./error.js";
 import { isRecord } from "./json.js";
 
 const DEFAULT_COLOR = "#64748b";
@@ -26,6 +26,13 @@ export function* otherSelections(
   }
 }
 
+/** Returns whether another client has a selection in the text. */
+export function isSelected(document: SharedDocument, pointer: string): boolean {
+  return [...document.presence.values()].some((other) => {
+    return isRecord(other) && isRecord(other.selection) && other.selection.pointer === pointer;
+  });
+}
+
 export function shareSelection(document: SharedDocument, pointer: string, ends: Ends): void {
   const cursors = toCursors(document, pointer, ends);
   // The presence may be full.
@@ -39,7 +46,10 @@ export function toCursors(
   { anchor, head }: Ends,
 ): Ends<string> | undefined {
   const cursor = (position: number) => document.cursor(pointer, position);
-  return unlessRefused(() => ({ anchor: cursor(anchor), head: cursor(head) }));
+  return unlessRefused(() => {
+    const start = cursor(anchor);
+    return { anchor: start, head: head === anchor ? start : cursor(head) };
+  });
 }
 
 export function toPositions(
@@ -50,14 +60,6 @@ export function toPositions(
   const anchor = document.resolve(pointer, cursors.anchor);
   const head = document.resolve(pointer, cursors.head);
   return anchor === null || head === null ? undefined : { anchor, head };
-}
-
-function unlessRefused<T>(call: () => T): T | undefined {
-  try {
-    return call();
-  } catch (error) {
-    if (!(error instanceof CrdtError)) throw error;
-  }
 }
 
 function isColor(value: unknown): value is string {

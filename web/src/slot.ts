@@ -2,8 +2,9 @@ import type { Connection } from "./connection.js";
 import type { Copy, Database } from "./database.js";
 import { checkArgument, CrdtError, type ErrorCode, withCode } from "./error.js";
 import { decode, encode, encodeArguments } from "./json.js";
+import { isInside } from "./pointer.js";
 import { Saver } from "./saver.js";
-import { Steps } from "./steps.js";
+import { FieldSteps } from "./steps.js";
 import type { Change, Events, HistoryMode, JsonValue, Patch, Status } from "./types.js";
 import { patched, shared } from "./value.js";
 import { type Content, type Link, random } from "./wasm.js";
@@ -18,7 +19,7 @@ export interface User {
   emit<K extends keyof Events>(event: K, value: Events[K]): void;
   notify(): void;
   settle(): void;
-  close(): void;
+  end(reason: string): void;
 }
 
 /** The state that all handles of one document share. */
@@ -26,6 +27,9 @@ export class Slot {
   readonly link: Link;
   readonly saver: Saver;
   readonly users = new Set<User>();
+  readonly steps = new FieldSteps();
+  /** Set for the JSON types of this package, whose edits are known. */
+  readonly jsonKind?: "json" | "records";
   status: Status;
   others: Events["presence"] = new Map();
   ownPresence: unknown = null;
@@ -38,12 +42,8 @@ export class Slot {
   #value: unknown;
   /** The patches that `#value` lacks, if they are known. */
   #unapplied?: Patch[];
-  /** The pointers that each undo step has written. */
-  readonly #steps = new Steps<Set<string>>();
   #viewError: CrdtError | null = null;
   #isPersistent: boolean;
-  /** A user's own struct can have the name of one of this package's types. */
-  readonly #hasRecords: boolean;
   #version = 0;
   #linkVersion: string;
   readonly #seen = { version: 0, revision: -1, others: "[]" };
@@ -54,10 +54,14 @@ export class Slot {
     readonly content: Content,
     storage: { database: Database; copy: Copy; error: CrdtError | null; isPersistent: boolean },
     private readonly connection: Connection,
+    readonly onForgotten: () => void,
   ) {
     this.link = content.link();
-    this.#hasRecords =
+    // A user's own struct can have the name of one of this package's types.
+    const hasRecords =
       /^(RecordJson|Tree)$/.test(type) && this.call<string[]>("edits").includes("moveItem");
+    if (hasRecords) this.jsonKind = "records";
+    else if (type === "Json") this.jsonKind = "json";
     this.#linkVersion = this.link.version();
     this.#isPersistent = storage.isPersistent;
     this.saver = new Saver(this, storage.database, storage.copy, storage.error);
@@ -67,7 +71,13 @@ export class Slot {
   get value(): unknown {
     if (this.#unapplied?.length === 0) return this.#value;
     const next = this.#unapplied && patched(this.#value, this.#unapplied);
-    this.#value = next ?? shared(this.#value, this.call("value", [], "incompatible"));
+    try {
+      this.#value = next ?? shared(this.#value, this.call("value", [], "incompatible"));
+    } catch (error) {
+      // The status reports the error, and a render can go on with the last value.
+      if (this.#viewError && this.#value !== undefined) return this.#value;
+      throw error;
+    }
     // A whole value may include changes whose patches have yet to be published.
     const isPublished = next === this.#value || this.version === this.#seen.version;
     this.#unapplied = isPublished ? [] : undefined;
@@ -102,12 +112,16 @@ export class Slot {
     } finally {
       const patches = this.#publish(origin);
       if (patches.length > 0 && (method === "step" || method === "amend")) {
-        const pointers = this.#steps.get(this.lastStep) ?? new Set();
-        for (const it of patches) if (!/(Item|Node)$/.test(it.action)) pointers.add(it.pointer);
-        // The pointer of an edit can select an item by ID, unlike that of its patch.
-        if (values[0] === null || values[0] === "setText") pointers.add(values[1] as string);
-        this.#steps.set(this.lastStep, pointers);
+        // In `Json`, the edit of a missing text has the patch of the parent that it creates. A
+        // user's own type can have any patches.
+        const isOwnSplice = values[0] === null && !this.jsonKind;
+        const edited = values[0] === null || values[0] === "setText" ? String(values[1]) : "";
+        const step = this.lastStep;
+        for (const { pointer } of patches) {
+          this.steps.record(step, isOwnSplice || isInside(edited, pointer) ? edited : pointer);
+        }
       }
+      queueMicrotask(() => this.saver.writeAhead());
       this.touch();
       this.notify();
     }
@@ -115,17 +129,15 @@ export class Slot {
 
   /** Runs the subscribers, unless a group of edits is in progress. */
   notify(): void {
-    if (!this.mode) [...this.users].forEach((user) => user.notify());
+    if (this.mode) return;
+    this.steps.seal();
+    [...this.users].forEach((user) => user.notify());
   }
 
-  /** Undoes or redoes a step, and returns its ID. With `pointer`, it must have changed that value. */
+  /** Undoes or redoes a step, and returns its ID. With a direct `pointer`, only its steps count. */
   travel(direction: "undo" | "redo", pointer?: string): number | null {
     this.#checkAccess();
-    if (pointer === undefined) return this.write("undo", direction);
-    // A step that has replaced an enclosing value hides the earlier edits of this one.
-    const reaches = (written: string) => `${pointer}/`.startsWith(`${written}/`);
-    const steps = [...this.#steps].filter(([, pointers]) => [...pointers].some(reaches));
-    return this.write("undo", direction, [steps.map(([id]) => id)]);
+    return this.write("undo", direction, pointer === undefined ? [] : [this.steps.of(pointer)]);
   }
 
   restore(version: Uint8Array): void {
@@ -148,9 +160,8 @@ export class Slot {
   edit(name: string | null, values: unknown[]): unknown {
     this.#checkAccess();
     // In the edits of this package's JSON types, `undefined` would be written as null.
-    const isStrict = this.type === "Json" || this.#hasRecords;
     const required = name === "addNode" || name === "moveNode" ? values.slice(0, 2) : values;
-    const missing = isStrict ? required.indexOf(undefined) : -1;
+    const missing = this.jsonKind ? required.indexOf(undefined) : -1;
     checkArgument(missing < 0, `argument ${missing + 1} of \`${name ?? "splice"}\` is undefined`);
     const result = this.write("local", this.mode ?? "step", [name, ...values]);
     if (this.mode === "step") this.mode = "amend";
@@ -237,6 +248,7 @@ export class Slot {
     const count = (this.#unapplied?.length ?? 0) + patches.length;
     if (this.#viewError || count > MAX_UNAPPLIED) this.#unapplied = undefined;
     this.#unapplied?.push(...patches);
+    this.steps.follow({ origin, patches });
     this.#emit("change", { origin, patches });
     return patches;
   }
@@ -258,7 +270,9 @@ export class Slot {
 }
 
 function checkVersion(version: unknown): void {
-  checkArgument(version instanceof Uint8Array, "a version is the Uint8Array that `save` returns");
+  // Under jsdom, `instanceof` fails for the arrays that Node.js creates.
+  const isBytes = Object.prototype.toString.call(version) === "[object Uint8Array]";
+  checkArgument(isBytes, "a version is the Uint8Array that `save` returns");
 }
 
 function describe(status: Status): string {

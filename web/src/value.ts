@@ -1,7 +1,11 @@
 // Derives a document's next value from the previous one, so that the two share what is unchanged.
 
 import { isRecord } from "./json.js";
-import type { Patch, Place } from "./types.js";
+import { locate, unescape } from "./pointer.js";
+import type { DeltaOp, Patch, Place } from "./types.js";
+
+/** Stands for an embed in the characters of a rich text. */
+export const EMBED = "\ufffc";
 
 type Container = Record<string, unknown>;
 
@@ -26,6 +30,17 @@ export function shared(old: unknown, next: unknown): unknown {
   );
 }
 
+/** Returns the characters of the text or rich text at `pointer`, if any. */
+export function textIn(root: unknown, pointer: string): string {
+  const value = locate(root, pointer)?.value;
+  if (typeof value === "string") return value;
+  return isRecord(value) && Array.isArray(value.ops) ? plainText(value as { ops: DeltaOp[] }) : "";
+}
+
+export function plainText({ ops }: { ops: readonly DeltaOp[] }): string {
+  return ops.map(({ insert }) => (typeof insert === "string" ? insert : EMBED)).join("");
+}
+
 /** A frozen value in which each container is copied before its first change. */
 class Draft {
   readonly #root: Container;
@@ -38,7 +53,7 @@ class Draft {
   }
 
   apply(patch: Patch): boolean {
-    const keys = patch.pointer.split("/").map((it) => it.replace(/~1/g, "/").replace(/~0/g, "~"));
+    const keys = patch.pointer.split("/").map(unescape);
     const key = keys.pop()!;
     const parent = keys.reduce((it, key) => this.#open(it, key), this.#root);
     const old = parent[key];

@@ -247,15 +247,13 @@ test("a closed handle reports that it is closed, and its editor takes no typing"
   await gives(page, () => [doc.status.online, doc.status.error.code], [false, "closed"]);
 });
 
-test("an editor shows a plain JSON string, and reports that edits need setText", async () => {
+test("typing in an editor turns a plain JSON string into a text", async () => {
   const [a, b] = await editors(newName("lists"), "/body");
   await b.evaluate(() => doc.edit.set("/body", "😀 hello"));
   await show([a, b], "😀 hello");
   await a.keyboard.press("End");
   await a.keyboard.type("!");
-  await eventually(() => errors.length, 1);
-  assert.match(errors.pop(), /write it with setText/);
-  await show([a, b], "😀 hello");
+  await show([a, b], "😀 hello!");
 });
 
 test("the value and an editor stay current while patches fail, and afterwards", async () => {

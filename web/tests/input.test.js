@@ -138,17 +138,12 @@ test("an input type without a selection is refused, and stays unbound", async ()
   }
 });
 
-test("a field shows a plain string, and refuses a key with the reason", async () => {
-  const before = () => {
-    doc.edit.remove("/title");
-    doc.edit.set("/title", "plain");
-  };
-  const page = await bound("", 0, { before });
-  await gives(page, () => field.value, "plain");
+test("a field on a number refuses a key with the reason", async () => {
+  const page = await bound("", 0, { before: () => doc.edit.set("/title", 7) });
   await page.keyboard.type("x");
   await eventually(() => errors.length, 1);
-  assert.match(errors.pop(), /a plain string/);
-  await gives(page, () => [field.value, doc.value.title], ["plain", "plain"]);
+  assert.match(errors.pop(), /no editable text/);
+  await gives(page, () => [field.value, doc.value.title], ["", 7]);
 });
 
 test("a key survives an earlier input listener that edits the document", async () => {

@@ -163,3 +163,50 @@ test("a reader's editor is disabled, and reverts an edit through its API", async
   await eventually(() => errors.length, 1);
   assert.match(errors.pop(), /allows only reading/);
 });
+
+test("binding a used editor to another note computes no diff of the two", async () => {
+  const page = await open(newName(), { offline: true });
+  const result = await page.evaluate(async (name) => {
+    doc.fillTemplate("tea with milk\n".repeat(1500));
+    app.bindQuill();
+    app.unbind();
+    const other = await app.open(name);
+    other.fillTemplate("black coffee\n".repeat(1500));
+    const { ops } = other.value;
+    app.countCalls();
+    app.bindEditor(quill, other);
+    return [app.cost.characters < 1000, quill.getText() === ops[0].insert];
+  }, newName());
+  assert.deepEqual(result, [true, true]);
+});
+
+for (const [userOnly, clears] of [
+  [true, true],
+  [true, false],
+  [false, true],
+  [false, false],
+]) {
+  test(`undo works as in plain Quill, with userOnly ${userOnly} and clear ${clears}`, async () => {
+    const page = await open(newName());
+    const [bound, plain] = await page.evaluate(
+      ([userOnly, clears]) => {
+        const options = { modules: { history: { userOnly, delay: 0 } } };
+        app.bindQuill(options);
+        const unbound = new quill.constructor(
+          document.body.appendChild(document.createElement("div")),
+          options,
+        );
+        return [quill, unbound].map((editor) => {
+          editor.setText("loaded\n");
+          if (clears) editor.history.clear();
+          for (const letter of "ab") editor.insertText(0, letter, "user");
+          return ["undo", "undo", "undo", "redo"].map(
+            (move) => editor.history[move]() ?? editor.getText(),
+          );
+        });
+      },
+      [userOnly, clears],
+    );
+    assert.deepEqual(bound, plain);
+  });
+}

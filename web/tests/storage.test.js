@@ -160,8 +160,8 @@ test("a store belongs to one user, and no tab refills it after it is erased", as
   await gives(other, () => doc.text(), "");
   const b = await open(name, { beside: a, offline });
   await a.evaluate(() => client.erase());
-  await until(b, () => doc.status.savedLocally, false);
-  assert.equal(await append(b, "!"), "storage");
+  await until(b, () => doc.closed);
+  await b.evaluate(() => client.close());
   await gives(a, () => indexedDB.databases(), [{ name: "crdt-client/other", version: 1 }]);
 });
 
@@ -297,7 +297,9 @@ test("a last save that fails is not retried while close waits for another", asyn
     other.splice("", 0, 0, "a");
     await other.savedLocally();
     app.attempts = 0;
+    const ahead = new Set([doc.name, other.name]);
     IDBObjectStore.prototype.add = function (_, [name]) {
+      if (ahead.delete(name)) throw new Error("the write ahead of the save");
       app.failing ??= name;
       if (name === app.failing) throw new Error(`attempt ${(app.attempts += 1)}`);
       const hold = () => app.isReleased || (this.count().onsuccess = hold);

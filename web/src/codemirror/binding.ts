@@ -10,9 +10,10 @@ import { type EditorView, logException, type ViewUpdate } from "@codemirror/view
 import { difference } from "../difference.js";
 import type { SharedDocument } from "../document.js";
 import { wellFormed } from "../json.js";
-import { type Ends, shareSelection, toCursors, toPositions } from "../selections.js";
+import { type Ends, isSelected, shareSelection, toCursors, toPositions } from "../selections.js";
 import { Steps } from "../steps.js";
-import type { Change, HistoryMode } from "../types.js";
+import { type Splice, Target } from "../target.js";
+import type { HistoryMode } from "../types.js";
 import { showCursors } from "./cursors.js";
 
 /** A longer pause in typing starts a new undo step. */
@@ -37,10 +38,13 @@ export class Binding {
   #isScheduled = false;
   #isDestroyed = false;
   #hasShared = false;
+  #hasCursors = false;
   /** The last edit, while the next one can continue its undo step. */
   #last?: { time: number; kind?: string };
+  #lastStep?: number;
   /** The selection before each undo step. */
   readonly #selections = new Steps<{ ranges: Ends<string>[]; mainIndex: number }>();
+  readonly #target: Target;
   readonly #subscriptions: (() => void)[];
 
   constructor(
@@ -48,11 +52,14 @@ export class Binding {
     private readonly document: SharedDocument,
     private readonly pointer: string,
   ) {
+    this.#target = new Target(document, pointer, (splices) => this.#collect(splices));
     this.#shown = view.state.doc;
     this.#pending = this.#compare();
     this.#subscriptions = [
-      document.observe("change", (change) => this.#collect(change)),
-      document.observe("presence", () => this.#schedule()),
+      () => this.#target.release(),
+      document.observe("presence", () => {
+        if (this.#hasCursors || isSelected(document, pointer)) this.#schedule();
+      }),
       document.observe("status", ({ readOnly }) => {
         // Any transaction makes the editor's state read the access again.
         if (readOnly !== view.state.readOnly) this.#schedule();
@@ -74,9 +81,7 @@ export class Binding {
   destroy(): void {
     this.#isDestroyed = true;
     for (const unsubscribe of this.#subscriptions) unsubscribe();
-    if (this.#hasShared && !this.document.closed) {
-      this.document.updatePresence({ selection: undefined });
-    }
+    if (this.#hasShared) this.document.updatePresence({ selection: undefined });
   }
 
   afterComposition(): void {
@@ -85,9 +90,9 @@ export class Binding {
 
   /** Undoes or redoes a step of this text, and moves the selection to it. */
   travel(direction: "undo" | "redo"): void {
-    const { document, pointer } = this;
-    if (document.closed) return;
+    if (this.document.closed) return;
     this.#flush();
+    const { document, pointer } = this.#target;
     const step = document.travel(direction, pointer);
     if (step === null || document.closed) return;
     const before = direction === "undo" ? this.#selections.get(step) : undefined;
@@ -112,7 +117,7 @@ export class Binding {
     const splice = (from: number, to: number, start: number, _end: number, inserted: Text) => {
       const text = wellFormed(inserted.toString());
       isExact &&= text === inserted.toString();
-      this.document.splice(this.pointer, start, start + to - from, text);
+      this.#target.splice(start, start + to - from, text);
     };
     // The document's subscribers run after `write`, and their edits must be collected.
     const write = () => {
@@ -123,7 +128,7 @@ export class Binding {
       } finally {
         this.#isWriting = false;
       }
-      const step = this.document.lastStep;
+      const step = (this.#lastStep = this.document.lastStep);
       if (step !== previous) this.#selections.set(step, { ranges: cursors, mainIndex });
     };
     try {
@@ -137,7 +142,7 @@ export class Binding {
 
   #cursors({ anchor, head }: Ends): Ends<string> | undefined {
     const ends = { anchor: this.#pending.mapPos(anchor), head: this.#pending.mapPos(head) };
-    return toCursors(this.document, this.pointer, ends);
+    return toCursors(this.document, this.#target.pointer, ends);
   }
 
   #mode(transaction: Transaction): HistoryMode {
@@ -147,23 +152,18 @@ export class Binding {
     const kind = kinds.find((it) => transaction.isUserEvent(it));
     this.#last = { time, kind };
     if (!last || !kind || kind !== last.kind) return "step";
+    if (this.document.closed || this.#lastStep !== this.document.lastStep) return "step";
     if (transaction.isUserEvent("input.type.compose.start")) return "step";
     return kind === "input.type.compose" || time - last.time < GROUP_MS ? "amend" : "step";
   }
 
-  #collect({ origin, patches }: Change): void {
+  #collect(splices?: Splice[]): void {
     if (this.#isWriting) return;
-    if (origin !== "remote") this.#last = undefined;
     this.#schedule();
-    // Patches spell a pointer otherwise if it selects an item by ID, or has the raw ID of a node.
-    if (patches.length === 0 || /[=~]/.test(this.pointer)) return this.#repair();
-    // A change to a container can put another text at the pointer.
-    const relevant = patches.filter((it) => `${this.pointer}/`.startsWith(`${it.pointer}/`));
-    for (const patch of relevant) {
-      if (patch.action === "format") continue;
-      if (patch.action !== "splice" || patch.pointer !== this.pointer) return this.#repair();
-      const change = { from: patch.from, to: patch.to, insert: patch.text };
-      this.#pending = this.#pending.compose(ChangeSet.of(change, this.#pending.newLength, "\n"));
+    if (!splices) return this.#repair();
+    for (const { from, to, text } of splices) {
+      const change = ChangeSet.of({ from, to, insert: text }, this.#pending.newLength, "\n");
+      this.#pending = this.#pending.compose(change);
     }
   }
 
@@ -174,13 +174,7 @@ export class Binding {
   }
 
   #compare(shown = this.#shown): ChangeSet {
-    let text = "";
-    try {
-      text = this.document.text(this.pointer);
-    } catch {
-      // The document is closed, or another kind of value has replaced the text.
-    }
-    return ChangeSet.of(difference(shown.toString(), text), shown.length, "\n");
+    return ChangeSet.of(difference(shown.toString(), this.#target.text), shown.length, "\n");
   }
 
   #schedule(): void {
@@ -188,7 +182,7 @@ export class Binding {
     this.#isScheduled = true;
     queueMicrotask(() => {
       this.#isScheduled = false;
-      if (!this.#isDestroyed && !this.document.closed) this.#flush();
+      if (!this.#isDestroyed) this.#flush();
     });
   }
 
@@ -199,6 +193,7 @@ export class Binding {
     if (view.compositionStarted && changes.touchesRange(line.from, line.to)) return;
     this.#pending = ChangeSet.empty(changes.newLength);
     this.#shown = changes.apply(this.#shown);
+    if (!view.compositionStarted) this.#hasCursors = isSelected(document, pointer);
     view.dispatch({
       changes,
       effects: view.compositionStarted ? [] : showCursors(document, pointer),

@@ -1,14 +1,14 @@
 import type { Delta, EmitterSource, default as Quill } from "quill";
+import { difference } from "../difference.js";
 import type { SharedDocument } from "../document.js";
 import { reportLater } from "../error.js";
 import { wellFormed } from "../json.js";
 import { shareSelection } from "../selections.js";
-import type { Change, DeltaOp, RichTextEdits } from "../types.js";
+import type { Change, DeltaOp, HistoryMode, RichTextEdits } from "../types.js";
+import { plainText } from "../value.js";
+import { Contents } from "./contents.js";
 import { Cursors } from "./cursors.js";
-import { displayed, newDelta, plainText } from "./display.js";
-
-/** Typing starts a new undo step after this time, as in Quill's own history. */
-const STEP_MS = 1000;
+import { newDelta } from "./display.js";
 
 const REMOTE = "remote" as EmitterSource;
 
@@ -26,10 +26,11 @@ export class Binding {
   #isShowing = false;
   #isScheduled = false;
   #isDestroyed = false;
-  /** Whether the editor may differ from the document. */
-  #isStale = true;
+  /** Whether the editor still has another text from before the binding. */
+  #isReplaced: boolean;
   #hasDisabled = false;
   #hasShared = false;
+  readonly #contents: Contents;
   readonly #cursors: Cursors;
   readonly #cleanups: (() => unknown)[];
 
@@ -37,20 +38,25 @@ export class Binding {
     private readonly quill: Quill,
     private readonly document: SharedDocument<{ ops: DeltaOp[] }, RichTextEdits>,
   ) {
+    // Input that the editor has yet to report belongs to its old contents.
+    quill.update();
+    this.#contents = new Contents(quill, document);
     this.#pending = this.#compare();
+    this.#isReplaced = this.#pending.ops.length > 0;
     this.#cursors = new Cursors(quill);
     const schedule = () => this.#schedule();
     const onEvent = (event: string, change: unknown, old: unknown, source: EmitterSource) => {
       if (event === "text-change") this.#afterChange(change as Delta, old as Delta, source);
-      schedule();
+      if (source !== REMOTE) schedule();
     };
-    const resizes = new ResizeObserver(schedule);
-    resizes.observe(quill.root);
+    // jsdom has no layout to observe.
+    const resizes = globalThis.ResizeObserver && new ResizeObserver(schedule);
+    resizes?.observe(quill.root);
     quill.root.addEventListener("scroll", schedule);
     quill.on("editor-change", onEvent);
     quill.on("composition-end", schedule);
     this.#cleanups = [
-      () => resizes.disconnect(),
+      () => resizes?.disconnect(),
       () => quill.root.removeEventListener("scroll", schedule),
       () => quill.off("editor-change", onEvent),
       () => quill.off("composition-end", schedule),
@@ -69,9 +75,7 @@ export class Binding {
     this.#isDestroyed = true;
     for (const cleanUp of this.#cleanups) cleanUp();
     if (this.#hasDisabled) this.quill.enable();
-    if (this.#hasShared && !this.document.closed) {
-      this.document.updatePresence({ selection: undefined });
-    }
+    if (this.#hasShared) this.document.updatePresence({ selection: undefined });
   }
 
   /** The keys, the browser's menu and `history.undo` all call `history.change`. */
@@ -81,18 +85,23 @@ export class Binding {
     history.cutoff();
     history.ignoreChange = true;
     history.change = (direction) => this.#travel(direction);
+    history.clear = () => {
+      this.document.clearFieldSteps();
+      history.cutoff();
+    };
     return () => {
       history.ignoreChange = false;
       Reflect.deleteProperty(history, "change");
+      Reflect.deleteProperty(history, "clear");
     };
   }
 
   #travel(direction: "undo" | "redo"): void {
-    if (this.document.closed || this.document.status.readOnly) return;
+    if (this.document.closed || this.document.status.readOnly || !this.quill.isEnabled()) return;
     this.#flush();
-    this.document.travel(direction);
+    this.document.travel(direction, "");
     const { ops } = this.#pending;
-    const end = this.#pending.length() - ops.reduce((sum, it) => sum + (it.delete ?? 0), 0);
+    const end = endOf(this.#pending);
     this.#flush();
     if (ops.length > 0 && !this.#isDestroyed) this.quill.setSelection(end, 0, "user");
   }
@@ -100,45 +109,56 @@ export class Binding {
   #afterChange(change: Delta, old: Delta, source: EmitterSource): void {
     // The application's listeners run after this one, and their edits are the user's.
     if (source === REMOTE) this.#isShowing = false;
-    else if (!this.#isShowing) this.#write(change, old);
+    else if (!this.#isShowing) this.#write(change, old, source);
   }
 
-  #write(typed: Delta, old: Delta): void {
+  #write(typed: Delta, old: Delta, source: EmitterSource): void {
     const { document } = this;
-    const { history } = this.quill;
     const pending = this.#pending;
-    const ops = pending.transform(typed, true).ops.map((op) => {
+    const change = pending.transform(typed, true);
+    const ops = change.ops.map((op) => {
       return typeof op.insert === "string" ? { ...op, insert: wellFormed(op.insert) } : op;
     });
-    const continues = Date.now() - history.lastRecorded < STEP_MS;
-    if (!continues) history.lastRecorded = Date.now();
-    this.#isStale = true;
-    this.#pending = typed.invert(old).compose(pending);
+    const { length } = this.#contents.text;
+
     // The document's subscribers run after `write`, and their edits must be collected.
     const write = () => {
       this.#isWriting = true;
       try {
-        const { length } = document.text();
         if (length < old.length() + pending.changeLength()) {
           document.edit.applyDelta([{ retain: length }, { insert: "\n" }]);
         }
         document.edit.applyDelta(ops);
         this.#pending = typed.transform(pending, false);
-      } finally {
-        this.#isWriting = false;
+        this.#contents.touch(startOf(change), endOf(change));
+      } catch (error) {
+        revert();
+        reportLater(error);
       }
+      this.#isWriting = false;
     };
-    try {
-      document.change(write, continues ? "amend" : "step");
-    } catch (error) {
-      reportLater(error);
-    }
+    const revert = () => {
+      this.#pending = typed.invert(old).compose(pending);
+      this.#contents.touch();
+    };
+    if (document.closed) revert();
+    else document.change(write, this.#mode(source));
+  }
+
+  /** Groups edits as Quill's own history does. */
+  #mode(source: EmitterSource): HistoryMode {
+    const { history } = this.quill;
+    const { delay = 0, userOnly } = history["options"];
+    if (userOnly && source !== "user") return "skip";
+    if (Date.now() - history.lastRecorded < delay) return "amend";
+    history.lastRecorded = Date.now();
+    return "step";
   }
 
   #collect({ origin, patches }: Change): void {
+    this.#contents.apply(patches);
     if (this.#isWriting) return;
     if (origin !== "remote") this.quill.history.cutoff();
-    this.#isStale = true;
     this.#schedule();
     for (const patch of patches) {
       if (patch.action === "set") {
@@ -152,8 +172,15 @@ export class Binding {
   }
 
   #compare(): Delta {
-    const shown = newDelta(this.quill).insert(plainText(this.quill.getContents()));
-    return shown.diff(newDelta(this.quill).insert(this.document.text()));
+    const { from, to, insert } = difference(
+      plainText(this.quill.editor.delta),
+      this.#contents.text,
+    );
+    return newDelta(this.quill)
+      .retain(from)
+      .insert(insert)
+      .delete(to - from)
+      .chop();
   }
 
   #schedule(): void {
@@ -172,9 +199,8 @@ export class Binding {
     // Reporting the input has run the application's code.
     if (this.#isDestroyed) return;
     this.#followAccess();
-    if (document.closed) return;
-    if (this.#isStale) this.#show();
-    if (this.#isDestroyed || document.closed) return;
+    this.#show();
+    if (this.#isDestroyed) return;
     this.#cursors.show(document);
     const range = quill.hasFocus() && quill.selection.getRange()[0];
     if (!range) return;
@@ -189,19 +215,37 @@ export class Binding {
     this.#hasDisabled = readOnly;
   }
 
-  /** Quill does not apply every delta exactly, so each attempt is checked, and the next is coarser. */
+  /** Brings the lines that may differ up to date. */
   #show(): void {
     const { quill } = this;
-    const wanted = () => displayed(quill, this.document.value.ops);
+    const lines = this.#contents.takeLines();
+    if (!lines) return;
     const pending = this.#pending;
     this.#pending = newDelta(quill);
-    this.#isStale = false;
+
+    if (this.#isReplaced) {
+      this.#isReplaced = false;
+      this.#update(() => quill.setContents(lines.wanted, REMOTE));
+      if (!isEqual(quill.editor.delta, lines.wanted)) this.#repair();
+      return;
+    }
+
     // The pending splices keep the selection in place where a comparison would be ambiguous.
-    const first = wanted();
-    const change = pending.compose(quill.getContents().compose(pending).diff(first));
+    const { delta } = quill.editor;
+    const spliced = pending.ops.length > 0 ? delta.compose(pending) : delta;
+    const rest = spliced.slice(lines.from, lines.to).diff(lines.wanted);
+    const change = pending.compose(newDelta(quill).retain(lines.from).concat(rest)).chop();
     if (change.ops.length === 0) return;
-    this.#update(() => quill.updateContents(change, REMOTE));
-    const target = this.#isStale ? wanted() : first;
+    const applied = this.#update(() => quill.updateContents(change, REMOTE));
+    if (!applied || !isEqual(applied, change)) this.#repair();
+  }
+
+  /** Quill does not apply every delta exactly, so each attempt is checked, and the next is coarser. */
+  #repair(): void {
+    if (this.#isDestroyed) return;
+    const { quill } = this;
+    const target = this.#contents.whole();
+    this.#pending = newDelta(quill);
     const rest = quill.getContents().diff(target);
     if (rest.ops.length > 0) this.#update(() => quill.updateContents(rest, REMOTE));
     for (const contents of [target, newDelta(quill).insert(plainText(target))]) {
@@ -212,16 +256,33 @@ export class Binding {
     }
   }
 
-  #update(update: () => unknown): void {
+  #update(update: () => Delta): Delta | undefined {
     this.#isShowing = true;
     try {
-      update();
+      return update();
     } catch (error) {
       // A format has refused its value.
       this.quill.scroll.batchEnd();
       this.quill.editor.update(null);
       reportLater(error);
+    } finally {
+      this.#isShowing = false;
     }
-    this.#isShowing = false;
   }
+}
+
+function startOf({ ops: [first] }: Delta): number {
+  return typeof first?.retain === "number" && !first.attributes ? first.retain : 0;
+}
+
+/** Returns the position at which a change ends, in the changed text. */
+function endOf(change: Delta): number {
+  return change.length() - change.ops.reduce((sum, op) => sum + (op.delete ?? 0), 0);
+}
+
+function isEqual(one: Delta, other: Delta): boolean {
+  const { AttributeMap } = one.constructor as typeof Delta;
+  const isSame = (op: DeltaOp, index: number) =>
+    !AttributeMap.diff({ ...op }, { ...other.ops[index] });
+  return one.ops.length === other.ops.length && one.ops.every(isSame);
 }

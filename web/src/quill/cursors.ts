@@ -28,8 +28,8 @@ export class Cursors {
   /** The editor must show the document's current text. */
   show(document: SharedDocument): void {
     const boxes = [];
-    const last = this.quill.getLength() - 1;
     for (const { anchor, head, name, color } of otherSelections(document, "")) {
+      const last = this.quill.getLength() - 1;
       const from = Math.min(anchor, head, last);
       const to = Math.min(Math.max(anchor, head), last);
       for (const it of this.#rectangles(from, to)) {

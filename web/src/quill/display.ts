@@ -2,11 +2,9 @@
 
 import type { Delta, Parchment, default as Quill } from "quill";
 import type { DeltaOp } from "../types.js";
+import { EMBED } from "../value.js";
 
 type Attributes = Record<string, unknown>;
-
-/** Stands for an embed, as in the document's plain text. */
-const EMBED = "\ufffc";
 
 /** Stands for a carriage return, which Quill would drop or turn into a line feed. */
 const ZERO_WIDTH_SPACE = "\u200b";
@@ -19,11 +17,8 @@ const INTERNAL_LEAVES = ["break", "cursor", "text"];
 /** The editor's own classes, so that this package needs no copy of Quill. */
 const classesOf = (quill: Quill) => quill.constructor as typeof Quill;
 
-export const newDelta = (quill: Quill): Delta => new (classesOf(quill).import("delta"))();
-
-export function plainText({ ops }: Delta): string {
-  return ops.map(({ insert }) => (typeof insert === "string" ? insert : EMBED)).join("");
-}
+export const newDelta = (quill: Quill, ops: DeltaOp[] = []): Delta =>
+  new (classesOf(quill).import("delta"))(ops);
 
 /**
  * Returns the contents that the editor shows for `ops`.

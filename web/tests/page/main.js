@@ -8,7 +8,8 @@ import { basicSetup, EditorView } from "codemirror";
 import * as crdt from "crdt-client";
 import { sharedText } from "crdt-client/codemirror";
 import { bindQuill } from "crdt-client/quill";
-import Quill from "quill";
+import * as all from "crdt-client/wasm/all";
+import Quill, { Delta } from "quill";
 import "quill/dist/quill.core.css";
 import { playHistory } from "./histories.js";
 
@@ -22,6 +23,7 @@ const TYPES = {
 
 export const app = {
   ...crdt,
+  bindEditor: bindQuill,
   cards,
   commands,
   Decoration,
@@ -57,6 +59,31 @@ export const app = {
     window.quill = new Quill(document.body.appendChild(document.createElement("div")), options);
     app.unbind = bindQuill(quill, doc);
     quill.focus();
+  },
+
+  /** Returns a new bound field in a form of its own. */
+  bindField(pointer, tag = "input") {
+    const form = document.body.appendChild(document.createElement("form"));
+    const field = form.appendChild(document.createElement(tag));
+    crdt.bindInput(field, doc, pointer);
+    return field;
+  },
+
+  /** Sets `cost`: the calls of documents, and the characters that they return or Quill compares. */
+  countCalls() {
+    const cost = (app.cost = { calls: 0, characters: 0 });
+    const { call } = all.CrdtContent.prototype;
+    all.CrdtContent.prototype.call = function (...values) {
+      cost.calls += 1;
+      const json = call.apply(this, values);
+      cost.characters += json.length;
+      return json;
+    };
+    const { diff } = Delta.prototype;
+    Delta.prototype.diff = function (other, cursor) {
+      cost.characters += Math.min(this.length(), other.length());
+      return diff.call(this, other, cursor);
+    };
   },
 
   /** Returns the code of the call's error. */

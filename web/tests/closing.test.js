@@ -1,0 +1,141 @@
+// Closing, forgetting, logging out and leaving the page.
+
+import assert from "node:assert/strict";
+import {
+  append,
+  gives,
+  hasText,
+  newName,
+  open,
+  reload,
+  serveSite,
+  test,
+  until,
+} from "./support.js";
+
+await serveSite();
+
+const offline = true;
+
+/** Records what a render would read, whenever the document says that it is closed. */
+function watch() {
+  const { value } = doc;
+  const render = () => {
+    if (doc.closed)
+      app.renders.push([doc.value === value, doc.text(), doc.canUndo, doc.status.error.code]);
+  };
+  app.renders = [];
+  doc.subscribe(render);
+  doc.on("status", render);
+}
+
+const isTold = (page) =>
+  until(page, () => app.renders, Array(2).fill([true, "tea", false, "closed"]));
+
+const ENDINGS = {
+  close: () => doc.close(),
+  forget: () => client.forget(doc.name),
+  erase: () => client.erase(),
+};
+
+for (const [name, end] of Object.entries(ENDINGS)) {
+  test(`after ${name}, a handle keeps its value, tells its subscribers and can be bound`, async () => {
+    const page = await open(newName());
+    await append(page, "tea");
+    await page.evaluate(watch);
+    await page.evaluate(end);
+    await isTold(page);
+
+    await page.evaluate(() => {
+      doc.setPresence(null);
+      app.bindQuill();
+      app.bind("");
+      app.bindField("").focus();
+    });
+    await page.keyboard.type("x");
+    const shown = () => [quill.getText(), view.state.doc.toString(), document.activeElement.value];
+    await gives(page, shown, ["tea\n", "tea", "tea"]);
+    await gives(page, () => app.codeOf(() => doc.splice("", 0, 0, "x")), "closed");
+  });
+}
+
+for (const ending of ["forget", "erase"]) {
+  test(`after ${ending} in one tab, another is told, and neither saves nor uploads`, async () => {
+    const name = newName();
+    const a = await open(name, { offline });
+    const b = await open(name, { beside: a, offline });
+    await append(b, "tea");
+    await b.evaluate(watch);
+    await a.evaluate(ENDINGS[ending]);
+    await isTold(b);
+
+    await b.evaluate(() => client.reconnect());
+    await gives(
+      b,
+      () => app.codeOf(() => app.open(doc.name)),
+      ending === "erase" ? "closed" : "no error",
+    );
+    await reload(a, name);
+    await gives(a, () => doc.text(), "");
+    await append(a, "new");
+    await hasText(await open(name), "new");
+  });
+}
+
+test("a tab that edits before it hears of a forget does not bring the copy back", async () => {
+  const name = newName();
+  const prepare = () => void (BroadcastChannel.prototype.postMessage = () => {});
+  const a = await open(name, { offline, prepare });
+  const b = await open(name, { beside: a, offline, prepare });
+  await append(b, "tea");
+  await a.evaluate(ENDINGS.forget);
+  assert.equal(await append(b, "!"), "closed");
+  await gives(a, () => app.chunks(), []);
+});
+
+test("the template of a forbidden note is no unconfirmed edit, but typing in it is", async () => {
+  const name = newName();
+  const page = await open(name, { offline, token: "nobody" });
+  await page.evaluate(
+    () => doc.fillTemplate("\n") ?? doc.savedLocally().then(() => client.reconnect()),
+  );
+  await gives(page, () => app.codeOf(() => doc.stored()), "denied");
+  await gives(page, () => client.unconfirmed(), []);
+  await until(page, () => app.store("unconfirmed", "count"), 0);
+  await append(page, "tea");
+  await reload(page, newName(), { offline });
+  await gives(page, () => client.unconfirmed(), [name]);
+});
+
+test("the edits of several notes are written before any read has returned", async () => {
+  const names = [newName(), newName()];
+  const page = await open(names[0], { offline });
+  await page.evaluate(async (name) => {
+    const notes = [doc, await app.open(name)];
+    for (const note of notes) await (note.splice("", 0, 0, "tea") ?? note.savedLocally());
+    await app.chunks();
+    Object.defineProperty(IDBRequest.prototype, "onsuccess", { set() {} });
+    for (const note of notes) note.splice("", 0, 0, "hot ");
+  }, names[1]);
+  for (const name of names)
+    await gives(await open(name, { beside: page, offline }), () => doc.text(), "hot tea");
+});
+
+test("an edit after a write that fails leaves the saved copy readable", async () => {
+  const name = newName();
+  const page = await open(name, { offline });
+  await append(page, "tea");
+  await page.evaluate(async () => {
+    await app.chunks();
+    const { add } = IDBObjectStore.prototype;
+    IDBObjectStore.prototype.add = function (chunk, key) {
+      add.call(this, chunk, key).onsuccess = () => chunk.length > 200 && this.transaction.abort();
+    };
+    doc.splice("", 0, 0, Array.from({ length: 30 }, Math.random).join());
+    for (let turn = 0; turn < 10; turn += 1) await Promise.resolve();
+    doc.splice("", 0, 0, "!");
+  });
+  await until(page, () => doc.status.storageError?.code, "storage");
+  await reload(page, name, { offline });
+  await gives(page, () => doc.text(), "tea");
+});
