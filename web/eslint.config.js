@@ -28,5 +28,13 @@ export default defineConfig(
     languageOptions: { parserOptions: { projectService: true } },
   },
   { files: ["**/*.js"], languageOptions: { globals: globals.node } },
-  { files: ["tests/**/*.js"], languageOptions: { globals: { ...globals.browser, ...testPage } } },
+  {
+    files: ["tests/**/*.{js,jsx}"],
+    languageOptions: { globals: { ...globals.browser, ...testPage } },
+  },
+  {
+    files: ["**/*.jsx"],
+    // Unlike the default parser, this one sees the variables that JSX uses.
+    languageOptions: { parser: typescript.parser },
+  },
 );

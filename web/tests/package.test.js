@@ -1,37 +1,23 @@
 // The packed tarball in a scratch project, whose programs are the examples of the README.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { build, createServer, preview } from "vite";
-import { target, web } from "../scripts/cluster.js";
-import { cluster, eventually, newPage, port, rustDevice, scratch, test } from "./support.js";
-
-const root = join(scratch, "project");
-const run = async (program, ...args) =>
-  (await promisify(execFile)(program, args, { cwd: root })).stdout;
-const install = (...what) => run("npm", "install", "--prefer-offline", "--no-audit", ...what);
-const address = { host: "127.0.0.1", port, strictPort: true };
-const config = { root, configFile: false, logLevel: "error", server: address, preview: address };
+import { web } from "../scripts/cluster.js";
+import { address, config, createProject, html, root, run, tsc } from "./project.js";
+import { cluster, eventually, newPage, port, rustDevice, test } from "./support.js";
 
 const readme = readFileSync(join(web, "README.md"), "utf8");
 const example = (language) =>
   RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, "s")
     .exec(readme)[1]
     .replace(/ws:[^"]*/, cluster.urls[0]);
-const html = (id, script) =>
-  `<link rel="icon" href="data:,"><div id="${id}"></div><script type="module" src="${script}"></script>`;
 const files = {
-  "package.json": '{"type": "module"}',
   "index.html": html("editor", "main.ts"),
   "board.html": html("root", "board.tsx"),
-  "tsconfig.json": JSON.stringify({
-    compilerOptions: { strict: true, jsx: "react-jsx", module: "preserve", target: "es2022" },
-  }),
   "board.tsx": example("tsx"),
   "controlled.html": html("root", "controlled.tsx"),
   "controlled.tsx": `
@@ -103,10 +89,7 @@ const files = {
     console.log(JSON.stringify([list.value, list.status.stored, list.status.storageError.code]));
     await client.close().catch((error) => console.log(error.code));`,
 };
-mkdirSync(root);
-for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
-await install(join(target, "web/crdt-client.tgz"));
-await install("codemirror@6", "quill@2", "react@19", "react-dom@19", "@types/react-dom@19");
+await createProject(files, ["codemirror@6"]);
 
 async function checkPage(word) {
   const page = await newPage();
@@ -127,7 +110,6 @@ test("under Node.js, the package needs no browser global, and lets the process e
 });
 
 test("the examples and the declarations pass a strict type check", async () => {
-  const tsc = (...options) => run(join(web, "node_modules/.bin/tsc"), "--noEmit", ...options);
   assert.equal(await tsc(), "");
   const forNode = ["--strict", "--module", "nodenext", "--target", "es2022"];
   assert.equal(await tsc(...forNode, "code.ts", "core.ts"), "");

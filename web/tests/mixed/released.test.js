@@ -1,4 +1,4 @@
-// The clients and the nodes of version 0.1.2 with the current ones. `web/run mixed` builds both.
+// The clients and the nodes of a released version with the current ones. `web/run mixed` builds both.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -23,8 +23,13 @@ import {
   until,
 } from "../support.js";
 
-const old = join(target, "web/released");
-await serveSite("tests/mixed", { "released-client": join(old, "web/dist/index.js") });
+const version = process.env.RELEASED_VERSION;
+const isFirst = version === "0.1.2";
+const old = join(target, "web", version);
+await serveSite("tests/mixed", {
+  "released-client": join(old, "web/dist/index.js"),
+  "module-0.1.3": join(target, "web/0.1.3/web/dist/generated/all/module.js"),
+});
 
 const [released, offline] = [true, true];
 
@@ -33,7 +38,7 @@ async function checkSync() {
   for (const released of [true, false]) {
     const [name, closed] = [newName(), newName()];
     const page = await open(closed, { released, offline });
-    await gives(page, () => "refresh" in doc, !released);
+    await gives(page, () => "fillFrozenTemplate" in doc, !released);
     await append(page, "jam");
     await reload(page, name, { released });
     const other = await open(name, { released: !released, token: "reader" });
@@ -113,7 +118,7 @@ test("tabs of both packages share a database that has the current package's reco
   await gives(earlier, () => indexedDB.databases(), [{ name: "crdt-client/user", version: 1 }]);
 });
 
-test("a template whose numbers the released package misread is not applied again", async () => {
+test("a template with a number that version 0.1.2 misread is not applied again", async () => {
   const name = newName();
   const fill = () => doc.fillTemplate({ ops: [{ insert: "tea", attributes: { alpha: 10 / 11 } }] });
   const earlier = await open(name, { released });
@@ -133,6 +138,31 @@ test("a template whose numbers the released package misread is not applied again
   await gives(page, () => doc.text(), "tea!");
 });
 
+test("the current package binds, saves and syncs with a module of version 0.1.3", async () => {
+  const name = newName("records");
+  const page = await open(name, { hasOldModule: true, offline });
+  await page.evaluate(() => {
+    doc.fillTemplate({ items: [{ id: "a" }] });
+    app.bindField("/items/id=a/title").focus();
+  });
+  await page.keyboard.type("tea cup");
+  await page.keyboard.press("ControlOrMeta+z");
+  await page.evaluate(() => doc.savedLocally());
+  await reload(page, name, { hasOldModule: true });
+  await until(await open(name), () => doc.value, { items: [{ id: "a", title: "tea" }] });
+});
+
+test("the released package opens a note that the current one has forgotten", async () => {
+  const name = newName();
+  const page = await open(name, { offline });
+  await append(page, "old");
+  await page.evaluate(() => client.forget(doc.name));
+  await reload(page, name, { released, offline });
+  await append(page, "new");
+  await reload(page, name, { offline });
+  await gives(page, () => doc.text(), "new");
+});
+
 test("all clients sync through released nodes", async () => {
   await cluster.kill();
   for (const id of cluster.ids) rmSync(cluster.directoryOf(id), { recursive: true });
@@ -142,5 +172,5 @@ test("all clients sync through released nodes", async () => {
   await checkRustClients();
   const page = await open(newName());
   await page.evaluate(() => doc.splice("", 0, 0, "a") ?? doc.refresh());
-  assert.equal(await page.evaluate(() => app.store("chunks", "count", [1])), 0);
+  await until(page, () => app.store("chunks", "count", [1]), isFirst ? 0 : 1);
 });
