@@ -84,11 +84,15 @@ impl<T: Undo> Undo for Optional<T> {
         }
 
         let restoration = old.restoration(self, dots);
-        if let Some(generation) = after.filter(|generation| !old.is_created(*generation)) {
-            let content = inverse_of([old.value_of(generation), self.value_of(generation)], dots);
-            let creator_count = self.creator_count(generation);
+        if after.is_some_and(|generation| !old.is_created(generation)) {
+            // The undo of a removal also creates the hidden generations. The last one is visible.
+            let created = self.created_beyond(old, [old, self], dots);
             return Inverse::new(move |edit: &mut Edit<'_, Self>| {
-                if edit.revert_creation(generation, creator_count, content) {
+                let mut is_removed = false;
+                for (generation, creators, content) in created {
+                    is_removed = edit.revert_creation(generation, creators, content);
+                }
+                if is_removed {
                     restoration.apply(edit);
                 }
             });
@@ -144,25 +148,54 @@ impl<T: Undo> Optional<T> {
             .map_or(0, |(markers, _)| creators(markers).count())
     }
 
-    /// Returns the edit that restores this value after its removal. The value keeps its generation,
-    /// so the updates that were concurrent with the removal appear in it. The concurrent values
-    /// that it hid return too, because an earlier step's undo can uncover them.
-    fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
-        let mut removed = Vec::new();
+    /// Returns the generations that `other` lacks, each with its number of creators and the inverse
+    /// of its value's change from `old` to `new`.
+    fn created_beyond(
+        &self,
+        other: &Self,
+        [old, new]: [&Self; 2],
+        dots: &CausalContext,
+    ) -> Vec<(u64, usize, Inverse<T>)> {
+        let mut found = Vec::new();
         for &generation in self.store.keys() {
-            if self.is_created(generation) && !new.is_created(generation) {
+            if self.is_created(generation) && !other.is_created(generation) {
                 // The undo of a shared creation can hide the value without clearing it.
-                let values = [self.value_of(generation), new.value_of(generation)];
-                removed.push((
+                let values = [old.value_of(generation), new.value_of(generation)];
+                found.push((
                     generation,
                     self.creator_count(generation),
                     inverse_of(values, dots),
                 ));
             }
         }
+        found
+    }
+
+    /// Returns the edit that restores this value after its removal. The value keeps its generation,
+    /// so the updates that were concurrent with the removal appear in it. The concurrent values
+    /// that it hid return too, because an earlier step's undo can uncover them.
+    fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let removed = self.created_beyond(new, [self, new], dots);
+        // After a removal of the enclosing entry, another value can have the same generation.
+        let mut reused = Vec::new();
+        for (generation, entries) in touched_entries([&self.store, &new.store], dots) {
+            let is_replaced =
+                |(markers, _): &(DotFun<bool>, T)| creators(markers).all(|dot| dots.contains(dot));
+            if self.is_created(generation)
+                && new.is_created(generation)
+                && entries.into_iter().flatten().all(is_replaced)
+            {
+                reused.push((generation, inverse_of(entries, dots).in_entry(generation)));
+            }
+        }
 
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
+            for (generation, edits) in reused {
+                if edit.is_created(generation) {
+                    edits.apply(&mut edit.generations());
+                }
+            }
             for (generation, creators, value) in removed {
                 if edit.is_created(generation) {
                     continue;

@@ -413,3 +413,20 @@ fn undo_of_a_json_replacement_reveals_a_concurrent_edit_of_the_old_value() {
         assert_eq!(view(&a)["alone"]["json"], json!({"a": {"x": 1, "y": 2}}));
     }
 }
+
+#[test]
+fn redo_of_a_removal_uncovers_no_concurrent_replacement() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"record_json": {"k": {}}}]})) {
+        for (user, name) in [(&mut a, "A"), (&mut b, "B")] {
+            in_card(user, &|card| {
+                card.record_json().set("/k", &json!({"by": name})).unwrap();
+            });
+        }
+        sync(&mut a, &mut b);
+        in_card(&mut a, &|card| card.record_json().remove("/k").unwrap());
+
+        a.undo();
+        a.redo();
+        assert_eq!(card(&mut a, &mut b)["record_json"], json!({}));
+    }
+}

@@ -152,6 +152,30 @@ fn entry_with_only_a_hidden_update_is_restored() {
 }
 
 #[test]
+fn redo_brings_back_a_value_that_has_the_generation_of_a_hidden_one() {
+    let set = |parts: &mut Edit<'_, Parts>, text| {
+        parts.options().update(true, |option| {
+            option.remove();
+            option.update(|value| value.set(text));
+        });
+    };
+    let [mut a, mut b] = [1, 2]
+        .map(|id| Document::<Parts>::new_with_random(ObjectId(1), id).with_format(Format::Compact));
+    b.change(|parts| set(parts, "hidden"));
+    a.change(|parts| set(parts, "first"));
+    a.change(|parts| set(parts, "second"));
+    a.merge(&b.save().unwrap()).unwrap();
+
+    let mut history = History::new(&a).unwrap();
+    history.change(&mut a, |parts| parts.options().clear());
+    history.amend(&mut a, |parts| set(parts, "new"));
+    history.undo(&mut a);
+    assert_eq!(a.options.to_json(), Ok(json!({"true": "second"})));
+    history.redo(&mut a);
+    assert_eq!(a.options.to_json(), Ok(json!({"true": "new"})));
+}
+
+#[test]
 fn deepest_json_is_restored_on_the_stack_of_a_test_thread() {
     let wrappers: [fn(Value) -> Value; 2] = [|it| json!([it]), |it| json!({"k": it})];
     for wrap in wrappers {

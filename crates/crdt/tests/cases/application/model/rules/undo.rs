@@ -330,6 +330,11 @@ impl<'a> Change<'a> {
             .as_ref()
             .filter(|key| self.child(key).old.creations() == 0);
         if let Some(key) = created {
+            for (hidden, change) in self.changed_children() {
+                if hidden != *key && change.old.creations() == 0 && change.new.creations() > 0 {
+                    change.revert_creation(kind, now.child_mut(hidden), writer);
+                }
+            }
             if !self
                 .child(key)
                 .revert_creation(kind, now.child_mut(key.clone()), writer)
