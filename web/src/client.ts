@@ -27,6 +27,7 @@ export class Client {
   readonly #slots = new Map<string, Slot>();
   readonly #listening = new AbortController();
   #isPersistent: boolean;
+  #isUnloading = false;
   #closing?: Promise<void>;
   #closedReason = "the client is closed";
   /** Continues `close` once the device has finished its work. */
@@ -69,10 +70,12 @@ export class Client {
     this.#connection = new Connection(device, [...urls], token, run, () => this.#afterPoll());
     this.#connection.wake();
     const { signal } = this.#listening;
-    const resume = () => this.#connection.isPaused || this.reconnect();
+    const resume = () => void (this.#closing ?? (this.#connection.isPaused || this.reconnect()));
     const fail = () => this.#connection.fail("the browser is offline");
     globalThis.addEventListener?.("online", resume, { signal });
     globalThis.addEventListener?.("offline", fail, { signal });
+    globalThis.addEventListener?.("pagehide", () => this.#rescue(), { signal });
+    globalThis.addEventListener?.("pageshow", () => (this.#isUnloading = false), { signal });
   }
 
   /** Opens the local copy of a document, or an empty one, without waiting for the network. */
@@ -205,7 +208,6 @@ export class Client {
   }
 
   async #close(): Promise<void> {
-    this.#listening.abort();
     for (const slot of this.#slots.values()) {
       slot.users.forEach((user) => user.end(this.#closedReason));
     }
@@ -213,6 +215,7 @@ export class Client {
     this.#connection.wake();
     await new Promise<void>((resolve) => (this.#onClosed = resolve));
     const dropped = [...this.#slots.values()].filter((it) => it.saver.error && !it.status.stored);
+    this.#listening.abort();
     this.#connection.close();
     this.#database.close();
     for (const name of this.#slots.keys()) {
@@ -226,7 +229,14 @@ export class Client {
     throw new CrdtError("storage", message, { cause });
   }
 
+  #rescue(): void {
+    this.#isUnloading = true;
+    for (const slot of this.#slots.values()) slot.saver.rescue();
+  }
+
   #afterPoll(): void {
+    // The application's own `pagehide` listener may have edited.
+    if (this.#isUnloading) this.#rescue();
     this.#publish();
     if (this.#onClosed && this.#connection.device.is_closed()) this.#onClosed();
   }

@@ -68,6 +68,9 @@ export class Database {
   readonly #canExist: boolean;
   #channel?: BroadcastChannel;
   #connection?: Promise<IDBDatabase>;
+  /** The connection once it is open, and the transactions that `commitNow` may abort. */
+  #opened?: IDBDatabase;
+  readonly #abortable = new Set<IDBTransaction>();
   /** The reason why the database must not be opened. */
   #refusal?: string;
 
@@ -102,6 +105,23 @@ export class Database {
   /** Runs `work` in a transaction, and waits until it is durable. `work` awaits only `Records`. */
   update<T>(document: string, work: (records: Records) => T | Promise<T>): Promise<T> {
     return this.#transact("readwrite", (it) => work(new Records(it, document)));
+  }
+
+  /**
+   * Writes without a further turn of the page, if possible. The pending transactions would hold that
+   * up, so they are aborted. Their jobs run again if the page returns.
+   */
+  commitNow(document: string, write: (records: Records) => void): void {
+    this.#abortable.forEach(abort);
+    try {
+      const transaction = this.#opened?.transaction([CHUNKS, MARKS], "readwrite");
+      if (!transaction) return;
+      write(new Records(transaction, document));
+      transaction.commit?.();
+      this.announce(document);
+    } catch {
+      // The status already says that the edits are not saved.
+    }
   }
 
   /** Reads the copy of a document. With `isForUpload`, a confirmed copy counts as none. */
@@ -171,15 +191,14 @@ export class Database {
       if (this.#refusal) throw new Error(this.#refusal);
       const database = await (this.#connection ??= this.#connect());
       transaction = database.transaction([CHUNKS, MARKS], mode, { durability: "strict" });
+      this.#abortable.add(transaction);
       return (await Promise.all([work(transaction), completion(transaction)]))[0];
     } catch (cause) {
-      try {
-        if (transaction) transaction.abort();
-        else this.#disconnect();
-      } catch {
-        // The transaction has already ended.
-      }
+      if (transaction) abort(transaction);
+      else this.#disconnect();
       throw this.failure(cause);
+    } finally {
+      if (transaction) this.#abortable.delete(transaction);
     }
   }
 
@@ -207,12 +226,12 @@ export class Database {
       this.#disconnect();
       this.onChange();
     };
-    return database;
+    return (this.#opened = database);
   }
 
   #disconnect(): void {
     this.#connection?.then((it) => it.close()).catch(() => {});
-    this.#connection = undefined;
+    this.#connection = this.#opened = undefined;
   }
 }
 
@@ -303,6 +322,14 @@ function result<T>(request: IDBRequest<T>): Promise<T> {
     request.onsuccess = () => resolve(request.result);
     request.onerror = () => reject(request.error ?? new Error("a request failed"));
   });
+}
+
+function abort(transaction: IDBTransaction): void {
+  try {
+    transaction.abort();
+  } catch {
+    // The transaction has already ended.
+  }
 }
 
 function completion(transaction: IDBTransaction): Promise<void> {

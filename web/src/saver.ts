@@ -5,9 +5,6 @@ import { type Content, type Link, LOADING, READ_ONLY, UNCONFIRMED, WITHHELD } fr
 /** Each save lists the document's chunks, so more than this many are compacted. */
 const MAX_CHUNKS = 200;
 
-/** The most transactions that write ahead of one save. Further edits wait for that save. */
-const MAX_AHEAD = 8;
-
 /** The count for a mark whose chunk this tab does not upload. No confirmation reaches it. */
 const FOREIGN = Infinity;
 
@@ -37,9 +34,6 @@ interface Saved {
  * chunks that were read. A mark is written with its chunk, passes to a chunk that replaces it, and
  * is removed only after the cluster has confirmed a state that includes the chunk. In the same way,
  * a tab takes over the withheld edits of others before it can release them.
- *
- * A page that unloads may get only one more answer from IndexedDB, so local edits are written ahead
- * of that transaction. If such a write fails, the transaction saves the edits again.
  */
 export class Saver {
   /** The version of the document that is durable. */
@@ -52,11 +46,8 @@ export class Saver {
   #edits: Access["edits"];
   /** The generation of the copy, once that has been read. */
   #generation?: number;
-  /** Whether a transaction has yet to write its chunk, which will include the edits so far. */
-  #isReading = false;
-  /** The writes since the last save began, and the version of the last edit in them. */
-  #ahead: Promise<void>[] = [];
-  #aheadVersion = 0;
+  /** The version of the last edit that `rescue` has written. */
+  #rescuedVersion = 0;
 
   constructor(
     private readonly owner: Owner,
@@ -71,23 +62,28 @@ export class Saver {
     if (!error) this.#generation = copy.generation;
   }
 
-  /** Starts to write the local edits, without reading first. */
-  writeAhead(): void {
-    const { name, editedVersion } = this.owner;
-    const isDue = editedVersion > this.#aheadVersion && this.#ahead.length < MAX_AHEAD;
-    if (!isDue || this.error || this.#isReading) return;
+  /**
+   * Writes the unsaved edits of a page that is unloading, which gets no answer to a read. The chunk
+   * has the whole document, so it is valid beside any others. A later save treats it as another tab's.
+   */
+  rescue(): void {
+    const { name, content, link, editedVersion, isFreed } = this.owner;
+    if (isFreed || editedVersion <= Math.max(this.version, this.#rescuedVersion)) return;
+    this.#rescuedVersion = editedVersion;
 
-    this.#aheadVersion = editedVersion;
-    const written = this.database.update(name, (records) => this.#appendUnread(records));
-    const announce = () => this.database.announce(name);
-    this.#ahead.push(written.then(announce, () => (this.#known = undefined)));
+    const marks = link.marks();
+    this.database.commitNow(name, (records) => {
+      if (marks & WITHHELD)
+        records.setAccess({ isReadOnly: Boolean(marks & READ_ONLY), edits: "withheld" });
+      // The document's next chunk must not build on this one, which may fail.
+      this.#known = undefined;
+      const chunk = content.next_chunk(true)!.slice(0, -1);
+      records.add(chunk, Boolean(marks & UNCONFIRMED), Boolean(marks & LOADING));
+    });
   }
 
   async save(isWhole: boolean): Promise<void> {
     const { name } = this.owner;
-    this.writeAhead();
-    await Promise.all(this.#ahead);
-    this.#ahead = [];
     try {
       const saved = await this.database.update(name, (it) => this.#exchange(it, isWhole));
       if (!saved) return;
@@ -101,39 +97,16 @@ export class Saver {
       this.#known = undefined;
       throw error;
     } finally {
-      this.#isReading = false;
       this.owner.afterSave();
-    }
-  }
-
-  /** Reads and writes at once, and aborts if the stored copy is not the one that the chunk extends. */
-  async #appendUnread(records: Records): Promise<void> {
-    if (this.owner.isFreed || this.#isReading || !this.#known) return;
-    const isWithheld = this.owner.link.marks() & WITHHELD;
-    const base = [...this.#known];
-    const listing = records.list();
-    // If the write throws, nothing else waits for the listing.
-    listing.catch(() => {});
-    if (base.length === 0) records.setAccess({});
-    this.#append(records, this.#known, false);
-
-    const { ids, access, generation } = await listing;
-    const stored = new Set(ids);
-    const hasBase = base.length === 0 ? stored.size === 0 : base.every((id) => stored.has(id));
-    const wouldUpload = isWithheld && access.edits !== "withheld";
-    if (!hasBase || wouldUpload || generation !== this.#generation) {
-      throw new Error("the stored copy has changed");
     }
   }
 
   async #exchange(records: Records, isWhole: boolean): Promise<Saved | undefined> {
     const { content, link } = this.owner;
-    this.#isReading = true;
     const { ids, marked, access, generation } = await records.list();
     const unknown = ids.filter((id) => !this.#known?.has(id));
     const needsAll = ids.length - unknown.length !== this.#known?.size;
     const bytes = await records.read(needsAll ? ids : unknown);
-    this.#isReading = false;
     if (this.owner.isFreed) return;
     if (generation > (this.#generation ?? generation)) return void this.owner.onForgotten();
     this.#generation = generation;

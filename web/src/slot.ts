@@ -44,6 +44,8 @@ export class Slot {
   #unapplied?: Patch[];
   #viewError: CrdtError | null = null;
   #isPersistent: boolean;
+  /** Whether the latest change with the origin "undo" is a redo of the whole document. */
+  #isRedo = false;
   #version = 0;
   #linkVersion: string;
   readonly #seen = { version: 0, revision: -1, others: "[]" };
@@ -121,7 +123,6 @@ export class Slot {
           this.steps.record(step, isOwnSplice || isInside(edited, pointer) ? edited : pointer);
         }
       }
-      queueMicrotask(() => this.saver.writeAhead());
       this.touch();
       this.notify();
     }
@@ -137,6 +138,8 @@ export class Slot {
   /** Undoes or redoes a step, and returns its ID. With a direct `pointer`, only its steps count. */
   travel(direction: "undo" | "redo", pointer?: string): number | null {
     this.#checkAccess();
+    // A redo hides the steps that its edit had hidden. Those of one text hide none.
+    this.#isRedo = direction === "redo" && pointer === undefined;
     return this.write("undo", direction, pointer === undefined ? [] : [this.steps.of(pointer)]);
   }
 
@@ -248,7 +251,7 @@ export class Slot {
     const count = (this.#unapplied?.length ?? 0) + patches.length;
     if (this.#viewError || count > MAX_UNAPPLIED) this.#unapplied = undefined;
     this.#unapplied?.push(...patches);
-    this.steps.follow({ origin, patches });
+    this.steps.follow({ origin: origin === "undo" && this.#isRedo ? "local" : origin, patches });
     this.#emit("change", { origin, patches });
     return patches;
   }

@@ -107,35 +107,31 @@ test("the template of a forbidden note is no unconfirmed edit, but typing in it 
   await gives(page, () => client.unconfirmed(), [name]);
 });
 
-test("the edits of several notes are written before any read has returned", async () => {
+test("a page that unloads saves its edits without any answer from IndexedDB", async () => {
   const names = [newName(), newName()];
   const page = await open(names[0], { offline });
   await page.evaluate(async (name) => {
     const notes = [doc, await app.open(name)];
     for (const note of notes) await (note.splice("", 0, 0, "tea") ?? note.savedLocally());
-    await app.chunks();
     Object.defineProperty(IDBRequest.prototype, "onsuccess", { set() {} });
-    for (const note of notes) note.splice("", 0, 0, "hot ");
+    notes[0].splice("", 0, 0, "hot ");
+    addEventListener("pagehide", () => notes[1].splice("", 0, 0, "hot "));
+    dispatchEvent(new Event("pagehide"));
   }, names[1]);
-  for (const name of names)
-    await gives(await open(name, { beside: page, offline }), () => doc.text(), "hot tea");
+  await open(newName(), { beside: page });
+  for (const name of names) await hasText(await open(name), "hot tea");
 });
 
-test("an edit after a write that fails leaves the saved copy readable", async () => {
+test("a page that returns from the browser's cache goes on saving", async () => {
   const name = newName();
   const page = await open(name, { offline });
-  await append(page, "tea");
   await page.evaluate(async () => {
-    await app.chunks();
-    const { add } = IDBObjectStore.prototype;
-    IDBObjectStore.prototype.add = function (chunk, key) {
-      add.call(this, chunk, key).onsuccess = () => chunk.length > 200 && this.transaction.abort();
-    };
-    doc.splice("", 0, 0, Array.from({ length: 30 }, Math.random).join());
+    doc.splice("", 0, 0, "tea");
     for (let turn = 0; turn < 10; turn += 1) await Promise.resolve();
-    doc.splice("", 0, 0, "!");
+    for (const event of ["pagehide", "pageshow"]) dispatchEvent(new Event(event));
+    doc.splice("", 0, 0, "hot ");
   });
-  await until(page, () => doc.status.storageError?.code, "storage");
+  await until(page, () => doc.status.savedLocally);
   await reload(page, name, { offline });
-  await gives(page, () => doc.text(), "tea");
+  await gives(page, () => [doc.text(), doc.status.stored], ["hot tea", false]);
 });

@@ -297,9 +297,7 @@ test("a last save that fails is not retried while close waits for another", asyn
     other.splice("", 0, 0, "a");
     await other.savedLocally();
     app.attempts = 0;
-    const ahead = new Set([doc.name, other.name]);
     IDBObjectStore.prototype.add = function (_, [name]) {
-      if (ahead.delete(name)) throw new Error("the write ahead of the save");
       app.failing ??= name;
       if (name === app.failing) throw new Error(`attempt ${(app.attempts += 1)}`);
       const hold = () => app.isReleased || (this.count().onsuccess = hold);
