@@ -51,6 +51,13 @@ export class Target {
     }
   }
 
+  /** Undoes or redoes a step of this text, unless the pointer names a value of another kind. */
+  travel(direction: "undo" | "redo"): number | null {
+    const { document, pointer } = this;
+    const value = document.jsonKind && locate(document.value, pointer)?.value;
+    return typeof (value ?? "") === "string" ? document.travel(direction, pointer) : null;
+  }
+
   /** Follows a change. It has no patches if they could not be read. */
   apply(patches: readonly Patch[]): void {
     const splices: Splice[] = [];
@@ -96,7 +103,9 @@ export class Target {
     const isKnown = location?.value !== undefined || document.jsonKind;
     this.direct = isKnown ? location?.pointer : undefined;
     this.#selectors = location?.selectors ?? [];
-    this.text = unlessRefused(() => document.text(this.pointer)) ?? "";
+    // The document would search the whole array again.
+    const isMissing = document.jsonKind && !location;
+    this.text = isMissing ? "" : (unlessRefused(() => document.text(this.pointer)) ?? "");
   }
 
   /** Makes an editable text of the value, and returns whether that was necessary and possible. */

@@ -83,6 +83,18 @@ test("Ctrl+Z reverts neither the creation of the card nor a step with other fiel
   await gives(page, () => doc.undo() && doc.value, { card: { title: "" } });
 });
 
+test("a reset between the end of a binding and its renewal is reverted at once", async () => {
+  const page = await bound(plan);
+  const shown = await page.evaluate(async () => {
+    app.bindInput(field, doc, "/title")();
+    field.form.reset();
+    app.bindInput(field, doc, "/title");
+    await Promise.resolve();
+    return field.value;
+  });
+  assert.equal(shown, "Our plan");
+});
+
 test("binding a field again ends its earlier binding", async () => {
   const page = await bound(plan);
   await page.evaluate(() => void app.bindInput(field, doc, "/other"));

@@ -143,6 +143,7 @@ test("a field on a number refuses a key with the reason", async () => {
   await page.keyboard.type("x");
   await eventually(() => errors.length, 1);
   assert.match(errors.pop(), /no editable text/);
+  await page.keyboard.press("ControlOrMeta+z");
   await gives(page, () => [field.value, doc.value.title], ["", 7]);
 });
 

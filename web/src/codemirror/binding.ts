@@ -93,7 +93,7 @@ export class Binding {
     if (this.document.closed) return;
     this.#flush();
     const { document, pointer } = this.#target;
-    const step = document.travel(direction, pointer);
+    const step = this.#target.travel(direction);
     if (step === null || document.closed) return;
     const before = direction === "undo" ? this.#selections.get(step) : undefined;
     const restored = before?.ranges.flatMap((it) => toPositions(document, pointer, it) ?? []);

@@ -34,7 +34,12 @@ export class Binding {
       mirror.isComposing = false;
       this.#update();
     });
-    this.#listen("reset", (event) => this.#expectReset(event), field.form ?? field.ownerDocument);
+
+    // React resets a form between the end of a binding and its renewal.
+    const source = field.form ?? field.ownerDocument;
+    const onReset = ({ target }: Event) => target === field.form && this.#expectReset();
+    source.addEventListener("reset", onReset);
+    this.#cleanups.push(() => source.removeEventListener("reset", onReset));
   }
 
   isFor(document: SharedDocument, pointer: string): boolean {
@@ -58,12 +63,11 @@ export class Binding {
   #listen<K extends keyof HTMLElementEventMap>(
     type: K,
     listener: (event: HTMLElementEventMap[K]) => unknown,
-    source: EventTarget = this.field,
   ): void {
     const whileActive = (event: Event) =>
       this.isActive && listener(event as HTMLElementEventMap[K]);
-    source.addEventListener(type, whileActive);
-    this.#cleanups.push(() => source.removeEventListener(type, whileActive));
+    this.field.addEventListener(type, whileActive);
+    this.#cleanups.push(() => this.field.removeEventListener(type, whileActive));
   }
 
   #update(splices?: Splice[]): void {
@@ -74,10 +78,10 @@ export class Binding {
     else this.mirror.show(splices);
   }
 
-  /** The event precedes the reset. */
-  #expectReset({ target }: Event): void {
-    if (target !== this.field.form) return;
+  /** The event precedes the reset. After a click on a reset button, so does the microtask. */
+  #expectReset(): void {
     this.#isReset = true;
+    queueMicrotask(() => this.isActive && this.mirror.isAltered && this.#restore());
     this.#showLater();
   }
 

@@ -63,7 +63,7 @@ export class Mirror {
   travel(direction: "undo" | "redo"): void {
     this.#isTravelling = true;
     try {
-      this.target.document.travel(direction, this.target.pointer);
+      this.target.travel(direction);
     } finally {
       this.#isTravelling = false;
     }
