@@ -293,7 +293,7 @@ fn other_record_in_a_map_inherits_no_omitted_field() {
         .unwrap();
     for name in [Some("b".to_owned()), None] {
         let replace = |all: &mut BTreeMap<String, Person>| {
-            _ = all.insert("owner".into(), Person { id: 2, name })
+            _ = all.insert("owner".into(), Person { id: 2, name });
         };
         assert_eq!(doc.change_plain(replace).unwrap_err().pointer, "/owner");
     }
