@@ -107,14 +107,21 @@ export class Database {
     return this.#transact("readwrite", (it) => work(new Records(it, document)));
   }
 
-  /**
-   * Writes without a further turn of the page, if possible. The pending transactions would hold that
-   * up, so they are aborted. Their jobs run again if the page returns.
-   */
+  /** Like `update`, for work that is tried again after a failure. It gives way to `commitNow`. */
+  updateOrYield<T>(document: string, work: (records: Records) => Promise<T>): Promise<T> {
+    return this.#transact("readwrite", (transaction) => {
+      this.#abortable.add(transaction);
+      return work(new Records(transaction, document));
+    });
+  }
+
+  /** Writes without a further turn of the page, if possible. */
   commitNow(document: string, write: (records: Records) => void): void {
     this.#abortable.forEach(abort);
     try {
-      const transaction = this.#opened?.transaction([CHUNKS, MARKS], "readwrite");
+      const transaction = this.#opened?.transaction([CHUNKS, MARKS], "readwrite", {
+        durability: "strict",
+      });
       if (!transaction) return;
       write(new Records(transaction, document));
       transaction.commit?.();
@@ -191,7 +198,6 @@ export class Database {
       if (this.#refusal) throw new Error(this.#refusal);
       const database = await (this.#connection ??= this.#connect());
       transaction = database.transaction([CHUNKS, MARKS], mode, { durability: "strict" });
-      this.#abortable.add(transaction);
       return (await Promise.all([work(transaction), completion(transaction)]))[0];
     } catch (cause) {
       if (transaction) abort(transaction);
@@ -296,6 +302,13 @@ export class Records {
     for (const id of new Set([...ids, ...marked])) this.remove(id);
     this.setAccess({});
     this.#chunks.put(true, forgottenKey(this.document, generation));
+  }
+
+  /** Fails the transaction if `generation` has been forgotten. After `commit`, Firefox ignores that. */
+  requireCurrent(generation: number): void {
+    const key = forgottenKey(this.document, generation);
+    this.#chunks.add(true, key);
+    this.#chunks.delete(key);
   }
 
   setAccess(access: Access): void {

@@ -48,6 +48,8 @@ export class Saver {
   #generation?: number;
   /** The version of the last edit that `rescue` has written. */
   #rescuedVersion = 0;
+  /** False while the stored chunks do not merge, for example because they have another type. */
+  #isCompatible = true;
 
   constructor(
     private readonly owner: Owner,
@@ -64,15 +66,18 @@ export class Saver {
 
   /**
    * Writes the unsaved edits of a page that is unloading, which gets no answer to a read. The chunk
-   * has the whole document, so it is valid beside any others. A later save treats it as another tab's.
+   * has the whole document, so it is independent of the others. A later save treats it as another tab's.
    */
   rescue(): void {
     const { name, content, link, editedVersion, isFreed } = this.owner;
     if (isFreed || editedVersion <= Math.max(this.version, this.#rescuedVersion)) return;
+    const generation = this.#generation;
+    if (generation === undefined || !this.#isCompatible) return;
     this.#rescuedVersion = editedVersion;
 
     const marks = link.marks();
     this.database.commitNow(name, (records) => {
+      records.requireCurrent(generation);
       if (marks & WITHHELD)
         records.setAccess({ isReadOnly: Boolean(marks & READ_ONLY), edits: "withheld" });
       // The document's next chunk must not build on this one, which may fail.
@@ -85,7 +90,7 @@ export class Saver {
   async save(isWhole: boolean): Promise<void> {
     const { name } = this.owner;
     try {
-      const saved = await this.database.update(name, (it) => this.#exchange(it, isWhole));
+      const saved = await this.database.updateOrYield(name, (it) => this.#exchange(it, isWhole));
       if (!saved) return;
       this.version = saved.version;
       this.#edits = saved.edits;
@@ -112,7 +117,9 @@ export class Saver {
     this.#generation = generation;
 
     const marks = this.#compareMarks(marked, access);
+    this.#isCompatible = false;
     if (needsAll || unknown.length > 0 || marks !== 0) content.merge(bytes, needsAll, marks);
+    this.#isCompatible = true;
     this.owner.afterSave();
     this.#known = new Set(ids);
     const adopted = marks & UNCONFIRMED ? link.edit_count() : FOREIGN;
@@ -127,7 +134,8 @@ export class Saver {
     const edits = isWithheld ? "withheld" : access.edits && "released";
     const isReadOnly = Boolean(link.marks() & READ_ONLY);
     const isChanged = edits !== access.edits || isReadOnly !== Boolean(access.isReadOnly);
-    if (isChanged || (hasAdded && ids.length === 0)) records.setAccess({ isReadOnly, edits });
+    if (ids.length === 0 && !hasAdded) records.setAccess({});
+    else if (isChanged || ids.length === 0) records.setAccess({ isReadOnly, edits });
     const concernsOthers = hasAdded || edits !== access.edits;
     return { version: this.owner.version, edits, concernsOthers };
   }

@@ -1,6 +1,5 @@
 // Closing, forgetting, logging out and leaving the page.
 
-import assert from "node:assert/strict";
 import {
   append,
   gives,
@@ -89,7 +88,11 @@ test("a tab that edits before it hears of a forget does not bring the copy back"
   const b = await open(name, { beside: a, offline, prepare });
   await append(b, "tea");
   await a.evaluate(ENDINGS.forget);
-  assert.equal(await append(b, "!"), "closed");
+  await b.evaluate(() => {
+    doc.splice("", 0, 0, "!");
+    dispatchEvent(new Event("pagehide"));
+  });
+  await until(b, () => doc.closed);
   await gives(a, () => app.chunks(), []);
 });
 
