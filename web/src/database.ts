@@ -304,7 +304,7 @@ export class Records {
     this.#chunks.put(true, forgottenKey(this.document, generation));
   }
 
-  /** Fails the transaction if `generation` has been forgotten. After `commit`, Firefox ignores that. */
+  /** Fails the transaction if `generation` was forgotten. After `commit`, Firefox ignores that. */
   requireCurrent(generation: number): void {
     const key = forgottenKey(this.document, generation);
     this.#chunks.add(true, key);

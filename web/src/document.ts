@@ -219,8 +219,8 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   }
 
   /**
-   * Ends this handle and its waits. Its edits are still saved and uploaded. It keeps its last value,
-   * and its subscribers and status listeners run once more.
+   * Ends this handle and its waits. Its edits are still saved and uploaded. It keeps its last
+   * value, and its subscribers and status listeners run once more.
    */
   close(): void {
     this.end("the application has closed it");

@@ -4,7 +4,7 @@ import { Binding } from "./input/binding.js";
 
 type Field = HTMLInputElement | HTMLTextAreaElement;
 
-/** The binding of each field. One that has ended stays for a moment, so that a render can renew it. */
+/** The binding of each field. One that has ended stays briefly, so that a render can renew it. */
 const bindings = new WeakMap<Field, { binding: Binding; end: () => void }>();
 
 /** The binding that has just ended with the focus. React replaces a field that changes parents. */
@@ -13,8 +13,8 @@ let focused: Binding | undefined;
 /**
  * Binds an `<input>` or `<textarea>` to the editable text at `pointer`, and returns a function that
  * ends the binding. The caret keeps its place while others type. Each word is one undo step, and
- * Ctrl+Z in the field reverts only the edits of this text. Resetting the form or setting the field's
- * `value` does not change the document. Binding a field again ends its earlier binding.
+ * Ctrl+Z in the field reverts only the edits of this text. Resetting the form or setting the
+ * field's `value` does not change the document. Binding a field again ends its earlier binding.
  */
 export function bindInput(field: Field, document: SharedDocument, pointer: string): () => void {
   const hasSelection = field.selectionStart !== null;

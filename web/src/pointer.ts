@@ -1,5 +1,5 @@
-// JSON Pointers into a document's value. A pointer is *direct* if it is spelt as in patches: with an
-// index for each item, and with every key escaped.
+// JSON Pointers into a document's value. A pointer is *direct* if it is spelt as in patches: with
+// an index for each item, and with every key escaped.
 
 import { isRecord } from "./json.js";
 import type { Patch } from "./types.js";

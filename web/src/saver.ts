@@ -66,7 +66,7 @@ export class Saver {
 
   /**
    * Writes the unsaved edits of a page that is unloading, which gets no answer to a read. The chunk
-   * has the whole document, so it is independent of the others. A later save treats it as another tab's.
+   * has the whole document, so it needs no other. A later save treats it as another tab's.
    */
   rescue(): void {
     const { name, content, link, editedVersion, isFreed } = this.owner;
@@ -78,8 +78,9 @@ export class Saver {
     const marks = link.marks();
     this.database.commitNow(name, (records) => {
       records.requireCurrent(generation);
-      if (marks & WITHHELD)
+      if (marks & WITHHELD) {
         records.setAccess({ isReadOnly: Boolean(marks & READ_ONLY), edits: "withheld" });
+      }
       // The document's next chunk must not build on this one, which may fail.
       this.#known = undefined;
       const chunk = content.next_chunk(true)!.slice(0, -1);

@@ -58,7 +58,7 @@ export class FieldSteps {
 }
 
 /**
- * Returns what a patch makes of the pointer of a step. While its item is removed, the pointer starts
+ * Returns what a patch makes of a step's pointer. While its item is removed, the pointer starts
  * with the item's ID. While a later step has replaced its parent, it ends with `HIDDEN`.
  */
 function mapping(patch: Patch, origin: Change["origin"]): (pointer: string) => string {

@@ -12,7 +12,7 @@ client.disconnect();
 
 const add = (tag) => document.body.appendChild(document.createElement(tag));
 
-/** Each function creates a note, and returns functions that bind it and that edit it from outside. */
+/** Each function creates a note, and returns functions to bind it and to edit it from outside. */
 const LIBRARIES = {
   async ours(ops) {
     const note = await client.document(RichText, crypto.randomUUID());

@@ -1,4 +1,4 @@
-// The clients and the nodes of a released version with the current ones. `web/run mixed` builds both.
+// The clients and nodes of a released version with the current ones. `web/run mixed` builds both.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
