@@ -158,16 +158,14 @@ test("uploadWithheld in one tab releases the edits in the other tabs too", async
   assert.equal(await onCluster(name), "teax");
 });
 
-test("forget discards withheld edits, but does not release them in another tab", async () => {
+test("forget discards withheld edits, also those of another tab", async () => {
   const name = newName();
   const a = await withheld(name);
   await become(a, "writer");
   const b = await open(name, { beside: a });
   await b.evaluate(() => client.forget(doc.name));
-  await until(b, async () => (await app.store("chunks", "get", [0, doc.name]))?.edits, "withheld");
+  await until(a, () => doc.closed);
   await b.close();
-  assert.equal(await stored(a), "readOnly");
-  await a.evaluate(() => client.forget(doc.name));
   await reload(a, name);
   await gives(a, () => [doc.text(), doc.status.withheld], ["tea", false]);
 });
