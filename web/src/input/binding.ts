@@ -104,7 +104,7 @@ export class Binding {
     else this.mirror.noteSelection();
   }
 
-  #write({ inputType }: InputEvent): void {
+  #write({ inputType = "" }: Partial<InputEvent>): void {
     this.#isWriting = true;
     try {
       if (this.#isReset || this.document.closed) this.#restore();
