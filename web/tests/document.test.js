@@ -288,7 +288,7 @@ test("a wrong type, a limit and a closed handle give their codes", async () => {
     ];
     client.disconnect();
     const waiting = doc.synced();
-    const calls = [() => waiting, () => client.close(), () => doc.value, () => app.open(doc.name)];
+    const calls = [() => waiting, () => client.close(), () => doc.undo(), () => app.open(doc.name)];
     return [...seen, ...(await Promise.all(calls.map(app.codeOf)))].join();
   });
   assert.equal(codes, "wrongType,wrongType,overLimit,overLimit,closed,no error,closed,closed");

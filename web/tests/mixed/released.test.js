@@ -104,9 +104,10 @@ test("tabs of both packages share a database that has the current package's reco
   const name = newName();
   const current = await open(name, { token: "reader" });
   await until(current, () => app.store("chunks", "count", IDBKeyRange.upperBound([""])), 2);
-  const earlier = await open(name, { beside: current, released, offline });
+  // Version 0.1.3 knows the record of read access, and needs a node to replace it.
+  const earlier = await open(name, { beside: current, released, offline: isFirst });
   await reload(current, name);
-  await current.evaluate(() => client.disconnect());
+  for (const page of [earlier, current]) await page.evaluate(() => client.disconnect());
   await append(earlier, "a");
   await hasText(current, "a");
   await append(current, "b");
