@@ -22,7 +22,7 @@ export class Binding {
     const mirror = (this.mirror = new Mirror(field, this.#target));
 
     this.#listen("beforeinput", (event) => this.#prepare(event));
-    this.#listen("input", (event) => this.#write(event as InputEvent));
+    this.#listen("input", (event) => this.#write(event));
     this.#listen("focus", () => mirror.isAltered && this.#showLater());
     this.#listen("keydown", (event) => this.#travel(event, shortcut(event)));
     this.#listen("selectionchange", () => mirror.isAltered || mirror.noteSelection());
