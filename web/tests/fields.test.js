@@ -57,6 +57,21 @@ test("a script's input event is shared, except after a reset", async () => {
   await gives(page, title, ["Our plan😀", "Our plan😀"]);
 });
 
+test("Ctrl+Z works again once the removal of a text from its array is undone", async () => {
+  const page = await bound(() => doc.fillTemplate({ items: [app.text("a")] }) ?? "/items/0");
+  await page.keyboard.type("1");
+  await page.evaluate(() => doc.edit.remove("/items/0") ?? doc.undo());
+  await undo(page);
+  await gives(page, () => doc.value.items, ["a"]);
+});
+
+test("a field on a missing key with a slash can be edited and reverted", async () => {
+  const page = await bound(() => doc.fillTemplate({ files: {} }) ?? "/files/a~1b");
+  await page.keyboard.type("tea cup");
+  await undo(page);
+  await gives(page, () => [doc.value.files, field.value], [{ "a/b": "tea" }, "tea"]);
+});
+
 for (const removed of ["/items", "/items/0"]) {
   test(`Ctrl+Z works again once the removal of ${removed} is undone`, async () => {
     const page = await bound(
