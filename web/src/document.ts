@@ -1,4 +1,11 @@
-import { checkArgument, CrdtError, reportLater, unlessRefused, withCode } from "./error.js";
+import {
+  checkArgument,
+  checkBytes,
+  CrdtError,
+  reportLater,
+  unlessRefused,
+  withCode,
+} from "./error.js";
 import { isRecord } from "./json.js";
 import type { Slot } from "./slot.js";
 import type { Events, HistoryMode, JsonObject, JsonValue, Patch, Status } from "./types.js";
@@ -114,6 +121,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Adds a template once, from the bytes of Rust's `Doc::freeze_template`. */
   fillFrozenTemplate(frozen: Uint8Array): void {
+    checkBytes(frozen, "a frozen template is a Uint8Array");
     this.#slot.write("local", "fillFrozenTemplate", [[...frozen]]);
   }
 

@@ -41,6 +41,11 @@ export function checkArgument(isValid: boolean, message: string): asserts isVali
   if (!isValid) throw new CrdtError("invalidArgument", message);
 }
 
+/** @internal Under jsdom, `instanceof` would fail for the arrays that Node.js creates. */
+export function checkBytes(value: unknown, message: string): void {
+  checkArgument(Object.prototype.toString.call(value) === "[object Uint8Array]", message);
+}
+
 /** @internal Reports an error as uncaught, without interrupting the caller. */
 export function reportLater(error: unknown): void {
   queueMicrotask(() => {

@@ -1,6 +1,6 @@
 import type { Connection } from "./connection.js";
 import type { Copy, Database } from "./database.js";
-import { checkArgument, CrdtError, type ErrorCode, withCode } from "./error.js";
+import { checkArgument, checkBytes, CrdtError, type ErrorCode, withCode } from "./error.js";
 import { decode, encode, encodeArguments } from "./json.js";
 import { isInside } from "./pointer.js";
 import { Saver } from "./saver.js";
@@ -273,9 +273,7 @@ export class Slot {
 }
 
 function checkVersion(version: unknown): void {
-  // Under jsdom, `instanceof` fails for the arrays that Node.js creates.
-  const isBytes = Object.prototype.toString.call(version) === "[object Uint8Array]";
-  checkArgument(isBytes, "a version is the Uint8Array that `save` returns");
+  checkBytes(version, "a version is the Uint8Array that `save` returns");
 }
 
 function describe(status: Status): string {

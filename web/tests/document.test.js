@@ -121,6 +121,18 @@ test("two offline devices that fill one template get one copy of it", async () =
   for (const page of pages) await until(page, () => doc.value, ["tea", "jam", "jam"]);
 });
 
+test("a template that Rust has frozen is the same one as that of fillTemplate", async () => {
+  // The result of `Doc::<Json>::freeze_template(&["tea"])`.
+  const frozen = Buffer.from(
+    "4352445404601d000000f55341ed27981a243e114e1aa0de96b8fbed0407516417010051104511455016746561156eb1f44846",
+    "hex",
+  );
+  const page = await open(newName("lists"));
+  await page.evaluate((bytes) => doc.fillFrozenTemplate(new Uint8Array(bytes)), [...frozen]);
+  await gives(page, () => [doc.value, doc.canUndo], [["tea"], false]);
+  await gives(page, () => doc.fillTemplate(["tea"]) ?? doc.value, ["tea"]);
+});
+
 test("bad arguments give a typed error, and change nothing", async () => {
   const page = await open(newName());
   const result = await page.evaluate(async () => {
@@ -146,6 +158,8 @@ test("bad arguments give a typed error, and change nothing", async () => {
       () => doc.splice("", 3, 2),
       () => doc.edit.format(3, 2, "bold", true),
       () => doc.fillTemplate(7),
+      () => doc.fillFrozenTemplate(new ArrayBuffer(9)),
+      () => doc.fillFrozenTemplate(new Uint8Array(9)),
       () => doc.text("/body"),
       () => doc.on("typo", () => {}),
       () => doc.change(() => {}, "undo"),
