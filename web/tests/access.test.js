@@ -158,6 +158,20 @@ test("uploadWithheld in one tab releases the edits in the other tabs too", async
   assert.equal(await onCluster(name), "teax");
 });
 
+test("an edit that is saved while the page unloads is withheld with the earlier ones", async () => {
+  const name = newName();
+  const page = await withheld(name);
+  await become(page, "writer");
+  await page.evaluate(() => {
+    Object.defineProperty(IDBRequest.prototype, "onsuccess", { set() {} });
+    doc.splice("", 4, 4, "y");
+    dispatchEvent(new Event("pagehide"));
+  });
+  const next = await open(name, { beside: page });
+  await gives(next, () => [doc.text(), doc.status.withheld], ["teaxy", true]);
+  assert.equal(await onCluster(name), "tea");
+});
+
 test("forget discards withheld edits, also those of another tab", async () => {
   const name = newName();
   const a = await withheld(name);
