@@ -2,8 +2,6 @@
 
 mod growth;
 mod plot;
-mod random;
-mod replica;
 mod sessions;
 mod workload;
 
@@ -62,13 +60,4 @@ fn micros<R>(work: impl FnOnce() -> R) -> f64 {
     let start = ThreadTime::now();
     let _result = std::hint::black_box(work());
     start.elapsed().as_secs_f64() * 1e6
-}
-
-/// Formats a number below one million with a thousands separator.
-fn grouped(number: usize) -> String {
-    if number < 1_000 {
-        number.to_string()
-    } else {
-        format!("{},{:03}", number / 1_000, number % 1_000)
-    }
 }

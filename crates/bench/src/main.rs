@@ -9,6 +9,8 @@
 mod ageing;
 #[cfg(any(feature = "documents", feature = "peers"))]
 mod alloc;
+#[cfg(feature = "ageing")]
+mod app;
 #[cfg(any(feature = "peers", feature = "scale"))]
 mod data;
 #[cfg(feature = "documents")]
@@ -17,6 +19,8 @@ mod measure;
 #[cfg(feature = "peers")]
 mod peers;
 mod persistent;
+#[cfg(feature = "ageing")]
+mod random;
 mod report;
 mod row;
 #[cfg(feature = "peers")]
@@ -30,6 +34,8 @@ mod store;
 mod sync;
 #[cfg(feature = "documents")]
 mod text;
+#[cfg(feature = "documents")]
+mod trace;
 
 use pico_args::Arguments;
 use std::path::PathBuf;

@@ -6,6 +6,15 @@ use std::time::Duration;
 use crate::measure::{Contest, Effort};
 use crate::row::Row;
 
+/// Formats a number below one million with a thousands separator.
+pub fn grouped(number: usize) -> String {
+    if number < 1_000 {
+        number.to_string()
+    } else {
+        format!("{},{:03}", number / 1_000, number % 1_000)
+    }
+}
+
 /// What was asked for on the command line.
 #[derive(Debug, Clone)]
 pub struct Options {

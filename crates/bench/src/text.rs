@@ -1,7 +1,6 @@
 //! Replays recorded editing traces in `Text` and in four other libraries.
 
 mod editors;
-mod trace;
 
 use flate2::{Compression, write::DeflateEncoder};
 use std::cell::RefCell;
@@ -11,12 +10,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use self::editors::{Editor, LIBRARIES, Library};
-use self::trace::Trace;
 use crate::Fallible;
 use crate::alloc::counted;
 use crate::measure::{Contest, Effort};
 use crate::report::Report;
 use crate::row::{Row, Target, Unit};
+use crate::trace::{self, Trace};
 
 /// With `--quick`, automerge skips traces of more edits than this.
 const QUICK_EDITS: usize = 50_000;

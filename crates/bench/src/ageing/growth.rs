@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::random::Random;
-use super::replica::{Loro, Ours, Replica, Yrs};
 use super::workload::Script as _;
 use super::workload::keys::{Keys, Write};
 use super::workload::note::{Note, NoteEdit, Writer, page};
 use super::workload::outline::{Mover, Outline, OutlineEdit};
-use super::{add_rows, grouped, micros, scaled};
+use super::{add_rows, micros, scaled};
+use crate::app::{Loro, Ours, Replica, Yrs};
 use crate::measure::median;
-use crate::report::Report;
+use crate::random::Random;
+use crate::report::{Report, grouped};
 use crate::row::{Row, Target, Unit};
 
 const PAGE_LEN: usize = 1_000;

@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
-use super::replica::{Loro, Ours, Replica, Yrs};
+use super::workload::Script;
 use super::workload::cards::{Board, Planner, Todo};
 use super::workload::note::{Note, Writer, page};
-use super::workload::{Script, Workload};
-use super::{add_rows, grouped, micros, scaled};
+use super::{add_rows, micros, scaled};
+use crate::app::{Loro, Ours, Replica, Workload, Yrs};
 use crate::measure::median;
-use crate::report::Report;
+use crate::report::{Report, grouped};
 use crate::row::{Row, Target, Unit};
 
 const EDITS_PER_SESSION: usize = 100;

@@ -18,9 +18,9 @@ use loro::{ExportMode, LoroDoc, LoroText};
 use yrs::updates::decoder::Decode;
 use yrs::{GetString, ReadTxn, StateVector, Text, Transact, TransactionMut, Update};
 
-use super::trace::Patch;
 use crate::Fallible;
 use crate::row::Side;
+use crate::trace::Patch;
 
 /// One replica of a text.
 pub trait Editor {

@@ -13,7 +13,7 @@ use yrs::{
 
 pub use self::{board::Board, todo::Todo};
 use super::Script;
-use crate::ageing::random::Random;
+use crate::random::Random;
 
 const TITLE_LEN: usize = 30;
 

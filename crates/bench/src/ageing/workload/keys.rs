@@ -4,8 +4,8 @@ use crdt::{Edit, OrMap, Register};
 use loro::LoroDoc;
 use yrs::{Map as _, MapRef, TransactionMut};
 
-use super::{ROOT, Workload};
 use crate::Fallible;
+use crate::app::{ROOT, Workload};
 
 pub struct Write {
     pub key: String,

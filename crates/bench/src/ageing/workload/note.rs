@@ -8,9 +8,10 @@ use std::ops::Range;
 use yrs::types::{Attrs, Delta, text::YChange};
 use yrs::{Any, In, Text as _, TextRef, Transaction, TransactionMut};
 
-use super::{ROOT, Script, Workload};
+use super::Script;
 use crate::Fallible;
-use crate::ageing::random::Random;
+use crate::app::{ROOT, Workload};
+use crate::random::Random;
 
 const BOLD_WORD_LEN: usize = 5;
 

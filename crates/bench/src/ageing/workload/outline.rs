@@ -8,9 +8,9 @@ use crdt::{Edit, Register, Tree};
 use loro::{LoroDoc, TreeID};
 use yrs::{Map as _, MapPrelim, MapRef, TransactionMut};
 
-use super::{ROOT, Workload};
 use crate::Fallible;
-use crate::ageing::random::Random;
+use crate::app::{ROOT, Workload};
+use crate::random::Random;
 
 const NAME: &str = "A node's name";
 

@@ -8,7 +8,7 @@ use yrs::{ArrayRef, Transaction, TransactionMut, types::ToJson as _};
 
 use super::{Card, CardsEdit, Place};
 use crate::Fallible;
-use crate::ageing::workload::{ROOT, Workload};
+use crate::app::{ROOT, Workload};
 
 #[derive(Default)]
 pub struct Board;

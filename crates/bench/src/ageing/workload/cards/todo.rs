@@ -7,7 +7,7 @@ use yrs::{ArrayRef, Transaction, TransactionMut};
 
 use super::{Board, Card, CardsEdit};
 use crate::Fallible;
-use crate::ageing::workload::{ROOT, Workload};
+use crate::app::{ROOT, Workload};
 
 #[derive(Default)]
 pub struct Todo;

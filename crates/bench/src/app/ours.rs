@@ -6,8 +6,7 @@ use serde_json::Value;
 use std::cell::RefCell;
 use std::hint::black_box;
 
-use super::{Replica, random_id};
-use crate::ageing::workload::Workload;
+use super::{Replica, Workload, random_id};
 
 const PEER: &str = "peer";
 

@@ -2,11 +2,13 @@
 
 mod loro;
 mod ours;
+mod workload;
 mod yrs;
 
 use serde_json::Value;
 use std::hash::{BuildHasher as _, RandomState};
 
+pub use self::workload::{ROOT, Workload};
 pub use self::{loro::Loro, ours::Ours, yrs::Yrs};
 
 /// An open document with undo, an observer, and an encoded update for each change.

@@ -5,8 +5,7 @@ use serde_json::Value;
 use std::hint::black_box;
 use std::sync::{Arc, Mutex};
 
-use super::Replica;
-use crate::ageing::workload::Workload;
+use super::{Replica, Workload};
 
 /// The number of undo steps that a `crdt::Doc` keeps.
 const UNDO_STEPS: usize = 1_000;

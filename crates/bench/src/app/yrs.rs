@@ -10,8 +10,7 @@ use yrs::updates::{decoder::Decode as _, encoder::Encode as _};
 use yrs::{DeepObservable as _, ReadTxn as _, RootRef as _, Transact as _};
 use yrs::{Doc, Origin, StateVector, TransactionMut, Update};
 
-use super::{Replica, random_id};
-use crate::ageing::workload::{ROOT, Workload};
+use super::{ROOT, Replica, Workload, random_id};
 
 /// The origin of received updates, which are neither undo steps nor encoded again.
 const REMOTE: &str = "remote";
