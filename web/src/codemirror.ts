@@ -10,6 +10,7 @@ import { type Command, EditorView, keymap, ViewPlugin } from "@codemirror/view";
 import { Binding } from "./codemirror/binding.js";
 import { remoteCursors } from "./codemirror/cursors.js";
 import type { SharedDocument } from "./document.js";
+import { locate } from "./pointer.js";
 
 const plugins = Facet.define<ViewPlugin<Binding>>();
 
@@ -28,7 +29,10 @@ export const redo: Command = (view) => travel(view, "redo");
  */
 export function sharedText(document: SharedDocument, pointer = ""): Extension {
   // CodeMirror would only log the error for a wrong pointer.
-  document.text(pointer);
+  const mayBeMissing = document.jsonKind && pointer.startsWith("/");
+  if (!mayBeMissing || (locate(document.value, pointer)?.value ?? null) !== null)
+    document.text(pointer);
+
   const plugin = ViewPlugin.define((view) => new Binding(view, document, pointer), {
     eventObservers: {
       compositionend() {

@@ -44,8 +44,6 @@ export class Slot {
   #unapplied?: Patch[];
   #viewError: CrdtError | null = null;
   #isPersistent: boolean;
-  /** Whether the latest change with the origin "undo" is a redo of the whole document. */
-  #isRedo = false;
   #version = 0;
   #linkVersion: string;
   readonly #seen = { version: 0, revision: -1, others: "[]" };
@@ -109,10 +107,14 @@ export class Slot {
     values: unknown[] = [],
     run = () => this.call<T>(method, values),
   ): T {
+    let redone: number | undefined;
     try {
-      return run();
+      const result = run();
+      // The redo of one text has its steps as an argument, and replaces no other text.
+      if (method === "redo" && values.length === 0) redone = result as number;
+      return result;
     } finally {
-      const patches = this.#publish(origin);
+      const patches = this.#publish(origin, redone);
       if (patches.length > 0 && (method === "step" || method === "amend")) {
         // In `Json`, the edit of a missing text has the patch of the parent that it creates. A
         // user's own type can have any patches.
@@ -138,8 +140,6 @@ export class Slot {
   /** Undoes or redoes a step, and returns its ID. With a direct `pointer`, only its steps count. */
   travel(direction: "undo" | "redo", pointer?: string): number | null {
     this.#checkAccess();
-    // A redo hides the steps that its edit had hidden. Those of one text hide none.
-    this.#isRedo = direction === "redo" && pointer === undefined;
     return this.write("undo", direction, pointer === undefined ? [] : [this.steps.of(pointer)]);
   }
 
@@ -222,9 +222,9 @@ export class Slot {
   }
 
   /** Emits the events that are due, and returns the new patches. */
-  #publish(origin: Change["origin"]): Patch[] {
+  #publish(origin: Change["origin"], redone?: number): Patch[] {
     this.#seen.revision = this.link.revision();
-    const patches = this.#seen.version === this.version ? [] : this.#publishChange(origin);
+    const patches = this.#seen.version === this.version ? [] : this.#publishChange(origin, redone);
     const [status, others] = [this.#readStatus(), this.link.others()];
     if (describe(status) !== describe(this.status)) this.#emit("status", (this.status = status));
     if (others !== this.#seen.others) this.#emit("presence", (this.others = parseOthers(others)));
@@ -233,7 +233,7 @@ export class Slot {
     return patches;
   }
 
-  #publishChange(origin: Change["origin"]): Patch[] {
+  #publishChange(origin: Change["origin"], redone?: number): Patch[] {
     this.#seen.version = this.version;
     if (origin !== "remote") this.editedVersion = this.#seen.version;
     let patches: Patch[] = [];
@@ -251,7 +251,7 @@ export class Slot {
     const count = (this.#unapplied?.length ?? 0) + patches.length;
     if (this.#viewError || count > MAX_UNAPPLIED) this.#unapplied = undefined;
     this.#unapplied?.push(...patches);
-    this.steps.follow({ origin: origin === "undo" && this.#isRedo ? "local" : origin, patches });
+    this.steps.follow({ origin, patches }, redone);
     this.#emit("change", { origin, patches });
     return patches;
   }

@@ -45,12 +45,13 @@ export class FieldSteps {
     this.#pointers.clear();
   }
 
-  follow({ origin, patches }: Change): void {
+  /** `redone` is the step whose redo the change is. */
+  follow({ origin, patches }: Change, redone?: number): void {
     for (const patch of patches) {
       if (patch.action === "splice" || patch.action === "format") continue;
-      const next = mapping(patch, origin);
+      const next = mapping(patch, origin, redone);
       for (const [step, pointer] of this.#pointers) {
-        const mapped = next(pointer);
+        const mapped = next(pointer, step);
         if (mapped !== pointer) this.#pointers.set(step, mapped);
       }
     }
@@ -61,11 +62,17 @@ export class FieldSteps {
  * Returns what a patch makes of a step's pointer. While its item is removed, the pointer starts
  * with the item's ID. While a later step has replaced its parent, it ends with `HIDDEN`.
  */
-function mapping(patch: Patch, origin: Change["origin"]): (pointer: string) => string {
+function mapping(
+  patch: Patch,
+  origin: Change["origin"],
+  redone?: number,
+): (pointer: string, step: number) => string {
   const written = overwritten(patch);
   if (written !== undefined) {
-    return (pointer) => {
+    return (pointer, step) => {
       if (origin === "remote" || !isInside(pointer, written)) return pointer;
+      // A redo hides the steps that its edit had hidden.
+      if (redone) return step < redone ? pointer + HIDDEN : pointer;
       return origin === "local" ? pointer + HIDDEN : pointer.replace(HIDDEN, "");
     };
   }

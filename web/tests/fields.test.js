@@ -98,6 +98,24 @@ test("Ctrl+Z reverts neither the creation of the card nor a step with other fiel
   await gives(page, () => doc.undo() && doc.value, { card: { title: "" } });
 });
 
+test("Ctrl+Z works after a redo of the card's creation and of the typing in it", async () => {
+  const page = await bound(() => doc.edit.set("/card", { title: app.text("") }) ?? "/card/title");
+  await page.keyboard.type("t");
+  await gives(page, () => doc.undo() && doc.undo() && doc.redo() && doc.redo() && field.value, "t");
+  await undo(page);
+  await gives(page, () => doc.value, { card: { title: "" } });
+});
+
+test("CodeMirror binds a missing key, null, and an item that has been removed", async () => {
+  const page = await open(newName("records"));
+  await page.evaluate(() => doc.fillTemplate({ items: [{ id: "a" }, { id: "b", title: null }] }));
+  for (const id of ["a", "b", "removed"]) {
+    await page.evaluate((id) => void app.bind(`/items/id=${id}/title`), id);
+    if (id !== "removed") await page.keyboard.type(id);
+  }
+  await gives(page, titles, ["a", "b"]);
+});
+
 test("a reset between the end of a binding and its renewal is reverted at once", async () => {
   const page = await bound(plan);
   const shown = await page.evaluate(async () => {
