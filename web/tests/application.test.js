@@ -91,8 +91,9 @@ test("pictures above the size limit become URLs, as files and in pasted HTML", a
 class Session {
   /** The characters that were typed into each title, and then into each body. */
   typed = Array.from({ length: 2 * NOTES }, () => []);
+  /** The index of the open note. */
+  note = 0;
   #count = 0;
-  #note = 0;
 
   constructor(page, user, seed) {
     Object.assign(this, { page, user, seed: seed * 7919 + 1 });
@@ -107,7 +108,7 @@ class Session {
     const choice = this.pick(20);
     if (choice < 10) await this.#type();
     else if (choice < 15) await this.#editRemotely();
-    else if (choice < 17) await button(this.page, "Open", (this.#note = this.pick(NOTES))).click();
+    else if (choice < 17) await button(this.page, "Open", (this.note = this.pick(NOTES))).click();
     else if (choice < 19) await this.page.evaluate(() => app.remount());
     else await this.#logOutAndIn();
   }
@@ -120,7 +121,7 @@ class Session {
 
   async #type() {
     const { page } = this;
-    const text = this.pick(2) ? this.pick(NOTES) : NOTES + this.#note;
+    const text = this.pick(2) ? this.pick(NOTES) : NOTES + this.note;
     await (text < NOTES ? page.getByLabel("Title").nth(text) : page.locator(".ql-editor")).focus();
     const disturbances = [
       () => page.evaluate(() => document.forms[0].reset()),
@@ -180,5 +181,7 @@ for (let seed = first; seed < end; seed += 1) {
 
     const titles = () => Array.from(document.querySelectorAll("form input"), ({ value }) => value);
     await until(page, titles, texts.slice(0, NOTES));
+    const body = () => document.querySelector(".ql-editor")?.textContent;
+    await until(page, body, texts[NOTES + session.note].replaceAll("\n", ""));
   });
 }
