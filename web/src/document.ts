@@ -75,7 +75,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Measures the whole document. The server limits its content and its history separately. */
   sizes(): { contentBytes: number; historyBytes: number } {
-    return this.#slot.call("sizes");
+    return this.#readable.call("sizes");
   }
 
   /** Returns the characters of a text. */
@@ -85,12 +85,12 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Returns a position that follows the edits of a text, and is valid on every device. */
   cursor(pointer: string, position: number): string {
-    return this.#slot.call("cursor", [pointer, position]);
+    return this.#readable.call("cursor", [pointer, position]);
   }
 
   /** Returns the position of a cursor, or `null` if it is malformed or its text is missing. */
   resolve(pointer: string, cursor: unknown): number | null {
-    return unlessRefused(() => this.#slot.call<number>("resolve", [pointer, cursor])) ?? null;
+    return unlessRefused(() => this.#readable.call<number>("resolve", [pointer, cursor])) ?? null;
   }
 
   /** Replaces a range of a text. In `Json`, this creates a missing text. */
@@ -127,17 +127,17 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
 
   /** Returns the whole document as bytes, to keep as a version. */
   save(): Uint8Array {
-    return withCode("incompatible", () => this.#slot.content.save());
+    return withCode("incompatible", () => this.#readable.content.save());
   }
 
   /** Returns the `value` that a saved version has. */
   valueAt(version: Uint8Array): Value {
-    return this.#slot.view(version);
+    return this.#readable.view(version);
   }
 
   /** Returns the patches from one saved version to another, by default to the current contents. */
   compare(from: Uint8Array, to: Uint8Array = this.save()): readonly Patch[] {
-    return this.#slot.view(from, to);
+    return this.#readable.view(from, to);
   }
 
   /** Restores the contents of a saved version as one undo step. Concurrent edits merge with it. */
@@ -231,11 +231,16 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
    * value, and its subscribers and status listeners run once more.
    */
   close(): void {
-    this.end("the application has closed it");
+    this.#end("the application has closed it");
   }
 
-  /** @internal */
+  /** @internal Closes a handle that the application may still be rendering. */
   end(reason: string): void {
+    this.#shared.isKept = true;
+    this.#end(reason);
+  }
+
+  #end(reason: string): void {
     if (this.closed) return;
     const slot = this.#shared;
     const message = `this handle of the document "${this.name}" is closed: ${reason}`;
@@ -310,6 +315,10 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   get #slot(): Slot {
     if (this.#last) throw this.#last.status.error;
     return this.#shared;
+  }
+
+  get #readable(): Slot {
+    return this.#shared.isKept ? this.#shared : this.#slot;
   }
 
   #outcome(isOk: boolean | undefined): Outcome {

@@ -35,8 +35,10 @@ export class Slot {
   ownPresence: unknown = null;
   /** The version of the document after the last local edit. */
   editedVersion = 0;
-  /** Whether the device has dropped the document. Nothing may then use its link or its content. */
+  /** Whether the device has dropped the document. Nothing may then use its link or edit it. */
   isFreed = false;
+  /** Whether a closed handle may read the content. The garbage collector then frees that. */
+  isKept = false;
   /** The mode of the next edit within `SharedDocument.change`. */
   mode?: HistoryMode;
   #value: unknown;
@@ -213,7 +215,7 @@ export class Slot {
   free(): void {
     this.isFreed = true;
     this.link.free();
-    this.content.free();
+    if (!this.isKept) this.content.free();
   }
 
   #checkAccess(): void {

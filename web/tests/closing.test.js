@@ -59,6 +59,21 @@ for (const [name, end] of Object.entries(ENDINGS)) {
 }
 
 for (const ending of ["forget", "erase"]) {
+  test(`after ${ending}, a render can still read sizes, versions and cursors`, async () => {
+    const page = await open(newName());
+    await page.evaluate(() => void (app.version = doc.save()));
+    await append(page, "tea");
+    const read = () => [
+      doc.sizes(),
+      doc.valueAt(app.version),
+      doc.compare(app.version),
+      doc.resolve("", doc.cursor("", 1)),
+    ];
+    const before = await page.evaluate(read);
+    await page.evaluate(ENDINGS[ending]);
+    await gives(page, read, before);
+  });
+
   test(`after ${ending} in one tab, another is told, and neither saves nor uploads`, async () => {
     const name = newName();
     const a = await open(name, { offline });
@@ -117,10 +132,19 @@ test("a page that unloads saves its edits without any answer from IndexedDB", as
     const notes = [doc, await app.open(name)];
     for (const note of notes) await (note.splice("", 0, 0, "tea") ?? note.savedLocally());
     Object.defineProperty(IDBRequest.prototype, "onsuccess", { set() {} });
+    // A page that has gone commits nothing by itself.
+    const { commit } = IDBTransaction.prototype;
+    app.commits = 0;
+    IDBTransaction.prototype.commit = function () {
+      app.commits += 1;
+      commit.call(this);
+    };
+
     notes[0].splice("", 0, 0, "hot ");
     addEventListener("pagehide", () => notes[1].splice("", 0, 0, "hot "));
     dispatchEvent(new Event("pagehide"));
   }, names[1]);
+  await gives(page, () => app.commits, names.length);
   await open(newName(), { beside: page });
   for (const name of names) await hasText(await open(name), "hot tea");
 });
