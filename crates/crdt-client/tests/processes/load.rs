@@ -26,6 +26,10 @@ const HOSTILE_CLIENTS: usize = 20;
 const TYPISTS: usize = 6;
 const KEYSTROKE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The least that the quiet p99 counts as. With a fast disk, three times that p99 is less than a
+/// keystroke waits for the busy processors that the nodes share.
+const MIN_QUIET_P99: Duration = Duration::from_millis(10);
+
 /// No wait takes this long unless it hangs.
 const HANG: Duration = Duration::from_secs(60);
 
@@ -73,7 +77,8 @@ pub(crate) async fn measure() -> TestResult {
             let is_counted = refusals.contains(&format!(r#""{cause}":"#));
             assert!(is_counted, "no input was refused with the cause {cause}");
         }
-        assert!(loaded <= 3 * quiet, "the p99 has more than tripled");
+        let limit = 3 * quiet.max(MIN_QUIET_P99);
+        assert!(loaded <= limit, "the p99 under load is above {limit:?}");
     }
     Ok(())
 }
