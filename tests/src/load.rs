@@ -12,6 +12,9 @@ const STEP: Duration = Duration::from_millis(5);
 /// The number of requests that a normal load keeps in flight.
 const CLIENTS: usize = 200;
 
+/// No wait takes this long unless it hangs.
+const HANG: Duration = Duration::from_secs(90);
+
 /// The numbers of requests that have ended.
 #[derive(Debug, Default)]
 pub struct Results {
@@ -55,18 +58,21 @@ impl<F: FnMut(usize)> Load<F> {
     /// Offers five times `capacity` requests per second for `duration`.
     ///
     /// # Panics
-    /// Panics unless 80 % of the executed requests complete, and the cluster then recovers.
+    /// Panics unless every request ends, and the cluster then serves a normal load again.
+    pub fn assert_recovers(mut self, capacity: usize, duration: Duration) {
+        self.overload(capacity, duration);
+        self.recover();
+    }
+
+    /// Offers the load of [`assert_recovers`](Self::assert_recovers).
+    ///
+    /// # Panics
+    /// Panics unless 80 % of the executed requests complete, and the cluster recovers at once.
     pub fn assert_little_is_wasted(mut self, capacity: usize, duration: Duration) {
-        let rate = self.open_loop(5 * capacity, duration);
-        assert!(rate < 2 * capacity, "the cluster was not overloaded");
-        self.drain();
-        let results = &self.results;
-        println!("{results:?}");
-        assert!(
-            results.completed.load(Relaxed) > CLIENTS,
-            "nearly all were rejected"
-        );
-        assert!(results.completed.load(Relaxed) > 4 * results.wasted.load(Relaxed));
+        self.overload(capacity, duration);
+        let completed = self.results.completed.load(Relaxed);
+        assert!(completed > CLIENTS, "nearly all were rejected");
+        assert!(completed > 4 * self.results.wasted.load(Relaxed));
         self.closed_loop(STEP);
     }
 
@@ -86,6 +92,27 @@ impl<F: FnMut(usize)> Load<F> {
         );
         println!("afterwards {}/s", self.closed_loop(Duration::from_secs(2)));
         assert!(5 * late >= 4 * peak);
+    }
+
+    fn overload(&mut self, capacity: usize, duration: Duration) {
+        let rate = self.open_loop(5 * capacity, duration);
+        assert!(rate < 2 * capacity, "the cluster was not overloaded");
+        self.drain();
+        println!("{:?}", self.results);
+    }
+
+    /// Repeats one request of each client until none fails.
+    fn recover(&mut self) {
+        let began = Instant::now();
+        loop {
+            let failed = self.results.failed();
+            self.run(STEP, |results, _| results.ended() + CLIENTS);
+            self.drain();
+            if self.results.failed() == failed {
+                return;
+            }
+            assert!(began.elapsed() < HANG, "no recovery: {:?}", self.results);
+        }
     }
 
     /// Starts `rate` requests per second. Returns the completed requests per second.
@@ -123,7 +150,7 @@ impl<F: FnMut(usize)> Load<F> {
         let began = Instant::now();
         while self.results.ended() < self.started {
             assert!(
-                began.elapsed().as_secs() < 90,
+                began.elapsed() < HANG,
                 "requests do not end: {:?}",
                 self.results
             );

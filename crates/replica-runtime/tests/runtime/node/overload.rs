@@ -45,6 +45,15 @@ fn update(node: &Node<Max<u32>>, number: usize) -> Call<'static, ()> {
 
 /// The link sets the capacity, so the test needs little CPU time.
 #[tokio::test(flavor = "multi_thread")]
+async fn overloaded_node_answers_every_call_and_recovers() {
+    let link = Link::default();
+    let cluster = cluster_with_link(2, &link, |builder| builder).await;
+    link.limit(600_000);
+    load(&cluster, 1, put::<1_000>).assert_recovers(600, Duration::from_secs(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures rates, on an otherwise idle machine"]
 async fn overloaded_node_executes_few_writes_that_time_out() {
     let link = Link::default();
     let configure =

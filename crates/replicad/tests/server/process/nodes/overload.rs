@@ -62,6 +62,15 @@ fn load(ports: &[u16], value_bytes: usize) -> Load<impl FnMut(usize)> {
 
 /// The link sets the capacity, so the test needs little CPU time.
 #[test]
+fn overloaded_node_answers_every_command_and_recovers() {
+    let link = Link::default();
+    let cluster = cluster_with_link(2, &link, "[timeouts]\nrequest_ms = 3000\n").begin();
+    link.limit(600_000);
+    load(&[cluster.port(0)], 1_000).assert_recovers(600, Duration::from_secs(1));
+}
+
+#[test]
+#[ignore = "measures rates, on an otherwise idle machine"]
 fn overloaded_node_executes_few_writes_that_time_out() {
     let link = Link::default();
     let cluster = cluster_with_link(2, &link, "[timeouts]\nrequest_ms = 3000\n").begin();
