@@ -6,6 +6,7 @@ use replica_runtime::{Bytes, NodeId};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 use system_tests::link::Link;
 use tokio::net::TcpListener;
 
@@ -47,17 +48,19 @@ async fn pair(link: &Link) -> ([TcpTransport; 2], Arc<Events>) {
     let nodes = [(1, first, 2, to_second), (2, second, 1, to_first)];
     let transports = nodes.map(|(node, listener, peer, address)| {
         let peers = vec![(NodeId(peer), address.to_string())];
-        let options = TransportOptions::new(NodeId(node), "test", "127.0.0.1:0", peers);
+        let mut options = TransportOptions::new(NodeId(node), "test", "127.0.0.1:0", peers);
+        // Longer than a stall of a busy machine, and less than half of a transfer.
+        options.timeouts.dead = Duration::from_secs(4);
         TcpTransport::start_on(listener, options, Arc::<Events>::clone(&events)).expect("it starts")
     });
     until(async || transports[0].is_reachable(RECEIVER)).await;
     (transports, events)
 }
 
-/// Sends frames at 250 KB/s until 1 MiB has arrived, and then cuts the link.
+/// Sends frames at 100 KB/s until 1 MiB has arrived, and then cuts the link.
 async fn assert_connected_until_cut(frames: usize, frame_bytes: usize) {
     let link = Link::default();
-    link.limit(250_000);
+    link.limit(100_000);
     let ([sender, _receiver], events) = pair(&link).await;
     let frame = Bytes::from(vec![1; frame_bytes]);
     for _ in 0..frames {

@@ -88,7 +88,7 @@ impl Pair {
 
     /// Checks that the keys have the same contents and deadlines on both sides.
     fn assert_equal(&mut self, keys: &[(&str, impl AsRef<[u8]>)]) {
-        for keys in keys.chunks(200) {
+        for keys in keys.chunks(50) {
             let mut reads = pipe();
             for (command, key) in keys {
                 reads.cmd(command).arg(key.as_ref());

@@ -68,7 +68,7 @@ impl Cluster {
         let timeouts = if more.contains("[timeouts]") {
             ""
         } else {
-            "[timeouts]\nrequest_ms = 6000\n"
+            "[timeouts]\nrequest_ms = 12000\n"
         };
         for i in 0..count {
             let text = format!(

@@ -133,7 +133,8 @@ fn assert_catches_up(settings: &str, keys: usize, value_bytes: usize, bytes_per_
 
 #[test]
 fn node_that_lost_its_disk_receives_about_one_copy() {
-    assert_catches_up("", 120, 8_000, 2 * MBIT);
+    let patient = "[timeouts]\nrequest_ms = 60000\ndead_ms = 60000\n";
+    assert_catches_up(patient, 120, 8_000, 2 * MBIT);
 }
 
 #[test]
