@@ -80,7 +80,8 @@ function mapping(
   if (!("index" in patch)) return (pointer) => moved(pointer, patch)!;
   const item = `${patch.pointer}/${patch.index}`;
   return (pointer) => {
-    if (isInside(`${pointer}/`, patch.id)) return item + pointer.slice(patch.id.length);
+    if (isInside(`${pointer.replace(HIDDEN, "/")}/`, patch.id))
+      return item + pointer.slice(patch.id.length);
     return moved(pointer, patch) ?? patch.id + pointer.slice(item.length);
   };
 }

@@ -61,6 +61,8 @@ test("Ctrl+Z works again once the removal of a text from its array is undone", a
   const page = await bound(() => doc.fillTemplate({ items: [app.text("a")] }) ?? "/items/0");
   await page.keyboard.type("1");
   await page.evaluate(() => doc.edit.remove("/items/0") ?? doc.undo());
+  await page.evaluate(() => doc.edit.set("/items", [7]) ?? doc.edit.remove("/items/0"));
+  await page.evaluate(() => doc.undo() && doc.undo());
   await undo(page);
   await gives(page, () => doc.value.items, ["a"]);
 });
