@@ -45,6 +45,10 @@ const _: () = assert!(SPREAD.wrapping_mul(INVERSE_SPREAD) == 1);
 
 const CORRECTOR: u64 = 0x6a09_e667_f3bc_c909;
 
+/// Added to the ID of a first total that counts beside a later entry of its chain, which happens if
+/// older apps have restored both. With one ID, the copy of either would replace that of the other.
+const DUPLICATE: u64 = 0xbb67_ae85_84ca_a73b;
+
 /// The place in a chain after `count` increments, which add up to `sum`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Point {
@@ -158,13 +162,23 @@ impl Counter {
         let (corrections, totals): (Vec<_>, _) =
             by_writer.partition(|entries| (CORRECTION..COPY).contains(&entries[0].0.counter));
 
+        let is_writer = |id| {
+            entries
+                .binary_search_by_key(&id, |(dot, _)| dot.replica)
+                .is_ok()
+        };
+
         let mut chains = Chains::new();
         for entries in totals.into_iter().chain(corrections) {
             let corrected = entries[0].0.replica.0.wrapping_sub(CORRECTOR);
             let chain = chains.get_mut(&(corrected % REISSUE_OFFSET));
             let chain = chain.filter(|chain| chain.id.0 == corrected);
             if chain.and_then(|chain| chain.correct(entries)).is_none() {
-                let chain = Chain::of_totals(entries);
+                let mut chain = Chain::of_totals(entries);
+                while chain.dot.counter < COPY && is_writer(chain.id) {
+                    chain.id = chain.id.reissued(DUPLICATE);
+                }
+
                 let key = chain.id.0 % REISSUE_OFFSET;
                 let is_taken = chains.contains_key(&key);
                 chains.insert(if is_taken { chain.dot.replica.0 } else { key }, chain);

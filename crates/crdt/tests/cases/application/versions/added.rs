@@ -150,6 +150,27 @@ fn relay_between_old_apps_keeps_one_copy_of_a_field() -> TestResult {
 }
 
 #[test]
+fn undo_brings_back_all_of_a_counter_that_old_apps_have_restored_at_two_stages() {
+    let mut new: New = blank();
+    let mut old_apps = [1, 10].map(|votes| {
+        new.change(|board| board.map().update(true, |card| card.votes().add(votes)));
+        let mut old: Old = copy(&new);
+        old.change(|board| board.map().clear());
+        assert!(old.undo());
+        old
+    });
+    for old in &mut old_apps {
+        sync(&mut new, old);
+    }
+
+    let votes = |board: &New| board.map.get(&true).unwrap().votes.value();
+    let before = votes(&new);
+    new.change(|board| board.map().clear());
+    assert!(new.undo());
+    assert_eq!(votes(&new), before);
+}
+
+#[test]
 fn two_totals_of_one_writer_that_an_old_app_restores_both_count() {
     let mut new: New = blank();
     let mut old: Old = blank();
