@@ -4,14 +4,12 @@ mod documents;
 mod editing;
 
 use serde_json::{Value, json};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 use self::documents::{Automerge, Document, Dson, Loro, Ours, Yrs};
-use crate::measure::Contest;
-use crate::report::Report;
+use crate::measure::{Contest, fingerprint};
+use crate::report::{Report, effort};
 use crate::row::{Row, Target, Unit};
-use crate::text::effort;
 
 const CARDS: usize = 1_000;
 
@@ -144,10 +142,4 @@ fn board() -> Value {
         (card_name(number), card)
     });
     json!({ "cards": Value::Object(cards.collect()) })
-}
-
-fn fingerprint(value: &Value) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }

@@ -1,4 +1,4 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|ageing|store|server|counts|scale|sync|plots`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|doc|ageing|store|server|counts|scale|sync|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
@@ -7,19 +7,21 @@
 
 #[cfg(feature = "ageing")]
 mod ageing;
-#[cfg(any(feature = "documents", feature = "peers"))]
+#[cfg(any(feature = "doc", feature = "documents", feature = "peers"))]
 mod alloc;
-#[cfg(feature = "ageing")]
+#[cfg(any(feature = "ageing", feature = "doc"))]
 mod app;
 #[cfg(any(feature = "peers", feature = "scale"))]
 mod data;
+#[cfg(feature = "doc")]
+mod doc;
 #[cfg(feature = "documents")]
 mod json;
 mod measure;
 #[cfg(feature = "peers")]
 mod peers;
 mod persistent;
-#[cfg(feature = "ageing")]
+#[cfg(any(feature = "ageing", feature = "doc"))]
 mod random;
 mod report;
 mod row;
@@ -34,7 +36,7 @@ mod store;
 mod sync;
 #[cfg(feature = "documents")]
 mod text;
-#[cfg(feature = "documents")]
+#[cfg(any(feature = "doc", feature = "documents"))]
 mod trace;
 
 use pico_args::Arguments;
@@ -50,9 +52,12 @@ Runs the data types or the store beside the crates of others, in this process; o
 
 usage: cargo bench-peers types|store|server|counts|scale|sync [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
+       cargo bench-peers doc [--traces <folder>] [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers ageing [--quick] [--json] [--only <part of a row's name>] [--out <folder>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
 
+`doc` measures `Doc` beside yrs and loro with undo managers: a list of records, and the traces if
+they are given.
 `ageing` measures documents with a long history beside yrs and loro. If a row of the note runs, it
 writes ageing.svg and updates points.csv.
 `plots` measures the servers and writes latency.svg, keys.svg, nodes.svg and points.csv. It needs
@@ -129,8 +134,10 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
             )?;
             json::rows(&mut report);
         }
+        #[cfg(feature = "doc")]
+        (Some("doc"), traces) => doc::rows(&mut report, traces.as_deref())?,
         (Some("types" | "ageing" | "store" | "server" | "counts" | "scale" | "sync"), Some(_)) => {
-            return Err("only `text` takes --traces".into());
+            return Err("only `text` and `doc` take --traces".into());
         }
         (Some("types"), None) => {
             #[cfg(feature = "peers")]

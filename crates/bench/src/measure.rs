@@ -1,6 +1,7 @@
 //! Times contestants in turn and takes medians.
 
 use cpu_time::ThreadTime;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
@@ -117,6 +118,13 @@ impl<'a> Contest<'a> {
         }
         self.row
     }
+}
+
+/// Returns the fingerprint of a result.
+pub fn fingerprint(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// The middle figure.

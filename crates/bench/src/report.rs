@@ -91,3 +91,17 @@ impl Report {
         }
     }
 }
+
+/// Returns an effort under which a library that needs seconds for a repetition runs only once.
+pub fn effort(report: &Report) -> Effort {
+    let (repetitions, millis) = if report.options.quick {
+        (5, 200)
+    } else {
+        (21, 1_000)
+    };
+    Effort {
+        repetitions,
+        least: 0,
+        enough: Duration::from_millis(millis),
+    }
+}

@@ -7,13 +7,12 @@ use std::cell::RefCell;
 use std::hint::black_box;
 use std::io::Write;
 use std::path::Path;
-use std::time::Duration;
 
 use self::editors::{Editor, LIBRARIES, Library};
 use crate::Fallible;
 use crate::alloc::counted;
-use crate::measure::{Contest, Effort};
-use crate::report::Report;
+use crate::measure::Contest;
+use crate::report::{Report, effort};
 use crate::row::{Row, Target, Unit};
 use crate::trace::{self, Trace};
 
@@ -235,20 +234,6 @@ impl Run<'_> {
 fn below(row: Row, peers: [&'static str; 3]) -> Row {
     let targets = peers.map(|peer| Target::TimesLess(1.0, peer));
     targets.into_iter().fold(row, Row::target)
-}
-
-/// Returns an effort under which a library that needs seconds for a repetition runs only once.
-pub fn effort(report: &Report) -> Effort {
-    let (repetitions, millis) = if report.options.quick {
-        (5, 200)
-    } else {
-        (21, 1_000)
-    };
-    Effort {
-        repetitions,
-        least: 0,
-        enough: Duration::from_millis(millis),
-    }
 }
 
 /// Makes one change for each edit, and encodes nothing.

@@ -1,11 +1,12 @@
-//! A document of loro with an undo manager, an observer and its whole history.
+//! A document of loro with an undo manager and its whole history.
 
 use loro::{ExportMode, LoroDoc, UndoManager};
 use serde_json::Value;
 use std::hint::black_box;
 use std::sync::{Arc, Mutex};
 
-use super::{Replica, Workload};
+use super::{Duties, Replica, Workload};
+use crate::row::Side;
 
 /// The number of undo steps that a `crdt::Doc` keeps.
 const UNDO_STEPS: usize = 1_000;
@@ -32,25 +33,34 @@ fn pull(to: &LoroDoc, from: &LoroDoc) -> usize {
 impl<W: Workload> Replica for Loro<W> {
     type Edit = W::Edit;
 
-    fn open(file: &[u8]) -> Self {
+    const SIDE: Side = Side::Peer("loro", "");
+
+    fn open_with(file: &[u8], duties: Duties) -> Self {
         let doc = LoroDoc::new();
         if !file.is_empty() {
             doc.import(file).expect("the file opens");
         }
-        // loro computes the deltas before it calls a subscriber.
-        let observer = doc.subscribe_root(Arc::new(|event| {
-            black_box(&event.events);
-        }));
-        observer.detach();
+
+        if duties.patches {
+            // loro computes the deltas before it calls a subscriber.
+            let observer = doc.subscribe_root(Arc::new(|event| {
+                black_box(&event.events);
+            }));
+            observer.detach();
+        }
+
         let last_update = Arc::new(Mutex::new(Vec::new()));
-        let sink = Arc::clone(&last_update);
-        let autosave = doc.subscribe_local_update(Box::new(move |update| {
-            sink.lock()
-                .expect("no thread has panicked")
-                .clone_from(update);
-            true
-        }));
-        autosave.detach();
+        if duties.autosave || duties.messages {
+            let sink = Arc::clone(&last_update);
+            let autosave = doc.subscribe_local_update(Box::new(move |update| {
+                sink.lock()
+                    .expect("no thread has panicked")
+                    .clone_from(update);
+                true
+            }));
+            autosave.detach();
+        }
+
         let mut undo = UndoManager::new(&doc);
         undo.set_max_undo_steps(UNDO_STEPS);
         Self {
@@ -82,12 +92,20 @@ impl<W: Workload> Replica for Loro<W> {
     }
 
     fn save(self) -> Vec<u8> {
-        export(&self.doc, ExportMode::Snapshot)
+        self.encode()
     }
 
     fn saved_size(self) -> usize {
         let updates = export(&self.doc, ExportMode::all_updates());
         updates.len().min(self.save().len())
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        export(&self.doc, ExportMode::Snapshot)
+    }
+
+    fn merge(&mut self, file: &[u8]) {
+        self.doc.import(file).expect("the file merges");
     }
 
     fn sync(&mut self, other: &mut Self) -> usize {

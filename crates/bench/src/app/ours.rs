@@ -1,4 +1,4 @@
-//! A `Doc` with patches and autosave after every change.
+//! A `Doc` with its default settings.
 
 use crdt::document::DocumentError;
 use crdt::{Doc, Document, ObjectId};
@@ -6,7 +6,8 @@ use serde_json::Value;
 use std::cell::RefCell;
 use std::hint::black_box;
 
-use super::{Replica, Workload, random_id};
+use super::{Duties, Replica, Workload, random_id};
+use crate::row::Side;
 
 const PEER: &str = "peer";
 
@@ -14,11 +15,21 @@ pub struct Ours<W: Workload> {
     doc: Doc<W::Ours>,
     file: RefCell<Vec<u8>>,
     workload: W,
+    duties: Duties,
 }
 
 impl<W: Workload> Ours<W> {
     fn read_patches(&mut self) {
-        black_box(self.doc.patches().expect("the document has a view"));
+        if self.duties.patches {
+            black_box(self.doc.patches().expect("the document has a view"));
+        }
+    }
+
+    fn after_change(&mut self) {
+        self.read_patches();
+        if self.duties.autosave {
+            self.autosave();
+        }
     }
 
     fn autosave(&mut self) {
@@ -48,9 +59,11 @@ impl<W: Workload> Ours<W> {
 impl<W: Workload> Replica for Ours<W> {
     type Edit = W::Edit;
 
+    const SIDE: Side = Side::Ours;
+
     const READS_ON_OPEN: bool = true;
 
-    fn open(file: &[u8]) -> Self {
+    fn open_with(file: &[u8], duties: Duties) -> Self {
         let document = if file.is_empty() {
             Document::new_with_random(ObjectId(random_id()), random_id())
         } else {
@@ -58,8 +71,13 @@ impl<W: Workload> Replica for Ours<W> {
         };
         let mut replica = Self {
             doc: Doc::from(document),
-            file: RefCell::new(file.to_vec()),
+            file: RefCell::new(if duties.autosave {
+                file.to_vec()
+            } else {
+                Vec::new()
+            }),
             workload: W::default(),
+            duties,
         };
         replica.read_patches();
         replica
@@ -73,14 +91,12 @@ impl<W: Workload> Replica for Ours<W> {
                     .expect("the edit is valid");
             }
         });
-        self.read_patches();
-        self.autosave();
+        self.after_change();
     }
 
     fn undo(&mut self) {
         assert!(self.doc.undo(), "there is no step to undo");
-        self.read_patches();
-        self.autosave();
+        self.after_change();
     }
 
     fn view(&self) -> Value {
@@ -92,6 +108,15 @@ impl<W: Workload> Replica for Ours<W> {
         self.file.borrow_mut().clear();
         self.autosave();
         self.file.into_inner()
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        self.doc.save().expect("the document encodes")
+    }
+
+    fn merge(&mut self, file: &[u8]) {
+        self.doc.merge(file).expect("the file merges");
+        self.read_patches();
     }
 
     fn sync(&mut self, other: &mut Self) -> usize {

@@ -5,7 +5,7 @@ use crdt::{Edit, undo::Undo, view::View};
 use loro::LoroDoc;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use yrs::{DeepObservable, RootRef, Transaction, TransactionMut};
+use yrs::{DeepObservable, OffsetKind, RootRef, Transaction, TransactionMut};
 
 use crate::Fallible;
 
@@ -19,6 +19,9 @@ pub trait Workload: Default {
     type Edit;
     type Ours: View + Undo + Shape + Serialize + DeserializeOwned;
     type Yrs: RootRef + DeepObservable;
+
+    /// The default suits ASCII.
+    const YRS_OFFSETS: OffsetKind = OffsetKind::Bytes;
 
     fn edit_ours(&mut self, ours: &mut Edit<'_, Self::Ours>, edit: &Self::Edit) -> Fallible<()>;
 

@@ -1,4 +1,4 @@
-//! A document of yrs with an undo manager, an observer and garbage collection.
+//! A document of yrs with an undo manager and garbage collection.
 
 use serde_json::Value;
 use std::cell::Cell;
@@ -10,7 +10,8 @@ use yrs::updates::{decoder::Decode as _, encoder::Encode as _};
 use yrs::{DeepObservable as _, ReadTxn as _, RootRef as _, Transact as _};
 use yrs::{Doc, Origin, StateVector, TransactionMut, Update};
 
-use super::{ROOT, Replica, Workload, random_id};
+use super::{Duties, ROOT, Replica, Workload, random_id};
+use crate::row::Side;
 
 /// The origin of received updates, which are neither undo steps nor encoded again.
 const REMOTE: &str = "remote";
@@ -51,28 +52,38 @@ fn pull(to: &Doc, from: &Doc) -> usize {
 impl<W: Workload> Replica for Yrs<W> {
     type Edit = W::Edit;
 
-    fn open(file: &[u8]) -> Self {
+    const SIDE: Side = Side::Peer("yrs", "");
+
+    fn open_with(file: &[u8], duties: Duties) -> Self {
         // Yjs draws IDs of 32 bits.
-        let doc = Doc::with_client_id(random_id() >> 32);
+        let mut options = yrs::Options::with_client_id(yrs::ClientID::new(random_id() >> 32));
+        options.offset_kind = W::YRS_OFFSETS;
+        let doc = Doc::with_options(options);
         let root = W::Yrs::root(ROOT).get_or_create(&mut doc.transact_mut());
         if !file.is_empty() {
             load(&doc, file);
         }
-        root.observe_deep("view", read_deltas);
+
+        if duties.patches {
+            root.observe_deep("view", read_deltas);
+        }
         let mut undo = UndoManager::with_options(Options {
             capture_timeout_millis: 0,
             ..Options::default()
         });
         undo.expand_scope(&doc, &root);
+
         let last_update = Rc::new(Cell::new(Vec::new()));
-        let sink = Rc::clone(&last_update);
-        let remote = Origin::from(REMOTE);
-        let observed = doc.observe_after_transaction("autosave", move |txn| {
-            if txn.origin() != Some(&remote) {
-                sink.set(txn.encode_update_v1());
-            }
-        });
-        observed.expect("no transaction is open");
+        if duties.autosave || duties.messages {
+            let sink = Rc::clone(&last_update);
+            let remote = Origin::from(REMOTE);
+            let observed = doc.observe_after_transaction("autosave", move |txn| {
+                if txn.origin() != Some(&remote) {
+                    sink.set(txn.encode_update_v1());
+                }
+            });
+            observed.expect("no transaction is open");
+        }
         Self {
             undo,
             root,
@@ -100,9 +111,17 @@ impl<W: Workload> Replica for Yrs<W> {
         // The undo stack protects deleted content from garbage collection.
         self.undo.clear_all();
         self.doc.transact_mut().gc(None);
+        self.encode()
+    }
+
+    fn encode(&self) -> Vec<u8> {
         self.doc
             .transact()
             .encode_state_as_update_v2(&StateVector::default())
+    }
+
+    fn merge(&mut self, file: &[u8]) {
+        load(&self.doc, file);
     }
 
     fn sync(&mut self, other: &mut Self) -> usize {
