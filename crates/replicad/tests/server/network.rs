@@ -8,7 +8,7 @@ mod silence;
 mod upgrade;
 
 use bytes::Bytes;
-use cluster::{InProcessCluster, PATIENCE, until};
+use cluster::{InProcessCluster, PATIENCE};
 use replica::{Level, NodeId, RequestError};
 use replicad::backend::{AdminError, NodeState};
 use replicad::storage::{Standing, SyncPolicy};
@@ -359,9 +359,15 @@ async fn garbage_of_a_peer_is_counted_and_changes_nothing() {
     let cluster = InProcessCluster::bootstrapped(|_| ()).await;
     cluster.ask(1, "k", put("v")).await.expect("a quorum");
     let before = cluster.node(1).invalid_messages();
-    cluster.send_garbage_as(3, 1).await;
+
+    // The frames are lost if the connection ends before the node reads them.
     let deadline = Instant::now() + PATIENCE;
-    until(deadline, || cluster.node(1).invalid_messages() > before).await;
+    while cluster.node(1).invalid_messages() == before {
+        assert!(Instant::now() < deadline, "no garbage was counted");
+        cluster.send_garbage_as(3, 1).await;
+        tokio::time::sleep(PATIENCE / 100).await;
+    }
+
     cluster.ask(2, "k", put("w")).await.expect("a quorum");
     assert_eq!(
         values(cluster.ask(1, "k", Operation::Get).await.expect("a quorum")),

@@ -36,6 +36,13 @@ fn utf8(path: &Path) -> &str {
     path.to_str().expect("a path in UTF-8")
 }
 
+/// Returns whether `output` has an error that a busy machine can cause.
+fn has_timed_out(output: &str) -> bool {
+    ["DEADLINE", "TRYAGAIN", "UNCERTAIN"]
+        .iter()
+        .any(|code| output.contains(code))
+}
+
 #[test]
 fn loaded_rows_survive_a_failure_a_recovery_and_a_restart() {
     let directory = temporary();
@@ -58,7 +65,10 @@ fn loaded_rows_survive_a_failure_a_recovery_and_a_restart() {
     // Beside other tests, a debug build may not finish a full window of rows within its deadline.
     for part in rows.chunks(100) {
         fs::write(&file, part.concat() + "a row without a value\n").expect("the rows are written");
-        let loaded = run(&["load", utf8(&file), "--port", &port]);
+        let loaded = (0..20)
+            .map(|_| run(&["load", utf8(&file), "--port", &port]))
+            .find(|output| !has_timed_out(&complaint(output)))
+            .expect("one load meets its deadlines");
         assert!(!loaded.status.success(), "a bad row is not a success");
         assert!(
             complaint(&loaded).contains("rows.tsv:101"),
@@ -140,11 +150,7 @@ fn every_acknowledged_write_is_there_after_a_kill() {
 
                 // On a busy machine a write can miss its deadline. It is then not acknowledged.
                 let reply = client.receive().await.expect("a reply");
-                let has_code = |code| format!("{reply:?}").contains(code);
-                if !["DEADLINE", "TRYAGAIN", "UNCERTAIN"]
-                    .into_iter()
-                    .any(has_code)
-                {
+                if !has_timed_out(&format!("{reply:?}")) {
                     assert_eq!(reply, text("OK"));
                     acknowledged.push((key, round));
                 }
