@@ -133,7 +133,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::Deref;
 
-use self::search::joined_ranges;
+use self::search::live;
 use crate::lattice::{Difference, Lattice};
 
 /// The state of a causal CRDT: a dot store `S` with the live events, and a causal context with the
@@ -220,10 +220,7 @@ impl<S: DotStore> Causal<S> {
     /// A peer passes the digest to [`delta_since`](Self::delta_since) to compute exactly the
     /// changes that this state lacks.
     pub fn digest(&self) -> Digest {
-        Digest::new(
-            joined_ranges(&self.store).into_iter().collect(),
-            self.context.clone(),
-        )
+        Digest::new(live(&self.store), self.context.clone())
     }
 
     /// Returns the changes that a peer lacks, given the peer's `digest`.
@@ -307,7 +304,7 @@ impl<S: DotStore> Difference for Causal<S> {
         if self.is_known_equal(other) {
             return Self::default();
         }
-        let live = joined_ranges(&self.store).into_iter().collect();
+        let live = live(&self.store);
         let store = if other.context.intersects(&live) {
             self.store.unknown_to(&other.context)
         } else {
@@ -370,7 +367,7 @@ mod wire {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let Wire { store, context } = Wire::<S>::deserialize(deserializer)?;
             // Check ranges, not single dots: a few bytes can encode a huge range of events.
-            let mut live = super::joined_ranges(&store);
+            let mut live = super::search::joined_ranges(&store);
             let live = live.as_mut_slice();
             if live.iter().any(|run| run.first == 0) {
                 return Err(D::Error::custom(InvalidBytes::ZeroCounter));

@@ -282,6 +282,15 @@ impl CausalContext {
             (other, self)
         }
     }
+
+    pub(super) fn of_ranges(mut ranges: RangeList) -> Self {
+        sort_ranges(&mut ranges);
+        let mut context = Self::default();
+        for range in &ranges {
+            context.insert_range(*range);
+        }
+        context
+    }
 }
 
 impl Knows for CausalContext {
@@ -349,39 +358,39 @@ impl FromIterator<Dot> for CausalContext {
 impl FromIterator<DotRange> for CausalContext {
     /// Builds a context from `n` ranges in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = DotRange>>(iter: I) -> Self {
-        let mut iter = iter.into_iter();
-        let mut context = Self::default();
-        // Most contexts have one range, which needs no buffer.
-        let Some(first) = iter.next() else {
-            return context;
-        };
-        context.insert_range(first);
         let mut ranges = RangeList::new();
         for range in iter {
             push_range(&mut ranges, range);
         }
-        sort_ranges(&mut ranges);
-        for range in ranges {
-            context.insert_range(range);
-        }
-        context
+        Self::of_ranges(ranges)
     }
 }
 
 /// Ranges that need no allocation for a small change.
 pub(crate) type RangeList = smallvec::SmallVec<[DotRange; 2]>;
 
-/// Extends the last range if possible, because many stores list each dot as a range of its own.
+/// Unites `range` with the last ranges if they are adjacent, because many stores list single dots.
 #[inline]
-pub(super) fn push_range(ranges: &mut RangeList, range: DotRange) {
-    let is_continued = |last: &&mut DotRange| {
-        let are_valid = (1..=last.last).contains(&last.first) && range.first <= range.last;
-        are_valid && last.replica == range.replica && last.last.checked_add(1) == Some(range.first)
+pub(super) fn push_range(ranges: &mut RangeList, mut range: DotRange) {
+    let precedes = |low: DotRange, high: DotRange| {
+        let are_valid = (1..=low.last).contains(&low.first) && high.first <= high.last;
+        low.last.checked_add(1) == Some(high.first) && low.replica == high.replica && are_valid
     };
-    match ranges.last_mut().filter(is_continued) {
-        Some(last) => last.last = range.last,
-        None => ranges.push(range),
+    // The fields of a record have consecutive dots, but often in another order.
+    let mut kept = ranges.as_slice();
+    while let [earlier @ .., last] = kept {
+        if precedes(*last, range) {
+            range.first = last.first;
+        } else if precedes(range, *last) {
+            range.last = last.last;
+        } else {
+            break;
+        }
+        kept = earlier;
     }
+    let len = kept.len();
+    ranges.truncate(len);
+    ranges.push(range);
 }
 
 /// Sorts by replica and then by first counter. This function is not generic, because the sort would

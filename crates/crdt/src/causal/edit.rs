@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::ops::Deref;
 use smallvec::SmallVec;
 
+use crate::causal::search::joined_ranges;
 use crate::causal::{CausalContext, CounterOverflow, Dot, DotRange, DotStore, Knows, ReplicaId};
 use crate::lattice::Lattice;
 
@@ -299,17 +300,18 @@ impl Events {
     /// # Panics
     /// If `delta` stores an event that this change did not generate.
     pub(crate) fn check_minted(&self, delta: &impl DotStore) {
+        self.check_ranges(&joined_ranges(delta));
+    }
+
+    fn check_ranges(&self, stored: &[DotRange]) {
         let minted = self.minted();
-        let mut foreign = delta
-            .dot_ranges()
-            .filter(|run| !run.is_within(&minted))
-            .peekable();
-        if foreign.peek().is_none() {
+        let mut foreign = stored.iter().filter(|run| !run.is_within(&minted));
+        if foreign.clone().next().is_none() {
             return;
         }
         let live = self.touched.iter().filter(|it| it.is_live);
         let claimed = CausalContext::from_iter(live.map(|it| it.range));
-        if let Some(run) = foreign.find(|run| !claimed.contains_range(*run)) {
+        if let Some(run) = foreign.find(|run| !claimed.contains_range(**run)) {
             let generated = describe_minted(minted);
             panic!(
                 "I1: a change stored the dots {run} but generated {generated}; \

@@ -53,7 +53,7 @@ impl<S: DotStore> Causal<S> {
         if obsolete.is_empty() {
             return;
         }
-        let elsewhere = obsolete.difference(&removed.found.into_iter().collect());
+        let elsewhere = obsolete.difference(&CausalContext::of_ranges(removed.found));
         if !elsewhere.is_empty() {
             self.store.join(&self.context, &S::default(), &elsewhere);
         }

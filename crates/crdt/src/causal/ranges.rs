@@ -204,7 +204,10 @@ impl Ranges {
     }
 
     pub(crate) fn intersects(&self, other: &Self) -> bool {
-        self.shared_with(other).next().is_some()
+        match self.as_slice() {
+            [only] => other.holds_any(*only),
+            _ => self.shared_with(other).next().is_some(),
+        }
     }
 
     /// Returns the counters that are in both sets.

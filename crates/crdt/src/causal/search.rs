@@ -12,7 +12,7 @@ pub struct Search {
     /// The number of map entries that were visited.
     pub(crate) visits: usize,
     /// Whether the first hit ends the search.
-    wants_any: bool,
+    pub(crate) wants_any: bool,
     /// Whether adjacent ranges become one, which saves memory but loses the store's grouping.
     joins_ranges: bool,
 }
@@ -75,6 +75,10 @@ pub(crate) fn joined_ranges(store: &impl DotStore) -> RangeList {
     };
     store.search_dots(None, &mut search);
     search.found
+}
+
+pub(crate) fn live(store: &impl DotStore) -> CausalContext {
+    CausalContext::of_ranges(joined_ranges(store))
 }
 
 /// Returns `true` if any of `events` is live in `store`.
