@@ -4,11 +4,11 @@ mod copies;
 mod overwrite;
 
 use alloc::boxed::Box;
-use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
-use crate::causal::search::joined_ranges;
+use crate::causal::search::has_any;
+pub(crate) use crate::causal::search::live;
 use crate::causal::{CausalContext, Crdt, DotStore, Edit, Events, remove_observed};
 use crate::lattice::Lattice as _;
 pub(crate) use copies::{REISSUE_OFFSET, revive, without_copies};
@@ -69,12 +69,18 @@ type Revert<T> = Box<dyn FnOnce(&mut Edit<'_, T>) + Send + Sync>;
 /// `Inverse::default()` changes nothing. Collecting an iterator of inverses gives one inverse that
 /// applies them in order.
 #[must_use = "an inverse does nothing unless it is applied"]
-pub struct Inverse<T>(Vec<Revert<T>>);
+pub struct Inverse<T>(Reverts<T>);
+
+/// Each level of a document wraps the inverse of the level below, so a single edit needs no list.
+enum Reverts<T> {
+    One(Revert<T>),
+    List(Vec<Revert<T>>),
+}
 
 impl<T: DotStore + 'static> Inverse<T> {
     /// Creates an inverse that calls `revert`.
     pub fn new(revert: impl FnOnce(&mut Edit<'_, T>) + Send + Sync + 'static) -> Self {
-        Self(vec![Box::new(revert)])
+        Self(Reverts::One(Box::new(revert)))
     }
 
     /// Turns this inverse, which reverts a change to a field of type `T`, into one that reverts the
@@ -88,14 +94,19 @@ impl<T: DotStore + 'static> Inverse<T> {
 
     /// Applies this inverse, which reverts the recorded change.
     pub fn apply(self, edit: &mut Edit<'_, T>) {
-        for revert in self.0 {
-            revert(edit);
+        match self.0 {
+            Reverts::One(revert) => revert(edit),
+            Reverts::List(list) => {
+                for revert in list {
+                    revert(edit);
+                }
+            }
         }
     }
 
     /// Returns `true` if there is no change to revert.
     pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        matches!(&self.0, Reverts::List(list) if list.is_empty())
     }
 
     /// Returns an inverse that passes this one to `revert`, unless this one is empty.
@@ -118,15 +129,36 @@ impl<T: DotStore + 'static> Inverse<T> {
     }
 }
 
+impl<T> Inverse<T> {
+    /// Returns the inverse that applies this one and then `next`.
+    pub(crate) fn then(self, next: Self) -> Self {
+        let mut list = match (self.0, &next.0) {
+            (first, Reverts::List(list)) if list.is_empty() => return Self(first),
+            (Reverts::List(list), _) if list.is_empty() => return next,
+            (Reverts::List(list), _) => list,
+            (Reverts::One(first), _) => {
+                let mut list = Vec::with_capacity(4);
+                list.push(first);
+                list
+            }
+        };
+        match next.0 {
+            Reverts::One(revert) => list.push(revert),
+            Reverts::List(mut more) => list.append(&mut more),
+        }
+        Self(Reverts::List(list))
+    }
+}
+
 impl<T> Default for Inverse<T> {
     fn default() -> Self {
-        Self(Vec::new())
+        Self(Reverts::List(Vec::new()))
     }
 }
 
 impl<T> FromIterator<Self> for Inverse<T> {
     fn from_iter<I: IntoIterator<Item = Self>>(inverses: I) -> Self {
-        Self(inverses.into_iter().flat_map(|it| it.0).collect())
+        inverses.into_iter().fold(Self::default(), Self::then)
     }
 }
 
@@ -138,7 +170,7 @@ impl<T> Debug for Inverse<T> {
 
 /// Returns `true` if none of `dots` is live in either store.
 pub(crate) fn is_untouched<S: DotStore>(stores: [&S; 2], dots: &CausalContext) -> bool {
-    stores.iter().all(|store| store.live_of(dots).is_empty())
+    !has_any(stores[0], dots) && !has_any(stores[1], dots)
 }
 
 /// Returns the inverse of a change between an old and a new value, which are `None` if empty.
@@ -197,10 +229,6 @@ pub(crate) fn rewrite<T: Undo>(value: &mut Edit<'_, T>) {
     let restoration = inverse_of([Some(&**value), None], &value.dot_ranges().collect());
     remove_observed(value, &CausalContext::default());
     restoration.apply(value);
-}
-
-pub(crate) fn live(store: &impl DotStore) -> CausalContext {
-    joined_ranges(store).into_iter().collect()
 }
 
 /// Returns the dots that are live in only one of the stores.
@@ -264,8 +292,6 @@ impl<A: Undo, B: Undo> Undo for (A, B) {
 }
 
 fn both<A: Undo, B: Undo>(first: Inverse<A>, second: Inverse<B>) -> Inverse<(A, B)> {
-    Inverse::from_iter([
-        first.in_field(|pair: &mut (A, B)| &mut pair.0),
-        second.in_field(|pair: &mut (A, B)| &mut pair.1),
-    ])
+    let first = first.in_field(|pair: &mut (A, B)| &mut pair.0);
+    first.then(second.in_field(|pair: &mut (A, B)| &mut pair.1))
 }
