@@ -1,7 +1,7 @@
 //! A pair of dot stores, for records whose fields have different types.
 
 use crate::causal::dot_store::count_digest;
-use crate::causal::search::Search;
+use crate::causal::search::{Search, live};
 use crate::causal::{CausalContext, Cell, Dot, DotRange, DotStore, Edit, Knows, NewJoin, Stable};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
@@ -105,9 +105,16 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
             .0
             .conflict(&other.0)
             .or_else(|| self.1.conflict(&other.1));
-        in_part
-            .or_else(|| shared(&self.0, &other.1))
-            .or_else(|| shared(&self.1, &other.0))
+        if self.1.is_bottom() && other.1.is_bottom() {
+            return in_part;
+        }
+        in_part.or_else(|| {
+            // A dot occurs once in each pair, so one that is in both first fields is nowhere else.
+            let mine = live(&self.0);
+            let theirs = live(&other.0);
+            first_live(&other.1, &mine.difference(&theirs))
+                .or_else(|| first_live(&self.1, &theirs.difference(&mine)))
+        })
     }
 
     fn mark_count(&self) -> usize {
@@ -129,14 +136,13 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
     }
 }
 
-/// Returns a dot that is live in both stores.
-fn shared(a: &impl DotStore, b: &impl DotStore) -> Option<Dot> {
-    if a.is_bottom() || b.is_bottom() {
+/// Returns the first of `dots` that is live in `store`.
+fn first_live(store: &impl DotStore, dots: &CausalContext) -> Option<Dot> {
+    if dots.is_empty() {
         return None;
     }
     // Compare ranges, not single dots: a few bytes can encode a huge range of events.
-    let live: CausalContext = a.dot_ranges().collect();
-    live.intersection(&b.dot_ranges().collect()).dots().next()
+    dots.intersection(&live(store)).dots().next()
 }
 
 impl<A: Cell, B: Cell> Cell for (A, B) {

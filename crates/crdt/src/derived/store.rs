@@ -1,7 +1,6 @@
 //! The methods of a struct that derives `Crdt`. Each function implements the trait method of the
 //! same name, and treats the struct like a tuple of dot stores, one for each field.
 
-use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::hash::Hasher;
 use smallvec::SmallVec;
@@ -9,6 +8,7 @@ use smallvec::SmallVec;
 use super::{Field, Struct, StructVisitor};
 use crate::causal::contents::wants_contents;
 use crate::causal::dot_store::count_digest;
+use crate::causal::search::live;
 use crate::causal::{CausalContext, Crdt, Dot, DotRange, Knows, NewJoin, Paths, Search, Stable};
 use crate::codec::InvalidBytes;
 use crate::lattice::Lattice as _;
@@ -190,20 +190,28 @@ pub fn losers_in<S: Struct>(this: &S, other: &S) -> CausalContext {
 
 /// Returns a dot that has different payloads in one field, or that is live in different fields.
 pub fn conflict<S: Struct>(this: &S, other: &S) -> Option<Dot> {
-    let inside = fold!(StructVisitor, [this: &'a S, other: &'a S], found: Option<Dot> = None,
-        |field: Crdt| *found = found.or_else(|| field.of(this).conflict(field.of(other))));
-    inside.or_else(|| {
-        // By ranges: a few bytes can name a run of very many events.
-        let theirs: CausalContext = dot_ranges(other).collect();
-        let fields = live_by_field(this).into_iter().zip(live_by_field(other));
-        let mut moved = fields.map(|(mine, same)| mine.intersection(&theirs).difference(&same));
-        moved.find_map(|moved| moved.dots().next())
-    })
-}
+    let (inside, differing) = fold!(StructVisitor, [this: &'a S, other: &'a S],
+        found: (Option<Dot>, usize) = (None, 0),
+        |field: Crdt| if found.0.is_none() && field.of(this) != field.of(other) {
+            *found = (field.of(this).conflict(field.of(other)), found.1 + 1);
+        }
+    );
+    // A dot occurs once in each struct, so a dot in two places makes two fields differ.
+    if inside.is_some() || differing < 2 {
+        return inside;
+    }
 
-fn live_by_field<S: Struct>(this: &S) -> Vec<CausalContext> {
-    fold!(StructVisitor, [this: &'a S], live: Vec<CausalContext> = Vec::new(),
-        |field: Crdt| live.push(field.of(this).dot_ranges().collect()))
+    // By ranges: a few bytes can name a run of very many events.
+    let [lost, gained] = fold!(StructVisitor, [this: &'a S, other: &'a S],
+        only: [CausalContext; 2] = Default::default(),
+        |field: Crdt| {
+            let mine = live(field.of(this));
+            let theirs = live(field.of(other));
+            only[0].join(&mine.difference(&theirs));
+            only[1].join(&theirs.difference(&mine));
+        }
+    );
+    lost.intersection(&gained).dots().next()
 }
 
 /// Purges each field, and returns the dots of the dropped events.

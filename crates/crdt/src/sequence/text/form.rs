@@ -188,8 +188,10 @@ impl Form {
 
 impl PartialEq for Form {
     fn eq(&self, other: &Self) -> bool {
-        let (Self::Packed(_, a), Self::Packed(_, b)) = (self, other) else {
-            return self.runs().eq(other.runs());
+        let (a, b) = match (self, other) {
+            (Self::Packed(_, a), Self::Packed(_, b)) => (a, b),
+            (Self::Plain(a, _), Self::Plain(b, _)) => return a == b,
+            _ => return self.runs().eq(other.runs()),
         };
         self.heads().eq(other.heads())
             && a.branches().eq(b.branches())
