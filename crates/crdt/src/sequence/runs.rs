@@ -1,12 +1,13 @@
 //! The live events of a sequence, sorted by dot.
 
+mod chunks;
 #[cfg(feature = "json")]
 mod restored;
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use smallvec::{SmallVec, smallvec};
 
+use self::chunks::{Chunk, Chunks};
 use super::run::{Anchor, Content, Run, first, key, last, offset_in, plus, range};
 use crate::causal::dot_store::digest_of_range;
 use crate::causal::{CausalContext, Dot, DotRange, DotStore, Events, Knows, Search};
@@ -18,8 +19,6 @@ const CHUNK_RUNS: usize = 32;
 /// The number of runs by which a chunk grows. Doubling would leave a quarter of the memory unused.
 const GROWTH_RUNS: usize = 2;
 
-type Chunk = SmallVec<[Run; 1]>;
-
 /// The index of a chunk and of a run in it.
 type Place = (usize, usize);
 
@@ -27,7 +26,7 @@ type Place = (usize, usize);
 #[derive(Clone, Default)]
 pub(super) struct Runs {
     /// No chunk is empty.
-    chunks: SmallVec<[Chunk; 1]>,
+    chunks: Chunks,
     digest: u128,
 }
 
@@ -154,7 +153,7 @@ impl Runs {
 
     /// Returns the place of the last run that starts at or before `dot`.
     fn floor(&self, dot: Dot) -> Option<Place> {
-        let chunks = self.chunks.as_slice();
+        let chunks = &*self.chunks;
         let newest = chunks.last()?.as_slice();
         // Typing continues the last run.
         if newest[newest.len() - 1].dot <= dot {
@@ -215,7 +214,7 @@ impl Runs {
         self.digest = self.digest.wrapping_add(digest_of_range(run.dots()));
         let count = self.chunks.len();
         let Some(runs) = self.chunks.get_mut(chunk) else {
-            self.chunks = smallvec![Chunk::from_buf([run])];
+            self.chunks = Chunks::One(Chunk::from_buf([run]));
             return;
         };
         if runs.len() == CHUNK_RUNS {
@@ -225,10 +224,7 @@ impl Runs {
             let mut moved = Chunk::with_capacity(CHUNK_RUNS - if is_appended { 0 } else { keep });
             moved.extend(runs.drain(keep..));
             runs.shrink_to_fit();
-            if count == self.chunks.capacity() {
-                self.chunks.reserve_exact(1 + count / 8);
-            }
-            self.chunks.insert(chunk + 1, moved);
+            self.chunks.insert_after(chunk, moved);
             if index >= keep {
                 chunk += 1;
                 index = 0;
@@ -368,6 +364,9 @@ impl DotStore for Runs {
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
+        if self == other {
+            return None;
+        }
         other.iter().find_map(|theirs| {
             self.within(theirs.dots()).find_map(|mine| {
                 let a = mine.clip(theirs.dots());
@@ -395,7 +394,7 @@ impl DotStore for Runs {
             _ => 0,
         });
         let chunks = self.chunks.iter().map(spilled_bytes);
-        spilled_bytes(&self.chunks) + chunks.chain(text).sum::<usize>()
+        self.chunks.heap_bytes() + chunks.chain(text).sum::<usize>()
     }
 
     fn live_digest(&self) -> Option<u128> {
