@@ -1,6 +1,7 @@
 //! Collects patches as a history's copy of the state advances, so that they need no third copy.
 
 use alloc::vec::Vec;
+use core::mem;
 
 use crate::causal::CausalContext;
 use crate::traits::Unit;
@@ -35,8 +36,7 @@ impl<T: View> Watch<T> {
                 whole
             }
         };
-        self.pending = Some(Patches::new(unit));
-        Ok(patches.found)
+        Ok(mem::take(&mut self.pending.insert(patches).found))
     }
 }
 
@@ -55,6 +55,7 @@ impl<T> Watch<T> {
     /// Returns whether the change from `old` to `new` may change the view.
     pub(super) fn is_visible(&self, old: &T, new: &T, dots: &CausalContext) -> bool {
         let mut patches = Patches::new(Unit::Char);
+        patches.has_places = false;
         (self.diff)(new, old, dots, &mut patches).is_err() || !patches.found.is_empty()
     }
 }

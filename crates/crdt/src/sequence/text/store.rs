@@ -12,6 +12,9 @@ use crate::collections::lazy::Lazy;
 use crate::sequence::run::{Anchor, Head, Kind, Run, clip, plus, range};
 use crate::sequence::runs::{Runs, effect_of_join, live_in_order};
 
+/// Up to this number of ranges, looking each up is cheap even for a short text.
+const FEW_RANGES: usize = 4;
+
 impl Text {
     pub(in crate::sequence) fn new(runs: Runs) -> Self {
         let mut inserted = 0;
@@ -39,7 +42,17 @@ impl Text {
 
     /// Returns the part of this text that is in `events`, however many other events that has.
     pub(in crate::sequence) fn touched(&self, events: &CausalContext) -> Runs {
+        if events.range_count() <= FEW_RANGES {
+            return self.form.only(events);
+        }
         self.form.only(&self.live_of(events))
+    }
+
+    /// Calls `visit` with the runs of [`touched`](Self::touched), without their contents.
+    #[cfg(feature = "json")]
+    pub(super) fn each_touched(&self, events: &CausalContext, visit: impl FnMut(Head)) {
+        let live = (events.range_count() > FEW_RANGES).then(|| self.live_of(events));
+        self.form.each_in(live.as_ref().unwrap_or(events), visit);
     }
 
     /// Returns how many of the `most` nodes from `node` on get their characters from the same runs,
@@ -208,8 +221,8 @@ impl DotStore for Text {
 
     fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
         match (among, &self.form) {
+            (_, Form::Plain(runs, _)) => runs.search_dots(among, search),
             (Some(events), _) => search.scan(None, self.live_of(events).ranges()),
-            (None, Form::Plain(runs, _)) => search.scan(None, runs.dot_ranges()),
             (None, Form::Packed(table, order)) => {
                 search.scan(None, table.dot_ranges(&order.blocks));
             }
@@ -246,6 +259,11 @@ impl DotStore for Text {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
+        if let Some((run, known)) = self.form.only_run().zip(known.as_context())
+            && known.contains_range(run.dots())
+        {
+            return Self::default();
+        }
         Self::new(self.form.only(&known.unknown_of(&live_in_order(self))))
     }
 

@@ -1,31 +1,45 @@
 //! Reverts insertions and deletions of characters.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
+use smallvec::SmallVec;
 
 use super::Text;
-use crate::causal::{CausalContext, Edit};
+use crate::causal::{CausalContext, DotStore as _, Edit};
 use crate::lattice::Lattice as _;
-use crate::sequence::run::{Run, first};
+use crate::sequence::run::{Head, Run, first};
+use crate::sequence::runs::Runs;
 use crate::traits::undo::{Inverse, Undo, restore_by_inverse, restore_sequence};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        if self.is_unchanged(old) {
+            return Inverse::default();
+        }
         if let Some(nodes) = self.typed_since(old, dots) {
             return Inverse::new(move |text: &mut Edit<'_, Self>| {
                 text.remove_nodes(&CausalContext::from_iter([nodes]));
             });
         }
-        let [before, after] = [old, self].map(|text| text.touched(dots));
-        let nodes: CausalContext = before.iter().chain(after.iter()).map(Run::nodes).collect();
-        if nodes.is_empty() {
+
+        let before = old.touched(dots);
+        let mut after = SmallVec::<[Head; 2]>::new();
+        self.each_touched(dots, |head| after.push(head));
+        if before.is_bottom() && after.is_empty() {
             return Inverse::default();
         }
-        let [was_visible, is_visible] = [old, self].map(|text| text.visible_of(&nodes));
-        let shown = is_visible.difference(&was_visible);
-        let hidden = was_visible.difference(&is_visible);
-        // Removing the text from its container leaves no tombstones.
-        let dropped = nodes.difference(&self.declared_of(&nodes));
+        // Most steps are never undone, so the effect is computed later if the events determine it.
+        let effect = (!self.is_plain_edit(old, &before, &after))
+            .then(|| Box::new(Effect::between([old, self], &before, &after)));
         Inverse::new(move |text: &mut Edit<'_, Self>| {
+            let Effect {
+                shown,
+                hidden,
+                dropped,
+            } = match effect {
+                Some(effect) => *effect,
+                None => Effect::of_events(&before, &after),
+            };
             // A character that went with its text stays away if another user has deleted it.
             let absent = dropped.difference(&text.declared_of(&dropped));
             let deleted = hidden.difference(&dropped);
@@ -47,7 +61,74 @@ impl Undo for Text {
     }
 }
 
+/// The nodes that a change has affected.
+struct Effect {
+    shown: CausalContext,
+    hidden: CausalContext,
+    /// Removing the text from its container leaves no tombstones.
+    dropped: CausalContext,
+}
+
+impl Effect {
+    /// Returns the effect of replacing the events `before` with `after`, if no other event concerns
+    /// their nodes.
+    fn of_events(before: &Runs, after: &[Head]) -> Self {
+        let [had, was_visible] = nodes_of(&mut before.iter().map(Run::head));
+        let [has, is_visible] = nodes_of(&mut after.iter().copied());
+        Self::new([was_visible, is_visible], had.difference(&has))
+    }
+
+    /// Returns the effect of any change, from the orders of the two texts.
+    fn between([old, new]: [&Text; 2], before: &Runs, after: &[Head]) -> Self {
+        let [had, _] = nodes_of(&mut before.iter().map(Run::head));
+        let [has, _] = nodes_of(&mut after.iter().copied());
+        let nodes = had.joined(&has);
+        let dropped = nodes.difference(&new.declared_of(&nodes));
+        Self::new([old.visible_of(&nodes), new.visible_of(&nodes)], dropped)
+    }
+
+    fn new([was_visible, is_visible]: [CausalContext; 2], dropped: CausalContext) -> Self {
+        Self {
+            shown: is_visible.difference(&was_visible),
+            hidden: was_visible.difference(&is_visible),
+            dropped,
+        }
+    }
+}
+
+/// Returns the nodes that the events declare, and those to which they give a character.
+fn nodes_of(heads: &mut dyn Iterator<Item = Head>) -> [CausalContext; 2] {
+    let mut declared = Vec::new();
+    let mut visible = Vec::new();
+    for head in heads {
+        declared.push(head.nodes());
+        if head.kind.has_text() {
+            visible.push(head.nodes());
+        }
+    }
+    [
+        declared.into_iter().collect(),
+        visible.into_iter().collect(),
+    ]
+}
+
 impl Text {
+    /// Returns `true` for the common changes whose events alone determine their [`Effect`].
+    ///
+    /// Without restored characters, a node is visible exactly while its insertion is live. A node
+    /// stays if one of the first new events declares it, and goes if the text has no events left.
+    fn is_plain_edit(&self, old: &Self, before: &Runs, after: &[Head]) -> bool {
+        let stays = |run: &Run| {
+            after
+                .iter()
+                .take(2)
+                .any(|head| run.nodes().is_within(&head.nodes()))
+        };
+        self.restored.is_empty()
+            && old.restored.is_empty()
+            && (self.is_bottom() || before.iter().all(stays))
+    }
+
     fn declared_of(&self, nodes: &CausalContext) -> CausalContext {
         self.order().pieces(nodes).map(|(piece, _)| piece).collect()
     }

@@ -1,6 +1,5 @@
 //! The view of a text, and its splices.
 
-use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -8,7 +7,7 @@ use serde_json::Value;
 
 use super::Text;
 use crate::causal::{CausalContext, DotRange, DotStore as _, Edit};
-use crate::collections::sort::sort_unstable_by_key;
+use crate::collections::sort::{sort_by_key, sort_unstable_by_key};
 use crate::sequence::Unit;
 use crate::sequence::run::{Kind, first};
 use crate::traits::view::{Action, Patches, View, ViewError, from_json, or_default};
@@ -39,6 +38,13 @@ impl View for Text {
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
+        if self.is_unchanged(old) {
+            return Ok(());
+        }
+        if !patches.has_places && self.len() != old.len() {
+            patches.push_any();
+            return Ok(());
+        }
         self.splices(old, dots, patches, &mut |_| {}).map(drop)
     }
 
@@ -49,6 +55,10 @@ impl View for Text {
 }
 
 impl Text {
+    pub(super) fn is_unchanged(&self, old: &Self) -> bool {
+        self.len() == old.len() && self.live_digest() == old.live_digest()
+    }
+
     /// Records the patches from `old`, and passes the ranges of the new characters to `note`, in
     /// ascending order. Returns `false` if the nodes of `old` have changed their order.
     pub(in crate::sequence) fn splices(
@@ -87,8 +97,8 @@ impl Text {
             }
             return Ok(false);
         }
-        // The removed and the inserted text, by the number of unchanged characters before them.
-        let mut splices: BTreeMap<usize, [String; 2]> = BTreeMap::new();
+        // The removed and the inserted nodes, with the number of unchanged characters before them.
+        let mut changes = Vec::new();
         for (side, (text, other)) in [(old, self), (self, old)].into_iter().enumerate() {
             let own = text
                 .visible_of(&nodes)
@@ -99,13 +109,20 @@ impl Text {
             let mut changed = 0;
             sort_unstable_by_key(&mut placed, |(position, _)| *position);
             for (position, piece) in placed {
-                splices.entry(position - changed).or_default()[side]
-                    .extend(text.order().text(piece));
+                changes.push((position - changed, side, piece));
                 changed += (piece.last - piece.first + 1) as usize;
             }
         }
+        sort_by_key(&mut changes, |(unchanged, ..)| *unchanged);
+
         let mut inserted = 0;
-        for (unchanged, [removed, text]) in splices {
+        for splice in changes.chunk_by(|a, b| a.0 == b.0) {
+            let mut texts = [String::new(), String::new()];
+            for &(_, side, piece) in splice {
+                texts[side].extend([old, self][side].order().text(piece));
+            }
+            let [removed, text] = texts;
+            let unchanged = splice[0].0;
             let position = unchanged + inserted;
             let start = self.convert(position, Unit::Char, unit);
             let start = start.map_err(ViewError::new)?;
@@ -132,7 +149,7 @@ impl Text {
         let nodes = dots.ranges().next()?;
         let head = self.form.get(first(nodes))?;
         let is_typed = head.kind == Kind::Inserted && nodes.is_within(&head.dots());
-        (is_typed && old.order().is_complete_without(nodes)).then_some(nodes)
+        (is_typed && (old.is_bottom() || old.order().is_complete_without(nodes))).then_some(nodes)
     }
 
     /// Returns the nodes that have one of `dots` in either text.
@@ -143,8 +160,7 @@ impl Text {
     ) -> CausalContext {
         let mut nodes = Vec::new();
         for text in [old, self] {
-            let live = text.live_of(dots);
-            text.form.each_in(&live, |head| nodes.push(head.nodes()));
+            text.each_touched(dots, |head| nodes.push(head.nodes()));
         }
         nodes.into_iter().collect()
     }

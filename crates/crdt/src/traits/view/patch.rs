@@ -131,6 +131,8 @@ pub enum Action {
 #[derive(Debug)]
 pub struct Patches {
     pub(crate) unit: Unit,
+    /// Without places, the patches show only whether the view has changed.
+    pub(crate) has_places: bool,
     path: Path,
     pointer: String,
     pub(crate) found: Vec<Patch>,
@@ -140,6 +142,7 @@ impl Patches {
     pub(crate) fn new(unit: Unit) -> Self {
         Self {
             unit,
+            has_places: true,
             path: Path::default(),
             pointer: String::new(),
             found: Vec::new(),
@@ -153,6 +156,11 @@ impl Patches {
             action,
             unit: self.unit,
         });
+    }
+
+    /// Records a change without describing it, for a caller that wants no places.
+    pub(crate) fn push_any(&mut self) {
+        self.push(Action::Remove);
     }
 
     pub(crate) fn set(&mut self, new: &impl View) -> Result<(), ViewError> {
@@ -186,13 +194,34 @@ impl Patches {
         diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
     ) -> Result<(), ViewError> {
         let len = self.pointer.len();
+        self.descend(segment, names);
+        let result = diff(self);
+        self.ascend(len, names, result)
+    }
+
+    fn descend(&mut self, segment: Segment, names: &[&str]) {
+        if !self.has_places {
+            return;
+        }
         self.path.0.push(segment);
         for name in names {
-            self.pointer.extend(["/", &escape(name)]);
+            self.pointer.push('/');
+            if name.bytes().any(|byte| matches!(byte, b'~' | b'/')) {
+                self.pointer.push_str(&escape(name));
+            } else {
+                self.pointer.push_str(name);
+            }
         }
-        let result = diff(self);
+    }
+
+    fn ascend(
+        &mut self,
+        pointer_len: usize,
+        names: &[&str],
+        result: Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
         self.path.0.pop();
-        self.pointer.truncate(len);
+        self.pointer.truncate(pointer_len);
         result.map_err(|error| names.iter().rfold(error, ViewError::inside))
     }
 
