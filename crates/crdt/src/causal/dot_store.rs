@@ -154,6 +154,8 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// A join of two states with equal causal contexts and equal hashes returns immediately. This
     /// pays off only for large stores, so the default returns `None`. A store that wraps a
     /// [`DotMap`](crate::DotMap) should return the map's hash.
+    ///
+    /// The hash must change with the live dots: undo and patches skip a value whose hash has not.
     fn live_digest(&self) -> Option<u128> {
         None
     }
@@ -176,7 +178,7 @@ pub(crate) fn look_for(events: &CausalContext, store: &impl DotStore) -> CausalC
 ///
 /// Two different sets of dots from correct replicas collide with a probability of about 2^-128. The
 /// hash does not protect against forged states, but a peer that forges a collision only causes its
-/// own changes to be ignored.
+/// own changes to be ignored, or to be missing from patches.
 #[doc(alias = "checksum")]
 pub fn live_digest(store: &impl DotStore) -> u128 {
     store.live_digest().unwrap_or_else(|| count_digest(store))

@@ -138,6 +138,11 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
         &self.chunks[chunk].entries[at]
     }
 
+    /// Returns the entry at any place, if there is one.
+    pub(crate) fn get_at(&self, (chunk, at): Place) -> Option<&(K, V)> {
+        self.chunks.get(chunk)?.entries.get(at)
+    }
+
     /// Iterates in key order over the entries within `bounds`. Reversed bounds yield nothing.
     /// Finding the first entry takes O(log n) time.
     pub(crate) fn range<Q, R>(&self, bounds: R) -> impl DoubleEndedIterator<Item = (&K, &V)>
@@ -243,18 +248,18 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         &mut Arc::make_mut(&mut self.chunks[chunk].entries)[at].1
     }
 
-    /// Inserts where [`find`](Self::find) did not find `key`.
-    pub(crate) fn insert_at(&mut self, (chunk, at): Place, key: K, value: V) {
+    /// Inserts where [`find`](Self::find) did not find `key`. Returns the entry's place.
+    pub(crate) fn insert_at(&mut self, (chunk, at): Place, key: K, value: V) -> Place {
         self.len += 1;
         let is_last = chunk + 1 >= self.chunks.len();
         let Some(held) = self.chunks.get_mut(chunk) else {
             self.chunks.push(Chunk::new(vec![(key, value)]));
-            return;
+            return (0, 0);
         };
         if at == Self::LIMIT && is_last {
             // Start a new chunk instead of splitting, so that ascending insertions fill each chunk.
             self.chunks.push(Chunk::new(vec![(key, value)]));
-            return;
+            return (chunk + 1, 0);
         }
         if at == 0 {
             held.first = key.clone();
@@ -265,14 +270,16 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
                 entries.reserve_exact(1);
             }
             entries.insert(at, (key, value));
-            return;
+            return (chunk, at);
         }
         let mut behind = entries.split_off(Self::LIMIT / 2);
-        match at.checked_sub(Self::LIMIT / 2) {
-            Some(at) => behind.insert(at, (key, value)),
-            None => entries.insert(at, (key, value)),
-        }
+        let (half, place) = match at.checked_sub(Self::LIMIT / 2) {
+            Some(at) => (&mut behind, (chunk + 1, at)),
+            None => (entries, (chunk, at)),
+        };
+        half.insert(place.1, (key, value));
         self.chunks.insert(chunk + 1, Chunk::new(behind));
+        place
     }
 
     /// Removes an entry and returns its value, in O(log n) time. Merges chunks that become small.

@@ -1,5 +1,7 @@
 //! A map from keys to dot stores, on which all nested types are built.
 
+#[cfg(feature = "json")]
+mod changes;
 mod edit;
 mod joining;
 mod report;
@@ -54,7 +56,7 @@ pub type OrMap<K, S> = DotMap<K, S>;
 ///
 /// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
 /// proportional to the data that the delta affects. The first delta that removes something, or the
-/// first [`live_of`](DotStore::live_of), builds an index from dots to keys. The index stores one
+/// first [`live_of`](DotStore::live_of), may build an index from dots to keys. The index stores one
 /// key and one dot per run of consecutive live events. A map with under 32 keys builds the index
 /// only if its values hold many nested entries. Joining two full maps takes one ordered pass over
 /// both and discards the index. Removed keys leave no tombstones. Clones share their entries until
@@ -88,6 +90,8 @@ pub struct DotMap<K, S> {
     live_digest: u128,
     /// The key of each live dot; built on first use.
     keys_by_dot: Lazy<KeyIndex<K>>,
+    /// The place of the entry that was written or removed last. It is only a hint.
+    latest: [u32; 2],
 }
 
 impl<K: Ord, S> DotMap<K, S> {
@@ -184,7 +188,23 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
             live_digest: digests.fold(0, u128::wrapping_add),
             entries,
             keys_by_dot: Lazy::new(),
+            latest: [0; 2],
         }
+    }
+
+    /// Tells the map that the next join may only remove the value of `key`.
+    pub(crate) fn expect_removal(&mut self, key: &K) {
+        if let Ok(place) = self.entries.find(key) {
+            self.note_latest(place);
+        }
+    }
+
+    const fn note_latest(&mut self, place: Place) {
+        self.latest = [place.0 as u32, place.1 as u32];
+    }
+
+    const fn latest_place(&self) -> Place {
+        (self.latest[0] as usize, self.latest[1] as usize)
     }
 
     /// Updates the map's digest after the digest of one value has changed.
@@ -272,12 +292,28 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
         // A dot occurs once in each map, so the dots of an equal entry have no other location.
-        let [mine, theirs] = [(self, other), (other, self)].map(|(map, other)| {
-            let differing = map
-                .iter()
-                .filter(|(key, value)| other.get(*key) != Some(value));
-            differing.collect::<Vec<_>>()
-        });
+        let mut mine = Vec::new();
+        let mut theirs = Vec::new();
+        let mut others = other.iter();
+        let mut next = others.next();
+        for entry in self {
+            let mut is_equal = false;
+            while let Some(other) = next.filter(|(key, _)| *key <= entry.0) {
+                is_equal = other == entry;
+                if !is_equal {
+                    theirs.push(other);
+                }
+                next = others.next();
+            }
+            if !is_equal {
+                mine.push(entry);
+            }
+        }
+        while let Some(other) = next {
+            theirs.push(other);
+            next = others.next();
+        }
+
         let inside = mine
             .iter()
             .find_map(|(key, value)| value.conflict(other.get(*key)?));
@@ -368,6 +404,7 @@ impl<K, S> Default for DotMap<K, S> {
             entries: SortedMap::default(),
             live_digest: 0,
             keys_by_dot: Lazy::new(),
+            latest: [0; 2],
         }
     }
 }
@@ -379,6 +416,7 @@ impl<K: Clone, S: Clone> Clone for DotMap<K, S> {
             entries: self.entries.clone(),
             live_digest: self.live_digest,
             keys_by_dot: Lazy::new(),
+            latest: [0; 2],
         }
     }
 }

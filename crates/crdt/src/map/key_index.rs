@@ -78,18 +78,21 @@ impl<K: Clone + Eq> KeyIndex<K> {
 
     pub(crate) fn insert(&mut self, range: DotRange, key: K) {
         self.insertions_left = self.insertions_left.saturating_sub(1);
-        self.remove(range);
-        let first = first(range);
-        let before = self.runs.range_mut(..first).next_back();
-        if let Some((start, (last, held))) = before
+        let end = Dot::new(range.replica, range.last);
+        // Most ranges are new events, which overlap no run.
+        while let Some((start, (last, held))) = self.runs.range_mut(..=end).next_back()
             && start.replica == range.replica
-            && *last == range.first - 1
-            && *held == key
         {
-            *last = range.last;
-            return;
+            if *last == range.first - 1 && *held == key {
+                *last = range.last;
+                return;
+            }
+            if *last < range.first {
+                break;
+            }
+            self.remove(range);
         }
-        self.runs.insert(first, (range.last, key));
+        self.runs.insert(first(range), (range.last, key));
     }
 
     pub(crate) fn remove(&mut self, range: DotRange) {

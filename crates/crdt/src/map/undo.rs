@@ -1,13 +1,11 @@
 //! Reverts the changes to maps and optional values.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
 use crate::causal::{CausalContext, Dot, DotFun, DotStore, Edit, remove_observed};
-use crate::collections::sort::collect_tree;
 use crate::map::{DotMap, Optional, RecordMap};
 use crate::traits::undo::{Inverse, Undo, inverse_of, live, may_remove};
 
@@ -267,14 +265,15 @@ impl<T: DotStore + 'static> Inverse<T> {
     }
 }
 
-/// Iterates over the keys that may have an event in `dots`, with their values in both maps.
+/// Iterates over the keys that may have gained or lost one of `dots`, with both their values.
 pub(crate) fn touched_entries<'a, K: Clone + Ord + Debug + Hash, T: DotStore>(
     maps: [&'a DotMap<K, T>; 2],
     dots: &CausalContext,
 ) -> impl Iterator<Item = (K, [Option<&'a T>; 2])> {
-    let touched = maps.into_iter().flat_map(|map| map.touched(dots));
-    let keys: BTreeSet<&K> = collect_tree(touched.map(|(key, _)| key));
-    (keys.into_iter()).map(move |key| (key.clone(), maps.map(|map| map.get(key))))
+    let changed = maps[1].changed_since(maps[0], dots);
+    changed
+        .into_iter()
+        .map(|(key, values)| (key.clone(), values))
 }
 
 /// Returns the inverse for an entry that is present as long as its value has an event.

@@ -1,6 +1,5 @@
 //! The views of maps, optional values and pairs.
 
-use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use core::fmt::{Debug, Display};
 use core::hash::Hash;
@@ -10,7 +9,6 @@ use serde_json::Value;
 
 use crate::causal::{CausalContext, Crdt, DotStore as _, Edit, Segment};
 use crate::codec::cbor::json::key_name;
-use crate::collections::sort::collect_tree;
 use crate::lattice::Lattice as _;
 use crate::map::{DotMap, Optional, RecordMap};
 use crate::sequence::matching::is_replaced;
@@ -241,11 +239,8 @@ impl<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View> DotMap<K, T> 
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        let maps = [old, self];
-        let touched = maps.iter().flat_map(|map| map.touched(dots));
-        let keys: BTreeSet<_> = collect_tree(touched.map(|(key, _)| key));
-        for key in keys {
-            let values = maps.map(|map| map.get(key).filter(|it| is_present(it)));
+        for (key, values) in self.changed_since(old, dots) {
+            let values = values.map(|value| value.filter(|value| is_present(value)));
             patches.enter(Segment::Key(key.to_string()), &name(key)?, |patches| {
                 match values {
                     [Some(old), Some(new)] => new.diff(old, dots, patches)?,

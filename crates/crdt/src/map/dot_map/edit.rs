@@ -51,16 +51,23 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         match (at, is_bottom) {
             (Ok(place), true) => {
                 map.entries.remove_at(place);
+                map.note_latest(place);
             }
-            (Err(place), false) => map.entries.insert_at(place, key.clone(), absent),
-            (Ok(_), false) | (Err(_), true) => {}
+            (Err(place), false) => {
+                let place = map.entries.insert_at(place, key.clone(), absent);
+                map.note_latest(place);
+            }
+            (Ok(place), false) => map.note_latest(place),
+            (Err(_), true) => {}
         }
         match (news_at, news.is_bottom()) {
             (Ok(place), true) => {
                 delta.entries.remove_at(place);
             }
             (Ok(place), false) => *delta.entries.value_mut(place) = news,
-            (Err(place), false) => delta.entries.insert_at(place, key, news),
+            (Err(place), false) => {
+                delta.entries.insert_at(place, key, news);
+            }
             (Err(_), true) => {}
         }
         result
@@ -111,7 +118,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
             );
         }
         let (map, delta, events) = self.parts();
-        let Some((owned, value)) = map.entries.get_key_value(key) else {
+        let Ok((place, (owned, value))) = map.find(key) else {
             return;
         };
         let owned = owned.clone();
@@ -130,6 +137,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
                 map.note_digest(before, after);
             }
         }
+        map.note_latest(place);
         map.note_keys(&owned, events.touched_since(mark));
     }
 

@@ -43,15 +43,21 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         }
     }
 
+    /// Returns `true` if [`DotStore::join_new`] changes only the keys of `other`.
+    pub(crate) fn joins_by_key(&self, other: &Self) -> bool {
+        other.len() <= FEW_KEYS.max(self.len() / 4)
+    }
+
     /// Implements [`DotStore::join_new`].
     pub(super) fn join_new_keys(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
-        if other.len() > FEW_KEYS.max(self.len() / 4) {
+        if !self.joins_by_key(other) {
             return join.join(self, other, removed);
         }
         for (key, new) in other {
             let searched = removed.found.len();
             match self.entries.find(key) {
                 Ok(place) => {
+                    self.note_latest(place);
                     let value = self.entries.value_mut(place);
                     let before = live_digest(value);
                     value.join_new(new, join, removed);
@@ -62,7 +68,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
                     self.note_digest(before, after);
                 }
                 Err(place) => {
-                    self.entries.insert_at(place, key.clone(), new.clone());
+                    let place = self.entries.insert_at(place, key.clone(), new.clone());
+                    self.note_latest(place);
                     self.note_digest(0, live_digest(new));
                 }
             }

@@ -46,6 +46,17 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 
     pub(super) fn search_among(&self, events: &CausalContext, search: &mut Search) {
         if self.is_small(events) {
+            // A hit in the latest entry saves building the index.
+            if search.wants_any
+                && self.keys_by_dot.get().is_none()
+                && let Some((_, latest)) = self.entries.get_at(self.latest_place())
+            {
+                latest.search_dots(Some(events), search);
+            }
+            if search.is_done() {
+                return;
+            }
+
             let mut entries = self.indexed_entries(events);
             while !search.is_done()
                 && let Some((_, value)) = entries.next()
@@ -111,7 +122,13 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
             return None;
         }
         let mut keys: Vec<&K> = other.keys().collect();
-        if live_ranges(other, None).collect::<CausalContext>() != *theirs {
+        if other.is_empty()
+            && self.keys_by_dot.get().is_none()
+            && let Some((key, latest)) = self.entries.get_at(self.latest_place())
+            && CausalContext::from_iter(live_ranges(latest, Some(theirs))).includes(theirs)
+        {
+            keys.push(key);
+        } else if live_ranges(other, None).collect::<CausalContext>() != *theirs {
             keys = self.indexed_keys(theirs, keys);
         }
         Some(keys.into_iter().cloned().collect())
