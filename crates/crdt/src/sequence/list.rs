@@ -9,6 +9,7 @@ mod undo;
 #[cfg(feature = "json")]
 mod view;
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use either::Either;
@@ -20,13 +21,18 @@ use super::runs::Runs;
 use crate::causal::contents::wants_contents;
 use crate::causal::search::has_any;
 use crate::causal::{CausalContext, Cell, Clear, Crdt, Dot, DotSet};
-use crate::causal::{DotStore, Edit, Knows, Paths, Segment, Stable, forward_store};
+use crate::causal::{
+    DotStore, Edit, Knows, NewJoin, Paths, Search, Segment, Stable, forward_store,
+};
 use crate::clock::Timestamp;
 use crate::codec::InvalidBytes;
 use crate::collections::lazy::Lazy;
 use crate::collections::text;
 use crate::map::DotMap;
 use crate::traits::{Choices, Generate};
+
+/// The ranges of a removal in which a join looks for the item, before it builds an index of all dots.
+const REMOVAL_GUESSES: usize = 8;
 
 /// The items by ID. The dot set keeps an item present while its value is empty.
 pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
@@ -89,7 +95,8 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 pub struct List<T> {
     /// The positions, and the items by ID. An item's ID is the dot of its first position.
     pub(super) store: (Runs, Items<T>),
-    index: Lazy<Index>,
+    /// Clones share the index until one of them inserts, removes or moves an item.
+    index: Lazy<Arc<Index>>,
     /// Whether an item without a dot in its dot set is hidden, as in a `RecordList`.
     pub(super) removal_wins: bool,
 }
@@ -130,7 +137,12 @@ impl<T> List<T> {
 
     /// Returns the item with the ID `id`, or `None` if it is not in the list.
     pub fn by_id(&self, id: Dot) -> Option<&T> {
-        let (presence, value) = self.store.1.get(&id)?;
+        self.shown(self.store.1.get(&id))
+    }
+
+    /// Returns the value of a stored item, unless the item is hidden.
+    fn shown<'a>(&self, item: Option<&'a (DotSet, T)>) -> Option<&'a T> {
+        let (presence, value) = item?;
         (!self.removal_wins || !presence.is_empty()).then_some(value)
     }
 
@@ -172,6 +184,11 @@ impl<T> List<T> {
         self.index().positions.current(id)
     }
 
+    #[cfg(feature = "json")]
+    fn has_positions_of(&self, other: &Self) -> bool {
+        self.store.0.live_digest() == other.store.0.live_digest()
+    }
+
     fn index(&self) -> &Index {
         self.index
             .get_or_make(|| build(&self.store, self.removal_wins))
@@ -181,7 +198,7 @@ impl<T> List<T> {
         let index = self
             .index
             .get_mut_or_make(|| build(&self.store, self.removal_wins));
-        (&mut self.store.0, index)
+        (&mut self.store.0, Arc::make_mut(index))
     }
 
     fn existing(&self, position: usize) -> Result<Dot, PositionError> {
@@ -189,37 +206,53 @@ impl<T> List<T> {
         (self.id_at(position)).ok_or(PositionError::OutOfRange { position, len })
     }
 
+    /// Joins the positions. The caller must refresh the items that this adds to `affected`.
+    fn join_positions(
+        &mut self,
+        mine: &impl Knows,
+        other: &Self,
+        theirs: &impl Knows,
+        affected: &mut Vec<Dot>,
+    ) -> bool {
+        let positions = &mut self.store.0;
+        positions.join_observed(mine, &other.store.0, theirs, |runs, new, obsolete| {
+            if let Some(index) = self.index.get_mut()
+                && !Arc::make_mut(index).follow(runs, new, obsolete, affected)
+            {
+                self.index.forget();
+            }
+        })
+    }
+
     /// Updates the index after `id` was inserted, removed or moved.
     fn refresh(&mut self, id: Dot) {
         let is_present = self.by_id(id).is_some();
         if let Some(index) = self.index.get_mut() {
-            index.set_present(id, is_present);
+            Arc::make_mut(index).set_present(id, is_present);
         }
     }
 }
 
-fn build<T>((positions, items): &(Runs, Items<T>), removal_wins: bool) -> Index {
+fn build<T>((positions, items): &(Runs, Items<T>), removal_wins: bool) -> Arc<Index> {
     let present = items
         .iter()
         .filter(|(_, (presence, _))| !removal_wins || !presence.is_empty());
-    Index::build(positions, &mut present.map(|(id, _)| *id))
+    Arc::new(Index::build(positions, &mut present.map(|(id, _)| *id)))
 }
 
 impl<T: Crdt> DotStore for List<T> {
     forward_store!(lookups to store);
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let (positions, items) = &mut self.store;
-        let index = &mut self.index;
         let mut affected = Vec::new();
-        let mut changed =
-            positions.join_observed(mine, &other.store.0, theirs, |runs, new, obsolete| {
-                if let Some(built) = index.get_mut()
-                    && !built.follow(runs, new, obsolete, &mut affected)
-                {
-                    index.forget();
-                }
-            });
+        let mut changed = self.join_positions(mine, other, theirs, &mut affected);
+        let items = &mut self.store.1;
+        if let Some(removed) = theirs.as_context().filter(|_| other.is_bottom()) {
+            // An item's first event follows its ID.
+            for range in removed.ranges().take(REMOVAL_GUESSES) {
+                items.expect_removal(&Dot::new(range.replica, range.first - 1));
+            }
+        }
         items.join_telling(mine, &other.store.1, theirs, |id, was_present, value| {
             changed = true;
             if self.removal_wins || was_present != value.is_some() {
@@ -228,10 +261,35 @@ impl<T: Crdt> DotStore for List<T> {
         });
         // Rebuilding is faster than changing a large part of the index item by item.
         if affected.len() > 16 + items.len() / 4 {
-            index.forget();
+            self.index.forget();
         }
-        affected.into_iter().for_each(|id| self.refresh(id));
+        for id in affected {
+            self.refresh(id);
+        }
         changed
+    }
+
+    fn join_new(&mut self, other: &Self, join: &NewJoin<'_>, removed: &mut Search) {
+        let (positions, items) = &other.store;
+        if !self.store.1.joins_by_key(items) {
+            return join.join(self, other, removed);
+        }
+
+        let mut affected = Vec::new();
+        if !positions.is_bottom() {
+            self.store.0.search_dots(Some(join.obsolete), removed);
+            self.join_positions(join.mine, other, join.theirs, &mut affected);
+        }
+        let len = self.store.1.len();
+        self.store.1.join_new(items, join, removed);
+        for (id, (presence, _)) in items {
+            if !presence.is_empty() || self.store.1.len() != len {
+                affected.push(*id);
+            }
+        }
+        for id in affected {
+            self.refresh(id);
+        }
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
@@ -265,7 +323,7 @@ impl<T: Crdt> DotStore for List<T> {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.store.heap_bytes() + self.index.get().map_or(0, Index::heap_bytes)
+        self.store.heap_bytes() + self.index.get().map_or(0, |index| index.heap_bytes())
     }
 }
 

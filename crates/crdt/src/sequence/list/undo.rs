@@ -1,13 +1,13 @@
 //! Reverts the insertions, removals, moves and updates of items.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::List;
 use super::index::Positions;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
-use crate::collections::sort::collect_tree;
-use crate::map::undo::{differing_keys, inverse_of_entry, touched_entries};
+use crate::collections::sort::{collect_tree, sort_by_key};
+use crate::map::undo::{differing_keys, inverse_of_entry};
 use crate::sequence::RecordList;
 use crate::sequence::run::{Content, Run};
 use crate::sequence::runs::Runs;
@@ -36,33 +36,33 @@ impl Move {
 
 impl<T: Undo> Undo for List<T> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        let mut inverses = Vec::from([self.inverse_of_positions(old, dots)]);
-        for (id, entries) in touched_entries([&old.store.1, &self.store.1], dots) {
-            let [was_present, is_present] = [old, self].map(|list| list.by_id(id).is_some());
-            let is_inserted = is_present && !was_present;
+        let mut all = self.inverse_of_positions(old, dots);
+        for (&id, entries @ [before, after]) in self.store.1.changed_since(&old.store.1, dots) {
+            let is_present = self.shown(after).is_some();
+            let is_inserted = is_present && old.shown(before).is_none();
             if is_inserted && self.removal_wins {
-                inverses.push(Self::inverse_of_record(
-                    id,
-                    inverse_of([None, self.by_id(id)], dots),
-                ));
+                let content = inverse_of([None, self.shown(after)], dots);
+                all = all.then(Self::inverse_of_record(id, content));
                 continue;
             }
 
-            let content = inverse_of_entry(entries, dots).in_entry(id);
-            inverses.push(content.nested(move |content, list: &mut Edit<'_, Self>| {
+            let content = inverse_of_entry(entries, dots);
+            all = all.then(content.nested(move |content, list: &mut Edit<'_, Self>| {
                 let is_listed = list.by_id(id).is_some();
                 list.parts().2.undo.is_used_up |= is_listed && !is_present;
                 if list.removal_wins && is_listed != is_present {
                     return;
                 }
-                content.apply(&mut list.items());
+                list.items().update(id, |item| content.apply(item));
                 if is_inserted && !list.by_id(id).is_some_and(T::is_visible) {
                     list.items().remove(&id);
                 }
-                list.parts().0.refresh(id);
+                if list.by_id(id).is_some() != is_listed {
+                    list.parts().0.refresh(id);
+                }
             }));
         }
-        Inverse::from_iter(inverses)
+        all
     }
 
     fn restore_into(&self, edit: &mut Edit<'_, Self>) {
@@ -107,18 +107,27 @@ impl<T: Undo> List<T> {
     /// Returns the edit that gives items their old nodes again. A new node beside the old one would
     /// have no fixed order with an item that another replica inserts there concurrently.
     fn inverse_of_positions(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        if self.has_positions_of(old) {
+            return Inverse::default();
+        }
         let [before, after] = [old, self].map(|list| list.store.0.touched(dots));
         if before.is_bottom() && after.is_bottom() {
             return Inverse::default();
         }
-        let removed: BTreeMap<Dot, &Run> = collect_tree(before.iter().map(|run| (run.node(), run)));
+        let mut removed = Vec::from_iter(before.iter());
+        sort_by_key(&mut removed, |run| run.node());
+        let last_event_of = |node| {
+            let run = *removed[..removed.partition_point(|run| run.node() <= node)].last()?;
+            (run.node() == node).then(|| run.clone())
+        };
+
         let positions = before.iter().chain(after.iter());
         let mut moves = Vec::new();
         let ids: BTreeSet<Dot> = collect_tree(positions.filter_map(Run::item));
         for id in ids {
             let [from, to] = [old, self].map(|list| list.position(id));
             if from != to && (from.is_some() || old.by_id(id).is_some()) {
-                let from = from.and_then(|node| removed.get(&node).copied().cloned());
+                let from = from.and_then(last_event_of);
                 let neighbours = [old, self].map(|list| list.neighbours(id));
                 moves.push(Move {
                     id,

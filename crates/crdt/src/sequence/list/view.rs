@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::List;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, Segment};
-use crate::collections::sort::{collect_tree, sort_unstable_by_key};
+use crate::collections::sort::sort_unstable_by_key;
 use crate::sequence::RecordList;
 use crate::sequence::matching::{ItemChange, item_changes};
 use crate::sequence::run::Run;
@@ -39,16 +39,33 @@ impl<T: View> View for List<T> {
         dots: &CausalContext,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        let Some(ids) = self.touched_since(old, dots) else {
-            return patches.set(self);
-        };
-        self.rearrange(old, &ids, patches)?;
-        for (index, id) in self.in_order(ids.iter()) {
-            if let Some((old, new)) = old.by_id(id).zip(self.by_id(id)) {
-                patches.enter(Segment::Item(id), &index.to_string(), |it| {
-                    new.diff(old, dots, it)
-                })?;
+        let mut updated = Vec::new();
+        let mut ids = BTreeSet::new();
+        for (&id, [before, after]) in self.store.1.changed_since(&old.store.1, dots) {
+            match (old.shown(before), self.shown(after)) {
+                (Some(old), Some(new)) => {
+                    let index = patches.has_places.then(|| self.index_of(id)).flatten();
+                    updated.push((index.unwrap_or(0), id, old, new));
+                }
+                (None, None) => {}
+                _ if patches.has_places => {
+                    ids.insert(id);
+                }
+                _ => patches.push_any(),
             }
+        }
+        if !self.has_positions_of(old) && !self.add_positioned(old, dots, &mut ids) {
+            return patches.set(self);
+        }
+        if !ids.is_empty() {
+            self.rearrange(old, &ids, patches)?;
+        }
+
+        sort_unstable_by_key(&mut updated, |(index, ..)| *index);
+        for (index, id, old, new) in updated {
+            patches.enter(Segment::Item(id), &index.to_string(), |patches| {
+                new.diff(old, dots, patches)
+            })?;
         }
         Ok(())
     }
@@ -103,8 +120,9 @@ impl<T: View> View for RecordList<T> {
 }
 
 impl<T: View> List<T> {
-    /// Returns the items that may have changed, or `None` if the others may have another order.
-    fn touched_since(&self, old: &Self, dots: &CausalContext) -> Option<BTreeSet<Dot>> {
+    /// Adds the items whose positions may have changed to `ids`. Returns `false` if the others may
+    /// have another order.
+    fn add_positioned(&self, old: &Self, dots: &CausalContext, ids: &mut BTreeSet<Dot>) -> bool {
         let [before, after] = [old, self].map(|list| list.store.0.touched(dots));
         let nodes = before.iter().chain(after.iter()).map(Run::nodes).collect();
         // A faulty peer's position can take the node of another item.
@@ -114,11 +132,9 @@ impl<T: View> List<T> {
             .filter(|it| it.item().is_some());
         let owners =
             |run: &Run| [old, self].map(|it| it.index().positions.owner(&it.store.0, run.node()));
-        let positioned = positions.flat_map(owners).flatten();
-        let updated = old.store.1.touched(dots).chain(self.store.1.touched(dots));
-        let keeps_order = before.is_bottom() && after.is_bottom()
-            || self.index().order.extends(&old.index().order, &nodes);
-        keeps_order.then(|| collect_tree(positioned.chain(updated.map(|(id, _)| *id))))
+        ids.extend(positions.flat_map(owners).flatten());
+        before.is_bottom() && after.is_bottom()
+            || self.index().order.extends(&old.index().order, &nodes)
     }
 
     /// Records the removals from last to first, and then the insertions and moves in the new order.
