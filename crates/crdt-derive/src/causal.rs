@@ -74,6 +74,7 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
         quote!(#krate::derived::wire::Deserialize<'__de>)
     };
     let parameters = syntax.generics.type_params().map(|p| &p.ident);
+    let plain = input.has_plain_fields().then(|| quote!([#(#stores,)*]));
     let name = unraw(&syntax.ident);
     let view =
         (input.may_have_view()).then(|| quote!(#krate::__impl_view!(#header #parts #fields);));
@@ -84,7 +85,7 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
         #krate::__impl_store!(#header #name);
         #krate::__impl_generate!(#header #parts #declared);
         #krate::__impl_serde!(#header #parts #fields #stored_name [#(#forms)*] #deserialize);
-        #krate::__impl_shape!(#header #parts [#(#parameters)*] #stored_name);
+        #krate::__impl_shape!(#header #parts [#(#parameters)*] #stored_name #plain);
         #view
     }
 }

@@ -168,6 +168,13 @@ impl<'a> Input<'a> {
         })
     }
 
+    /// Returns `true` if no field is recursive, or has the stored form of an added field.
+    pub(crate) fn has_plain_fields(&self) -> bool {
+        let is_special =
+            |field: &Field| field.is_marked_recursive || self.is_in(&field.ty) || field.is_added();
+        !self.fields.iter().any(is_special)
+    }
+
     /// Returns the bounds under which all fields implement `Crdt`.
     pub(crate) fn crdt_bounds(&self) -> TokenStream {
         let krate = &self.krate;

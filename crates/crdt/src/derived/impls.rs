@@ -302,14 +302,15 @@ macro_rules! __impl_serde {
 /// Implements `Shape` and `Enveloped`.
 ///
 /// The shape covers the stored name and the type parameters. It leaves out the fields, so that
-/// fields can be added; each stored field carries its own shape.
+/// fields can be added; each stored field carries its own shape. The types of the fields follow if
+/// the struct decodes whenever they do.
 #[cfg(feature = "postcard")]
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_shape {
     (
         [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
-        [$($parameter:ident)*] $name:literal
+        [$($parameter:ident)*] $name:literal $([$($Plain:ty,)*])?
     ) => {
         #[automatically_derived]
         impl<$($generics)*> $crate::encoding::Shape for $Self
@@ -323,6 +324,8 @@ macro_rules! __impl_shape {
                 ::core::concat!("struct ", $name),
                 &[$(<$parameter as $crate::encoding::Shape>::SHAPE),*],
             );
+            $(const ALWAYS_DECODES: bool =
+                true $(&& <$Plain as $crate::encoding::Shape>::ALWAYS_DECODES)*;)?
         }
 
         #[automatically_derived]

@@ -194,8 +194,8 @@ fn write_key<W: Serializer>(name: &str, shape: Option<u32>, to: W) -> Result<W::
         (None, false) => to.serialize_bytes(name.as_bytes()),
         (Some(shape), false) => {
             let mut bytes = SmallVec::<[u8; 32]>::from_slice(name.as_bytes());
-            bytes.push(SHAPE_FOLLOWS);
-            bytes.extend(shape.to_le_bytes());
+            let [a, b, c, d] = shape.to_le_bytes();
+            bytes.extend_from_slice(&[SHAPE_FOLLOWS, a, b, c, d]);
             to.serialize_bytes(&bytes)
         }
     }
@@ -222,6 +222,7 @@ impl<'de, S: ReadFields<'de>> Visitor<'de> for Fields<S> {
         while let Some(index) = map.next_key_seed(FieldIndex {
             name: S::NAME,
             fields: S::FIELDS,
+            likely: last.map_or(0, |last| last + 1),
             unknown: unknown.is_some().then_some(&mut key),
         })? {
             if let Some((unknown, key)) = unknown.as_mut().zip(key.take()) {
@@ -257,6 +258,8 @@ fn read_unknown<'de, A: MapAccess<'de>>(key: Key, map: &mut A) -> Result<Field, 
 struct FieldIndex<'a> {
     name: &'static str,
     fields: &'static [StoredField],
+    /// The index of the field that usually comes next.
+    likely: usize,
     /// Takes the key of an unknown added field, if the struct keeps such fields.
     unknown: Option<&'a mut Option<Key>>,
 }
@@ -264,8 +267,11 @@ struct FieldIndex<'a> {
 impl FieldIndex<'_> {
     fn find<E: de::Error>(self, field: &[u8], shape: Option<u32>) -> Result<usize, E> {
         let of = self.name;
-        let Ok(index) = (self.fields).binary_search_by_key(&field, |known| known.name.as_bytes())
-        else {
+        let found = match self.fields.get(self.likely) {
+            Some(known) if known.name.as_bytes() == field => Ok(self.likely),
+            _ => (self.fields).binary_search_by_key(&field, |known| known.name.as_bytes()),
+        };
+        let Ok(index) = found else {
             let added = str::from_utf8(field).ok();
             let added = added.filter(|it| it.starts_with(ADDED) && it.len() <= MAX_NAME_BYTES);
             if let Some((key, name)) = self.unknown.zip(added) {

@@ -55,6 +55,7 @@ pub trait Shape {
     const SHAPE: u32;
 
     /// Whether every encoded value is known to decode, so that a document can skip a trial decode.
+    /// Such a type also has no `Merged` or `Unknown` field.
     #[doc(hidden)]
     const ALWAYS_DECODES: bool = false;
 }
