@@ -56,8 +56,9 @@ use crate::view::plain_change::PlainChange;
 /// `new`, `with_id` and `open` need the `getrandom` feature. Without it, or to set a memory limit,
 /// convert a `Document` with `Doc::from`.
 ///
-/// **Cost.** From its first edit or patch on, a handle keeps a second copy of the state. It also
-/// keeps the content that its last 1,000 undo steps have removed. Undo steps are not saved.
+/// **Cost.** From its first edit or patch on, a handle keeps a second copy of the state, which shares
+/// the unedited parts of lists and maps. It also keeps the content that its last 1,000 undo steps
+/// have removed. Undo steps are not saved.
 pub struct Doc<T> {
     document: Document<T>,
     history: Option<History<T>>,
@@ -283,8 +284,12 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
         history.amend(document, change)
     }
 
-    /// Edits a temporary clone of the document, and keeps the edits as a new undo step only if the
-    /// closure succeeds.
+    /// Edits the document as a new undo step. If the closure fails or panics, the document is
+    /// unchanged.
+    ///
+    /// **Cost.** Discarding edits clones the state, which takes up to linear time. A call that
+    /// succeeds costs as much as a [`change`](Self::change) if `T` needs no check in
+    /// [`Document::save`]. Otherwise it clones the state too.
     ///
     /// # Errors
     /// The error of the closure.

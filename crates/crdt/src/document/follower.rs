@@ -32,7 +32,9 @@ impl<T: Crdt + Serialize> Follower<T> {
     }
 
     pub(crate) fn is_current(&self, document: &Document<T>) -> bool {
-        self.follows(document) && self.version == document.log.version()
+        self.follows(document)
+            && self.version == document.log.version()
+            && self.replacements == document.replacements
     }
 
     /// Returns the changes that this copy lacks, or `None` if `document` is another handle.
@@ -47,9 +49,29 @@ impl<T: Crdt + Serialize> Follower<T> {
     pub(crate) fn advance(&mut self, document: &Document<T>, missing: Option<&Causal<T>>) {
         match missing.filter(|_| self.replacements == document.replacements) {
             Some(delta) => self.state.join_new(delta),
+            None if self.follows(document) => self.state = document.replica.state().clone(),
             None => *self = Self::new(document),
         }
-        document.log.follow();
+        self.replacements = document.replacements;
         self.version = document.log.version();
+    }
+
+    /// Announces that this copy advances right after the next change of `document`.
+    pub(crate) fn begin_change(document: &mut Document<T>) {
+        document.log.is_passing = Self::is_only_reader(document);
+    }
+
+    /// Drops the deltas that this copy has, unless another reader may need them.
+    pub(crate) fn end_change(&self, document: &mut Document<T>) {
+        if Self::is_only_reader(document) {
+            document.log.drop_through(self.version);
+        }
+    }
+
+    fn is_only_reader(document: &Document<T>) -> bool {
+        // A document that was opened from chunks can append to them at any time.
+        document.links.is_empty()
+            && document.log.has_one_follower()
+            && document.ancestry.opened_from.is_empty()
     }
 }

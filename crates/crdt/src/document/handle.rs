@@ -249,8 +249,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `Some(None)` does), or if serialising one of your values fails in [`Format::Compatible`].
     /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
     ///   To detect this, `save` decodes the bytes that it has just encoded. It skips the check if
-    ///   `T` consists only of this crate's CRDTs, scalars and strings, with no derived type, tuple,
-    ///   `Option`, `Vec` or `Float`.
+    ///   `T` consists only of this crate's CRDTs, derived structs, scalars and strings, with no
+    ///   recursive or added field, `Merged`, `Unknown`, `OneOf`, tuple, `Option`, `Vec` or `Float`.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let file = File {
@@ -268,12 +268,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
         let mut delta = Causal::default();
         let is_logged = self.is_logged();
+        let estimate = self.log.take_estimate();
         let guard = SkipOnPanic(&mut self.log);
         let (result, is_changed) =
             (self.replica).change_into(&mut delta, is_logged, self.format, change);
         mem::forget(guard);
         if is_changed && is_logged {
-            self.log.push(None, delta, None);
+            self.log.push(None, delta, estimate);
         } else if is_changed {
             self.log.skip();
         }
@@ -293,13 +294,32 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         &mut self,
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<R, E> {
+        let estimate = self.log.take_estimate();
         let mut draft = self.replica.draft();
         let (result, delta) = draft.change_returning(self.format, change);
         if result.is_ok() {
             self.replica = draft;
-            self.record(None, delta, None);
+            self.record(None, delta, estimate);
         }
         result
+    }
+
+    /// Edits like [`try_change`](Self::try_change), if possible in place. `before` must have the
+    /// same events as the state.
+    #[cfg(feature = "json")]
+    pub(crate) fn try_change_from<R, E>(
+        &mut self,
+        before: &Causal<T>,
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        // Equal events do not imply the same actor of a `Merged`, or fragments of an `Unknown`.
+        if !T::ALWAYS_DECODES {
+            return self.try_change(change);
+        }
+        let estimate = self.log.take_estimate();
+        let (result, delta) = self.replica.transact(before, self.format, change)?;
+        self.record(None, delta, estimate);
+        Ok(result)
     }
 
     /// Merges another saved copy of this document, and returns the paths of the changed values as

@@ -2,7 +2,7 @@
 
 use alloc::borrow::Cow;
 use alloc::collections::VecDeque;
-use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use core::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 
@@ -26,8 +26,11 @@ pub(crate) struct Log<T> {
     /// The deltas of consecutive versions, up to `version`.
     entries: VecDeque<Entry<T>>,
     bytes: usize,
-    /// Whether an observer or an incremental save needs the deltas, even if no peer does.
-    is_followed: AtomicBool,
+    /// Counts the calls of [`follow`](Self::follow), up to 255. A history or an observer makes one
+    /// call, and so does each incremental save. They need the deltas even if no peer does.
+    followers: AtomicU8,
+    /// Whether the only reader of the next change drops its delta at once, which then needs no size.
+    pub(super) is_passing: bool,
 }
 
 #[derive(Debug)]
@@ -40,11 +43,23 @@ struct Entry<T> {
 
 impl<T: DotStore + Serialize> Log<T> {
     pub(crate) fn follow(&self) {
-        self.is_followed.store(true, Relaxed);
+        let _saturated = self
+            .followers
+            .fetch_update(Relaxed, Relaxed, |count| count.checked_add(1));
+    }
+
+    /// Returns the estimate for the delta of the local change that now begins.
+    pub(super) fn take_estimate(&mut self) -> Option<usize> {
+        core::mem::take(&mut self.is_passing).then_some(0)
     }
 
     pub(super) fn is_followed(&self) -> bool {
-        self.is_followed.load(Relaxed)
+        self.followers.load(Relaxed) > 0
+    }
+
+    #[cfg(feature = "json")]
+    pub(super) fn has_one_follower(&self) -> bool {
+        self.followers.load(Relaxed) == 1
     }
 
     pub(crate) const fn version(&self) -> u64 {
@@ -93,6 +108,10 @@ impl<T: DotStore + Serialize> Log<T> {
         let Some(bytes) = size.filter(|bytes| *bytes <= MAX_BYTES) else {
             return self.skip();
         };
+        // Making room first keeps the queue from doubling its capacity.
+        while self.entries.len() >= MAX_DELTAS || self.bytes + bytes > MAX_BYTES {
+            self.drop_through(self.oldest_version() + 1);
+        }
         self.version += 1;
         self.bytes += bytes;
         self.entries.push_back(Entry {
@@ -100,9 +119,6 @@ impl<T: DotStore + Serialize> Log<T> {
             bytes,
             delta,
         });
-        while self.entries.len() > MAX_DELTAS || self.bytes > MAX_BYTES {
-            self.drop_through(self.oldest_version() + 1);
-        }
     }
 
     /// Drops the deltas of all versions up to `version`.

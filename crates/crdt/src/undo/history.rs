@@ -189,7 +189,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<R, E> {
         self.is_open = false;
-        self.record(document, |document| document.try_change(as_step(change)))
+        self.record(document, |document, before| {
+            document.try_change_from(before, as_step(change))
+        })
     }
 
     /// Edits the document and adds the change to the last undo step, for example so that one undo
@@ -202,7 +204,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
         document: &mut Document<T>,
         change: impl FnOnce(&mut Edit<'_, T>) -> R,
     ) -> R {
-        self.record(document, |document| document.change(as_step(change)))
+        self.record(document, |document, _| document.change(as_step(change)))
     }
 
     /// Restores a version like [`Document::restore_version`], and records that as one undo step.
@@ -216,7 +218,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     ) -> Result<(), DocumentError> {
         let version = document.merge_version(version)?;
         self.is_open = false;
-        self.record(document, |document| document.restore(&version));
+        self.record(document, |document, _| document.restore(&version));
         self.is_open = false;
         Ok(())
     }
@@ -243,10 +245,18 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     fn record<R>(
         &mut self,
         document: &mut Document<T>,
-        change: impl FnOnce(&mut Document<T>) -> R,
+        change: impl FnOnce(&mut Document<T>, &Causal<T>) -> R,
     ) -> R {
         self.catch_up(document);
-        let result = change(document);
+        Follower::begin_change(document);
+        let result = change(document, &self.seen.state);
+        self.add_step(document);
+        self.seen.end_change(document);
+        result
+    }
+
+    /// Records the one change that `seen` lacks.
+    fn add_step(&mut self, document: &Document<T>) {
         let missing = self.seen.missing(document);
         if !self.undone.is_empty()
             && let Some(delta) = &missing
@@ -274,7 +284,6 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             self.undone.clear();
             self.drop_oldest();
         }
-        result
     }
 
     /// Returns `true` if `delta` edits a `Merged` field. Such an edit is no step, but a redo would
@@ -308,6 +317,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
             };
             let inverse = Inverse::from_iter(step.inverses.into_iter().rev());
             let known = Box::new(self.seen.state.context().clone());
+            Follower::begin_change(document);
             let is_used_up = document.change(|edit| {
                 let events = edit.parts().2;
                 events.known = Some(known);
@@ -323,6 +333,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
                 .any(|it| self.has_effect(document, it.context()));
             inverses.extend(self.inverse(document, missing.as_deref(), None));
             self.advance(document, missing.as_deref());
+            self.seen.end_change(document);
             if has_effect || is_used_up {
                 break step.id;
             }
@@ -363,8 +374,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     }
 
     fn drop_oldest(&mut self) {
-        let excess = self.done.len().saturating_sub(self.limit);
-        self.done.drain(..excess);
+        while self.done.len() > self.limit {
+            self.done.pop_front();
+        }
     }
 }
 

@@ -40,6 +40,27 @@ impl<S: DotStore> CausalReplica<S> {
         }
     }
 
+    /// Applies a change like [`change_returning`](Self::change_returning). If it fails or panics,
+    /// the state becomes a clone of `before`, which must equal the current state.
+    #[cfg(feature = "json")]
+    pub(crate) fn transact<R, E>(
+        &mut self,
+        before: &Causal<S>,
+        format: crate::codec::Format,
+        change: impl FnOnce(&mut Edit<'_, S>) -> Result<R, E>,
+    ) -> Result<(R, Causal<S>), E> {
+        let rollback = Rollback {
+            before,
+            minted: self.minted,
+            replica: self,
+        };
+        let (result, delta) = rollback.replica.change_returning(format, change);
+        if result.is_ok() || delta.context.is_empty() {
+            core::mem::forget(rollback);
+        }
+        Ok((result?, delta))
+    }
+
     /// Applies a change and records it in `delta`, which must be empty. A delta is large, so
     /// returning it with the result would copy it.
     #[inline]
@@ -66,6 +87,22 @@ impl<S: DotStore> CausalReplica<S> {
         }
         under_way.is_whole = true;
         result
+    }
+}
+
+/// Dropping this discards a change. Its dots have not left the replica, so they can be used again.
+#[cfg(feature = "json")]
+struct Rollback<'a, S: DotStore> {
+    before: &'a Causal<S>,
+    minted: u64,
+    replica: &'a mut CausalReplica<S>,
+}
+
+#[cfg(feature = "json")]
+impl<S: DotStore> Drop for Rollback<'_, S> {
+    fn drop(&mut self) {
+        self.replica.state = self.before.clone();
+        self.replica.minted = self.minted;
     }
 }
 

@@ -145,3 +145,36 @@ fn damaged_file_names_the_start_that_still_opens() {
     };
     assert_eq!(contents(&file[..intact_len]), "ab");
 }
+
+#[test]
+fn first_autosave_after_reopening_appends_the_edit() {
+    let mut note = Doc::<Text>::new().unwrap();
+    let mut file = Vec::new();
+    note.change(|text| text.push_str("buy"));
+    autosave(&mut note, &mut file).unwrap();
+    let stored = file.clone();
+
+    let mut note = Doc::<Text>::open(&file).unwrap();
+    note.change(|text| text.push_str(" tea"));
+    autosave(&mut note, &mut file).unwrap();
+    assert!(file.starts_with(&stored));
+    assert_eq!(contents(&file), "buy tea");
+}
+
+#[test]
+fn transaction_that_panics_leaves_no_edit_and_no_step() {
+    let mut note = Doc::<Text>::new().unwrap();
+    note.change(|text| text.push_str("buy"));
+    let before = note.save().unwrap();
+    let transaction = std::panic::AssertUnwindSafe(|| {
+        note.try_change::<(), ()>(|text| {
+            text.set("sell");
+            panic!("a bug in the application");
+        })
+    });
+    assert!(std::panic::catch_unwind(transaction).is_err());
+    assert_eq!(note.save().unwrap(), before);
+
+    assert!(note.undo());
+    assert_eq!(note.to_string(), "");
+}

@@ -386,3 +386,20 @@ fn undo_of_a_restore_keeps_the_value_that_a_later_delta_builds_on() {
     doc.undo();
     assert_eq!(doc.0, [(1, 1), (2, 1)].into());
 }
+
+#[test]
+fn writer_keeps_its_actor_through_failed_transactions() {
+    let mut writer = crdt::Doc::<Merged<GCounter>>::new().unwrap();
+    let increment = |count: &mut GCounter, actor| count.increment(actor, 1).unwrap();
+    for _ in 0..5 {
+        writer
+            .change(|field| field.update_delta_as(increment))
+            .unwrap();
+        let failed = writer.try_change(|field| {
+            field.update_delta_as(increment).unwrap();
+            Err::<(), _>("cancelled")
+        });
+        assert_eq!(failed, Err("cancelled"));
+    }
+    assert_eq!((writer.value(), writer.iter().count()), (5, 1));
+}
