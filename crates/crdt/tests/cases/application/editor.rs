@@ -2,6 +2,7 @@
 
 mod chunks;
 mod cost;
+mod large;
 mod laws;
 mod patches;
 mod records;

@@ -1,0 +1,158 @@
+//! Collections that span several chunks, which a `Doc` shares with the copy in its history.
+
+use allocation_counter::measure;
+use crdt::laws::{Choices, Generate as _};
+use crdt::view::View as _;
+use crdt::{Crdt, Doc, Document, Edit, List, ObjectId, OrMap, RecordList, Text};
+use serde_json::Value;
+
+use super::{Note, NoteEdit as _};
+use crate::samples::sample;
+
+#[derive(Crdt)]
+struct Shelf {
+    lines: List<Text>,
+    notes: RecordList<Note>,
+    texts: OrMap<String, Text>,
+}
+
+type Change<'a> = &'a mut dyn FnMut(&mut Edit<'_, Shelf>);
+
+fn change(shelf: &mut Doc<Shelf>, change: Change<'_>) {
+    shelf.change(change);
+}
+
+/// Returns a saved shelf with `count` values in each collection.
+fn file(count: usize) -> Vec<u8> {
+    let mut shelf = Doc::from(Document::new_with_random(ObjectId(1), 5));
+    change(&mut shelf, &mut |shelf| {
+        for number in 0..count {
+            shelf.lines().push(|line| line.push_str("tea"));
+            shelf.notes().push(|note| {
+                note.body().push_str("tea");
+                note.title().set("old");
+            });
+            shelf
+                .texts()
+                .update(number.to_string(), |text| text.push_str("tea"));
+        }
+    });
+    shelf.save().unwrap()
+}
+
+fn open(file: &[u8], replica: u64) -> Doc<Shelf> {
+    Doc::from(Document::open_with_random(file, replica).unwrap())
+}
+
+fn view(shelf: &Doc<Shelf>) -> Value {
+    shelf.to_json().unwrap()
+}
+
+#[test]
+fn first_edit_transaction_and_undo_copy_few_records() {
+    let [few, many] = [100, 2_000].map(|count| {
+        let mut shelf = open(&file(count), 1);
+        view(&shelf);
+        let allocations = measure(|| {
+            for index in [7, 70] {
+                let renamed = shelf.try_change(|shelf| {
+                    shelf.notes().update(index, |note| note.title().set("new"))
+                });
+                renamed.unwrap();
+            }
+            assert!(shelf.undo());
+        });
+        allocations.count_total
+    });
+    // A clone of the map of texts copies one key for each chunk.
+    assert!(many < 2 * few, "{few} and {many} allocations");
+}
+
+#[test]
+fn saving_a_struct_of_built_in_types_does_not_decode_it() {
+    let file = file(500);
+    let shelf = open(&file, 1);
+    let saving = measure(|| drop(shelf.save().unwrap())).bytes_max;
+    let opening = measure(|| drop(open(&file, 1))).bytes_max;
+    assert!(saving < opening / 2, "{saving} and {opening} bytes");
+}
+
+/// Makes one to three edits anywhere.
+fn edit(shelf: &mut Edit<'_, Shelf>, choices: &mut Choices) {
+    for _ in 0..[1, 1, 1, 2, 3][choices.pick(5)] {
+        let key = choices.pick(100).to_string();
+        match choices.pick(8) {
+            0 => shelf.texts().remove(&key),
+            1 => shelf.texts().update(key, |text| text.push_str("s")),
+            _ => Shelf::generate(shelf, choices),
+        }
+    }
+}
+
+fn assert_change_is_reversible(shelf: &mut Doc<Shelf>, choices: &mut Choices) {
+    let before = view(shelf);
+    change(shelf, &mut |shelf| edit(shelf, choices));
+    let after = view(shelf);
+    if after != before {
+        assert!(shelf.undo());
+        assert_eq!(view(shelf), before);
+        assert!(shelf.redo());
+        assert_eq!(view(shelf), after);
+    }
+}
+
+fn assert_failure_changes_nothing(shelf: &mut Doc<Shelf>, choices: &mut Choices) {
+    let before = shelf.save().unwrap();
+    let failed = shelf.try_change(|shelf| {
+        edit(shelf, choices);
+        Err::<(), _>("cancelled")
+    });
+    assert_eq!(failed, Err("cancelled"));
+    assert_eq!(shelf.save().unwrap(), before);
+}
+
+fn sync([first, second]: &mut [Doc<Shelf>; 2]) {
+    for _ in 0..8 {
+        second
+            .receive_all("peer", first.sync_message("peer").unwrap())
+            .unwrap();
+        first
+            .receive_all("peer", second.sync_message("peer").unwrap())
+            .unwrap();
+    }
+    assert_eq!(first.save().unwrap(), second.save().unwrap());
+}
+
+/// A reopened copy has no indices or hints, so its view is the reference.
+#[test]
+fn patches_undo_and_rollback_agree_with_a_reopened_copy() {
+    let file = file(70);
+    for seed in 0..sample(3, 300) {
+        println!("seed {seed}");
+        let choices = &mut Choices::new(seed);
+        let mut shelves = [1, 9].map(|replica| open(&file, replica));
+        let mut screens = [Value::Null, Value::Null];
+        for _ in 0..60 {
+            let user = choices.pick(2);
+            match choices.pick(10) {
+                0 => sync(&mut shelves),
+                1 => {
+                    _ = shelves[user]
+                        .merge(&shelves[1 - user].save().unwrap())
+                        .unwrap()
+                }
+                2 => _ = shelves[user].undo(),
+                3 => assert_failure_changes_nothing(&mut shelves[user], choices),
+                4 | 5 => assert_change_is_reversible(&mut shelves[user], choices),
+                _ => change(&mut shelves[user], &mut |shelf| edit(shelf, choices)),
+            }
+
+            for patch in shelves[user].patches().unwrap() {
+                patch.apply(&mut screens[user]).unwrap();
+            }
+            let expected = view(&open(&shelves[user].save().unwrap(), 2));
+            assert_eq!(view(&shelves[user]), expected);
+            assert_eq!(screens[user], expected);
+        }
+    }
+}
