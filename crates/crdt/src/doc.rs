@@ -287,9 +287,10 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// Edits the document as a new undo step. If the closure fails or panics, the document is
     /// unchanged.
     ///
-    /// **Cost.** Discarding edits clones the state, which takes up to linear time. A call that
-    /// succeeds costs as much as a [`change`](Self::change) if `T` needs no check in
-    /// [`Document::save`]. Otherwise it clones the state too.
+    /// **Cost.** A call that succeeds costs as much as a [`change`](Self::change) if `T` has only
+    /// built-in values, and no `Merged`, `Unknown` or `OneOf`; [`Document::save`] has the exact
+    /// rule. With other types, and to discard edits, the call clones the state. That can take
+    /// linear time, also in the next call that needs the clone's indices.
     ///
     /// # Errors
     /// The error of the closure.

@@ -185,8 +185,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 
     /// Returns `keys` and the keys that can have a live event in `events`, in ascending order.
     fn indexed_keys<'a>(&'a self, events: &CausalContext, mut keys: Vec<&'a K>) -> Vec<&'a K> {
-        let index = self.keys_by_dot.get_or_make(|| index(self));
         for range in events.ranges() {
+            let index = self.keys_by_dot.get_or_make(|| index(self));
             keys.extend(index.overlapping(range).map(|(_, key)| key));
         }
         sort_by(&mut keys, Ord::cmp);

@@ -69,6 +69,21 @@ fn first_edit_transaction_and_undo_copy_few_records() {
 }
 
 #[test]
+fn edit_and_its_acknowledgement_build_no_index_after_a_rollback() {
+    let [few, many] = [100, 1_000].map(|count| {
+        let file = file(count);
+        let mut shelves = [1, 9].map(|replica| open(&file, replica));
+        exchange(&mut shelves);
+        assert_failure_changes_nothing(&mut shelves[0], &mut Choices::new(1));
+        change(&mut shelves[0], &mut |shelf| {
+            shelf.texts().update("0".into(), |text| text.push_str("s"))
+        });
+        measure(|| exchange(&mut shelves)).count_total
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
 fn saving_a_struct_of_built_in_types_does_not_decode_it() {
     let file = file(500);
     let shelf = open(&file, 1);
@@ -111,7 +126,7 @@ fn assert_failure_changes_nothing(shelf: &mut Doc<Shelf>, choices: &mut Choices)
     assert_eq!(shelf.save().unwrap(), before);
 }
 
-fn sync([first, second]: &mut [Doc<Shelf>; 2]) {
+fn exchange([first, second]: &mut [Doc<Shelf>; 2]) {
     for _ in 0..8 {
         second
             .receive_all("peer", first.sync_message("peer").unwrap())
@@ -120,7 +135,6 @@ fn sync([first, second]: &mut [Doc<Shelf>; 2]) {
             .receive_all("peer", second.sync_message("peer").unwrap())
             .unwrap();
     }
-    assert_eq!(first.save().unwrap(), second.save().unwrap());
 }
 
 /// A reopened copy has no indices or hints, so its view is the reference.
@@ -135,7 +149,10 @@ fn patches_undo_and_rollback_agree_with_a_reopened_copy() {
         for _ in 0..60 {
             let user = choices.pick(2);
             match choices.pick(10) {
-                0 => sync(&mut shelves),
+                0 => {
+                    exchange(&mut shelves);
+                    assert_eq!(shelves[0].save().unwrap(), shelves[1].save().unwrap());
+                }
                 1 => {
                     _ = shelves[user]
                         .merge(&shelves[1 - user].save().unwrap())
