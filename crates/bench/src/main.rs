@@ -55,6 +55,7 @@ usage: cargo bench-peers types|store|server|counts|scale|sync [--quick] [--json]
        cargo bench-peers doc [--traces <folder>] [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers ageing [--quick] [--json] [--only <part of a row's name>] [--out <folder>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
+       cargo bench-peers ratios <file>
 
 `doc` measures `Doc` beside yrs and loro with undo managers: a list of records, and the traces if
 they are given.
@@ -62,6 +63,7 @@ they are given.
 writes ageing.svg and updates points.csv.
 `plots` measures the servers and writes latency.svg, keys.svg, nodes.svg and points.csv. It needs
 redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
+`ratios` plots a file of rows from --json against their best peers, as an SVG file beside it.
 `counts` runs three nodes under valgrind and reports their work per request. It keeps the profiles
 for callgrind_annotate as callgrind/<set|get>/node-<1|2|3>.out in CARGO_TARGET_DIR, by default
 crates/bench/target. `server`, `counts`, `scale` and `plots` build replicad unless REPLICAD_PROGRAM
@@ -111,9 +113,16 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
     };
     let traces: Option<PathBuf> = arguments.opt_value_from_str("--traces")?;
     let out: Option<PathBuf> = arguments.opt_value_from_str("--out")?;
+    let rows: Option<PathBuf> = match command.as_deref() {
+        Some("ratios") => Some(arguments.free_from_str()?),
+        _ => None,
+    };
     let rest = arguments.finish();
     if !rest.is_empty() {
         return Err(format!("unknown arguments: {rest:?}").into());
+    }
+    if let Some(file) = rows {
+        return server::plots::ratios::write(&file).map(|()| ExitCode::SUCCESS);
     }
     if command.as_deref() == Some("plots") {
         if options.json || traces.is_some() {

@@ -211,6 +211,7 @@ impl Row {
             "ours": self.ours.map(rounded),
             "unit": self.unit.name(),
             "peers": peers,
+            "ratio": self.ratio().map(rounded),
             "floor": self.best_floor().map(rounded),
             "target": self.target_figure().map(rounded),
             "met": self.met(),

@@ -5,6 +5,7 @@ mod cost;
 mod draw;
 mod latency;
 mod points;
+pub mod ratios;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

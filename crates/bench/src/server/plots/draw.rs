@@ -10,16 +10,16 @@ use crate::Fallible;
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
-const FONT: &str = "sans-serif";
+pub const FONT: &str = "sans-serif";
 const IMAGE_PIXELS: (u32, u32) = (1_140, 500);
 const HEADER_PIXELS: u32 = 60;
 const LEGEND_PIXELS: u32 = 76;
 const LEGEND_LINE_PIXELS: i32 = 18;
-const GRID: RGBColor = RGBColor(225, 225, 225);
+pub const GRID: RGBColor = RGBColor(225, 225, 225);
 
 /// Colours from the palette of Okabe and Ito, which suits readers with colour blindness.
-const OUR_COLOURS: [RGBColor; 2] = [RGBColor(0, 114, 178), RGBColor(86, 180, 233)];
-const PEER_COLOURS: [RGBColor; 4] = [
+pub const OUR_COLOURS: [RGBColor; 2] = [RGBColor(0, 114, 178), RGBColor(86, 180, 233)];
+pub const PEER_COLOURS: [RGBColor; 4] = [
     RGBColor(213, 94, 0),
     RGBColor(204, 121, 167),
     RGBColor(0, 158, 115),
