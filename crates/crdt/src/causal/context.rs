@@ -251,12 +251,15 @@ impl CausalContext {
 
     fn combine(&self, other: &Self, f: impl Fn(&Ranges, Option<&Ranges>) -> Ranges) -> Self {
         let mut cursor = 0;
-        let replicas = self.replicas.iter().filter_map(|(replica, mine)| {
+        let mut replicas = smallvec::SmallVec::new();
+        for (replica, mine) in self.replicas.iter() {
             let ranges = f(mine, other.replicas.seek(&mut cursor, *replica));
-            (!ranges.is_empty()).then_some((*replica, ranges))
-        });
+            if !ranges.is_empty() {
+                replicas.push((*replica, ranges));
+            }
+        }
         Self {
-            replicas: SmallMap::from_ascending(replicas.collect()),
+            replicas: SmallMap::from_ascending(replicas),
         }
     }
 

@@ -185,6 +185,7 @@ pub fn live_digest(store: &impl DotStore) -> u128 {
 }
 
 /// Computes [`live_digest`] from all live dots of `store`.
+#[inline]
 pub(crate) fn count_digest(store: &impl DotStore) -> u128 {
     let digests = store.dot_ranges().map(digest_of_range);
     digests.fold(0, u128::wrapping_add)

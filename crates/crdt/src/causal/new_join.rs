@@ -8,7 +8,7 @@ use super::{CausalContext, DotStore, Search};
 #[cfg(feature = "postcard")]
 use {
     super::search::joined_ranges,
-    super::{Causal, Knows as _},
+    super::{Causal, DotRange, Knows as _},
     crate::lattice::Lattice as _,
 };
 
@@ -50,7 +50,14 @@ impl<S: DotStore> Causal<S> {
         let mut removed = Search::default();
         self.store.join_new(&delta.store, &join, &mut removed);
         self.context.join(&delta.context);
-        if obsolete.is_empty() {
+        // An overwrite or a deleted character is the first thing that the join has found.
+        let is_found = |range: DotRange| {
+            removed
+                .found
+                .first()
+                .is_some_and(|found| range.is_within(found))
+        };
+        if obsolete.ranges().all(is_found) {
             return;
         }
         let elsewhere = obsolete.difference(&CausalContext::of_ranges(removed.found));

@@ -236,22 +236,36 @@ pub fn heap_bytes<S: Struct>(this: &S) -> usize {
 /// Returns the hash of the live dots, if at least one field maintains its own.
 pub fn live_digest<S: Struct>(this: &S) -> Option<u128> {
     // Each field is asked once. Asking twice would take time exponential in the depth of nesting.
-    type Kept = SmallVec<[Option<u128>; 8]>;
-    let kept = fold!(StructVisitor, [this: &'a S], kept: Kept = Kept::new(),
-        |field: Crdt| kept.push(field.of(this).live_digest()));
-    if kept.iter().all(Option::is_none) {
-        return None;
-    }
-    let kept = kept.iter();
-    Some(
-        fold!(StructVisitor, [this: &'a S, kept: core::slice::Iter<'a, Option<u128>>],
-            sum: u128 = 0,
-            |field: Crdt| {
-                let digest = kept.next().copied().flatten();
-                *sum = sum.wrapping_add(digest.unwrap_or_else(|| count_digest(field.of(this))));
+    let digests = fold!(StructVisitor, [this: &'a S], digests: Digests = Digests::default(),
+        |field: Crdt| match field.of(this).live_digest() {
+            Some(digest) => {
+                digests.is_kept = true;
+                digests.sum = digests.sum.wrapping_add(digest);
             }
-        ),
-    )
+            None if field.position < MASK_BITS => digests.uncounted |= 1 << field.position,
+            None => digests.sum = digests.sum.wrapping_add(count_digest(field.of(this))),
+        }
+    );
+    let uncounted = digests.uncounted;
+    digests.is_kept.then(|| {
+        fold!(StructVisitor, [this: &'a S, uncounted: u64], sum: u128 = digests.sum,
+            |field: Crdt| if field.position < MASK_BITS && *uncounted >> field.position & 1 == 1 {
+                *sum = sum.wrapping_add(count_digest(field.of(this)));
+            }
+        )
+    })
+}
+
+const MASK_BITS: usize = u64::BITS as usize;
+
+/// The hashes of a struct's fields.
+#[derive(Default)]
+struct Digests {
+    sum: u128,
+    /// Whether any field maintains its hash.
+    is_kept: bool,
+    /// A bit for the position of each field that is not in `sum`.
+    uncounted: u64,
 }
 
 /// Returns `true` if any field is visible.

@@ -19,6 +19,9 @@ const CHUNK_RUNS: usize = 32;
 /// The number of runs by which a chunk grows. Doubling would leave a quarter of the memory unused.
 const GROWTH_RUNS: usize = 2;
 
+/// Up to this number of ranges, looking each up is cheap even for a short sequence.
+pub(super) const FEW_RANGES: usize = 4;
+
 /// The index of a chunk and of a run in it.
 type Place = (usize, usize);
 
@@ -63,6 +66,9 @@ impl Runs {
     /// Returns the part of this store that is in `events`, however many other events that has.
     #[cfg(feature = "json")]
     pub(super) fn touched(&self, events: &CausalContext) -> Self {
+        if events.range_count() <= FEW_RANGES {
+            return self.only(events);
+        }
         self.only(&self.live_of(events))
     }
 

@@ -79,7 +79,7 @@ fn inverse_of_writes<V: Clone + Ord + Debug + Hash + Send + Sync + 'static>(
     reads_alike: fn(&V, &V) -> bool,
     bring_back: fn(&mut Edit<'_, DotFun<V>>, &DotFun<V>),
 ) -> Inverse<DotFun<V>> {
-    if is_untouched(writes, dots) {
+    if writes[0].dots().eq(writes[1].dots()) || is_untouched(writes, dots) {
         return Inverse::default();
     }
     let change = Overwrite(writes.map(DotFun::clone));

@@ -55,7 +55,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         }
         for (key, new) in other {
             let searched = removed.found.len();
-            match self.entries.find(key) {
+            match self.entries.find_from_end(key) {
                 Ok(place) => {
                     self.note_latest(place);
                     let value = self.entries.value_mut(place);

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::List;
 use super::index::Positions;
-use crate::causal::{CausalContext, Dot, DotStore as _, Edit};
+use crate::causal::{CausalContext, Dot, DotSet, DotStore as _, Edit};
 use crate::collections::sort::{collect_tree, sort_by_key};
 use crate::map::undo::{differing_keys, inverse_of_entry};
 use crate::sequence::RecordList;
@@ -46,7 +46,7 @@ impl<T: Undo> Undo for List<T> {
                 continue;
             }
 
-            let content = inverse_of_entry(entries, dots);
+            let content = inverse_of_item(entries, dots);
             all = all.then(content.nested(move |content, list: &mut Edit<'_, Self>| {
                 let is_listed = list.by_id(id).is_some();
                 list.parts().2.undo.is_used_up |= is_listed && !is_present;
@@ -233,6 +233,24 @@ impl<T: Undo> List<T> {
         }
         let declared = self.index().order.pieces(nodes);
         nodes.difference(&declared.map(|(piece, _)| piece).collect())
+    }
+}
+
+/// Returns the result of [`inverse_of_entry`], with one wrapper less for an update.
+fn inverse_of_item<T: Undo>(
+    items: [Option<&(DotSet, T)>; 2],
+    dots: &CausalContext,
+) -> Inverse<(DotSet, T)> {
+    match items {
+        [Some(old), Some(new)] if old.0 == new.0 => {
+            let update = new.1.inverse(&old.1, dots);
+            update.nested(|update, item: &mut Edit<'_, (DotSet, T)>| {
+                if !item.is_bottom() {
+                    update.apply(&mut item.second());
+                }
+            })
+        }
+        _ => inverse_of_entry(items, dots),
     }
 }
 

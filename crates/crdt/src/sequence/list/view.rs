@@ -144,11 +144,20 @@ impl<T: View> List<T> {
         ids: &BTreeSet<Dot>,
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
-        let place = |list: &Self, id| list.by_id(id).map(|_| list.position(id));
-        let changed = || ids.iter().filter(|&&id| place(old, id) != place(self, id));
+        let mut left = Vec::new();
+        let mut came = Vec::new();
+        for &id in ids {
+            let was_present = old.by_id(id).is_some();
+            let is_present = self.by_id(id).is_some();
+            if !(was_present && is_present && old.position(id) == self.position(id)) {
+                left.extend(was_present.then_some(id));
+                came.extend(is_present.then_some(id));
+            }
+        }
+
         // The *gap* of an item is the number of unchanged items before it.
         let mut leaving = Vec::new();
-        for (rank, (index, id)) in old.in_order(changed()).into_iter().enumerate().rev() {
+        for (rank, (index, id)) in old.in_order(&left).into_iter().enumerate().rev() {
             match self.by_id(id) {
                 Some(_) => leaving.push((index - rank, index)),
                 None => patches.push(Action::RemoveItem { index, id }),
@@ -157,7 +166,7 @@ impl<T: View> List<T> {
         leaving.reverse();
         // Within a gap, the items that have arrived precede those that have yet to leave.
         let mut arrived: Vec<usize> = Vec::new();
-        for (rank, (index, id)) in self.in_order(changed()).into_iter().enumerate() {
+        for (rank, (index, id)) in self.in_order(&came).into_iter().enumerate() {
             let from = old.index_of(id).and_then(|old_index| {
                 let at = leaving.binary_search_by_key(&old_index, |it| it.1).ok()?;
                 let (gap, _) = leaving.remove(at);
@@ -182,8 +191,9 @@ impl<T: View> List<T> {
     }
 
     /// Returns those of `ids` that are in the list, by ascending index.
-    fn in_order<'a>(&self, ids: impl Iterator<Item = &'a Dot>) -> Vec<(usize, Dot)> {
+    fn in_order(&self, ids: &[Dot]) -> Vec<(usize, Dot)> {
         let mut items: Vec<_> = ids
+            .iter()
             .filter_map(|&id| Some((self.index_of(id)?, id)))
             .collect();
         sort_unstable_by_key(&mut items, |it| *it);

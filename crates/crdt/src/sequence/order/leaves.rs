@@ -32,6 +32,10 @@ impl Leaves {
         }
         let keys = &mut self.0[span.node.block()];
         let offset = span.node.offset;
+        if keys.last().is_none_or(|key| key.0 < offset) {
+            return keys.push((offset, leaf as u32));
+        }
+
         let index = keys.partition_point(|key| key.0 < offset);
         if keys.get(index).is_none_or(|key| key.0 != offset) {
             keys.insert(index, (offset, 0));

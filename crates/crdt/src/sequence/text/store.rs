@@ -10,10 +10,7 @@ use super::restored::Restored;
 use crate::causal::{CausalContext, Dot, DotRange, DotStore, Knows, NewJoin, Search};
 use crate::collections::lazy::Lazy;
 use crate::sequence::run::{Anchor, Head, Kind, Run, clip, plus, range};
-use crate::sequence::runs::{Runs, effect_of_join, live_in_order};
-
-/// Up to this number of ranges, looking each up is cheap even for a short text.
-const FEW_RANGES: usize = 4;
+use crate::sequence::runs::{FEW_RANGES, Runs, effect_of_join, live_in_order};
 
 impl Text {
     pub(in crate::sequence) fn new(runs: Runs) -> Self {
