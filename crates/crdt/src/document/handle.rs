@@ -249,8 +249,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `Some(None)` does), or if serialising one of your values fails in [`Format::Compatible`].
     /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
     ///   To detect this, `save` decodes the bytes that it has just encoded. It skips the check if
-    ///   `T` consists only of this crate's CRDTs, derived structs, scalars and strings, with no
-    ///   recursive or added field, `Merged`, `Unknown`, `OneOf`, tuple, `Option`, `Vec` or `Float`.
+    ///   `T` consists only of this crate's CRDTs, structs with `#[derive(Crdt)]`, scalars and
+    ///   strings, with no recursive or added field, `Merged`, `Unknown`, `OneOf`, tuple, `Option`,
+    ///   `Vec` or `Float`.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let file = File {

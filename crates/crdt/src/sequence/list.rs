@@ -31,7 +31,7 @@ use crate::collections::text;
 use crate::map::DotMap;
 use crate::traits::{Choices, Generate};
 
-/// The ranges of a removal in which a join looks for the item, before it builds an index of all dots.
+/// The ranges of a removal in which a join looks for the item, before it indexes all dots.
 const REMOVAL_GUESSES: usize = 8;
 
 /// The items by ID. The dot set keeps an item present while its value is empty.

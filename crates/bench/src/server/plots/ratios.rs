@@ -25,11 +25,11 @@ struct Line {
 /// Plots the rows in `file` into an SVG file of the same name.
 ///
 /// # Errors
-/// If a file is unusable, or no row has a peer.
+/// If a file is unusable, or no row has a ratio that fits a logarithmic axis.
 pub fn write(file: &Path) -> Fallible<()> {
     let bars = read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     if bars.is_empty() {
-        return Err(format!("{} has no row with a peer", file.display()).into());
+        return Err(format!("{} has no row with a positive `ratio`", file.display()).into());
     }
 
     let image = file.with_extension("svg");
@@ -44,7 +44,7 @@ fn read(file: &Path) -> Fallible<Vec<(String, f64)>> {
     for line in serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}')).into_iter()
     {
         let Line { row, ratio } = line?;
-        bars.extend(row.zip(ratio));
+        bars.extend(row.zip(ratio.filter(|ratio| *ratio > 0.0)));
     }
     Ok(bars)
 }

@@ -15,7 +15,7 @@ type Changed<'a, K, S> = (&'a K, [Option<&'a S>; 2]);
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// Returns the entries that may have gained or lost one of `dots` since `old`, in key order.
     ///
-    /// Most changes are to one entry or none. The digests prove that, so neither map needs an index.
+    /// Most changes are to one entry or none. The digests prove that, so no map needs an index.
     pub(crate) fn changed_since<'a>(
         &'a self,
         old: &'a Self,
