@@ -56,9 +56,9 @@ use crate::view::plain_change::PlainChange;
 /// `new`, `with_id` and `open` need the `getrandom` feature. Without it, or to set a memory limit,
 /// convert a `Document` with `Doc::from`.
 ///
-/// **Cost.** From its first edit or patch on, a handle keeps a second copy of the state, which shares
-/// the unedited parts of lists and maps. It also keeps the content that its last 1,000 undo steps
-/// have removed. Undo steps are not saved.
+/// **Cost.** From its first edit or patch on, a handle keeps a second copy of the state, which
+/// shares the unedited parts of lists and maps. It also keeps the content that its last 1,000 undo
+/// steps have removed. Undo steps are not saved.
 pub struct Doc<T> {
     document: Document<T>,
     history: Option<History<T>>,

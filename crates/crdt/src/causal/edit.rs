@@ -300,15 +300,17 @@ impl Events {
     /// # Panics
     /// If `delta` stores an event that this change did not generate.
     pub(crate) fn check_minted(&self, delta: &impl DotStore) {
-        self.check_ranges(&joined_ranges(delta));
+        let minted = self.minted();
+        let mut has_foreign = false;
+        (delta.dot_ranges()).for_each(|run| has_foreign |= !run.is_within(&minted));
+        if has_foreign {
+            self.check_claimed(&joined_ranges(delta));
+        }
     }
 
-    fn check_ranges(&self, stored: &[DotRange]) {
+    fn check_claimed(&self, stored: &[DotRange]) {
         let minted = self.minted();
         let mut foreign = stored.iter().filter(|run| !run.is_within(&minted));
-        if foreign.clone().next().is_none() {
-            return;
-        }
         let live = self.touched.iter().filter(|it| it.is_live);
         let claimed = CausalContext::from_iter(live.map(|it| it.range));
         if let Some(run) = foreign.find(|run| !claimed.contains_range(**run)) {

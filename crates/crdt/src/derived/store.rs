@@ -119,7 +119,7 @@ pub fn dots<S: Struct>(this: &S) -> impl Iterator<Item = Dot> + use<S> {
 pub fn dot_ranges<S: Struct>(this: &S) -> smallvec::IntoIter<[DotRange; 8]> {
     let ranges = fold!(StructVisitor, [this: &'a S],
         ranges: SmallVec<[DotRange; 8]> = SmallVec::new(),
-        |field: Crdt| ranges.extend(field.of(this).dot_ranges()));
+        |field: Crdt| field.of(this).dot_ranges().for_each(|range| ranges.push(range)));
     ranges.into_iter()
 }
 

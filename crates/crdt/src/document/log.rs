@@ -29,7 +29,7 @@ pub(crate) struct Log<T> {
     /// Counts the calls of [`follow`](Self::follow), up to 255. A history or an observer makes one
     /// call, and so does each incremental save. They need the deltas even if no peer does.
     followers: AtomicU8,
-    /// Whether the only reader of the next change drops its delta at once, which then needs no size.
+    /// Whether the only reader of the next change drops its delta at once, so it needs no size.
     pub(super) is_passing: bool,
 }
 
