@@ -76,7 +76,7 @@ fn edit_and_its_acknowledgement_build_no_index_after_a_rollback() {
         exchange(&mut shelves);
         assert_failure_changes_nothing(&mut shelves[0], &mut Choices::new(1));
         change(&mut shelves[0], &mut |shelf| {
-            shelf.texts().update("0".into(), |text| text.push_str("s"))
+            shelf.texts().update("0".into(), |text| text.push_str("s"));
         });
         measure(|| exchange(&mut shelves)).count_total
     });
@@ -142,7 +142,6 @@ fn exchange([first, second]: &mut [Doc<Shelf>; 2]) {
 fn patches_undo_and_rollback_agree_with_a_reopened_copy() {
     let file = file(70);
     for seed in 0..sample(3, 300) {
-        println!("seed {seed}");
         let choices = &mut Choices::new(seed);
         let mut shelves = [1, 9].map(|replica| open(&file, replica));
         let mut screens = [Value::Null, Value::Null];
@@ -154,9 +153,8 @@ fn patches_undo_and_rollback_agree_with_a_reopened_copy() {
                     assert_eq!(shelves[0].save().unwrap(), shelves[1].save().unwrap());
                 }
                 1 => {
-                    _ = shelves[user]
-                        .merge(&shelves[1 - user].save().unwrap())
-                        .unwrap()
+                    let copy = shelves[1 - user].save().unwrap();
+                    shelves[user].merge(&copy).unwrap();
                 }
                 2 => _ = shelves[user].undo(),
                 3 => assert_failure_changes_nothing(&mut shelves[user], choices),
@@ -168,8 +166,8 @@ fn patches_undo_and_rollback_agree_with_a_reopened_copy() {
                 patch.apply(&mut screens[user]).unwrap();
             }
             let expected = view(&open(&shelves[user].save().unwrap(), 2));
-            assert_eq!(view(&shelves[user]), expected);
-            assert_eq!(screens[user], expected);
+            assert_eq!(view(&shelves[user]), expected, "seed {seed}");
+            assert_eq!(screens[user], expected, "seed {seed}");
         }
     }
 }
