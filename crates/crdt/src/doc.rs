@@ -288,9 +288,10 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// unchanged.
     ///
     /// **Cost.** A call that succeeds costs as much as a [`change`](Self::change) if `T` has only
-    /// built-in values, and no `Merged`, `Unknown` or `OneOf`; [`Document::save`] has the exact
-    /// rule. With other types, and to discard edits, the call clones the state. That can take
-    /// linear time, also in the next call that needs the clone's indices.
+    /// built-in and derived values, and no recursive or added field, `Merged` or `OneOf`;
+    /// [`Document::save`] has the exact rule. With other types, and to discard edits, the call
+    /// clones the state. That can take linear time, also in the next call that needs the clone's
+    /// indices.
     ///
     /// # Errors
     /// The error of the closure.

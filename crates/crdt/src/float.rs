@@ -101,6 +101,7 @@ impl Sample for Float {
 #[cfg(feature = "postcard")]
 impl crate::codec::Shape for Float {
     const SHAPE: u32 = f64::SHAPE;
+    const ALWAYS_DECODES: bool = true;
 }
 
 #[cfg(feature = "serde")]

@@ -206,7 +206,7 @@ pub(crate) fn encode_with<T: Enveloped + Serialize>(
         });
     }
     // Postcard discards the text of an error, and the compact encoder keeps it.
-    if !T::ALWAYS_DECODES
+    if !T::IS_PLAIN_DATA
         && encoded.is_err()
         && let Err(fault) = compact::to_vec(value)
         && let error @ EnvelopeError::InvalidValue { .. } = fault.to_envelope_error()

@@ -326,6 +326,8 @@ macro_rules! __impl_shape {
             );
             $(const ALWAYS_DECODES: bool =
                 true $(&& <$Plain as $crate::encoding::Shape>::ALWAYS_DECODES)*;)?
+            $(const IS_PLAIN_DATA: bool =
+                true $(&& <$Plain as $crate::encoding::Shape>::IS_PLAIN_DATA)*;)?
         }
 
         #[automatically_derived]

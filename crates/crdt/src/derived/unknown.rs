@@ -25,6 +25,9 @@ impl<'de> serde::Deserialize<'de> for Unknown {
 #[cfg(feature = "postcard")]
 impl crate::codec::Shape for Unknown {
     const SHAPE: u32 = crate::codec::shape_of("unknown", &[]);
+    // A decoder does not look into the fragments.
+    const ALWAYS_DECODES: bool = true;
+    const IS_PLAIN_DATA: bool = false;
 }
 
 #[cfg(feature = "json")]

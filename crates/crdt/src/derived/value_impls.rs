@@ -101,6 +101,9 @@ macro_rules! __impl_stored_value {
             impl<$($generics)*> $crate::encoding::Shape for $($this)* {
                 const SHAPE: u32 =
                     $crate::encoding::shape_of(::core::concat!("value ", $name), &[]);
+                // `serialize` has already decoded the value.
+                const ALWAYS_DECODES: bool = true;
+                const IS_PLAIN_DATA: bool = false;
             }
 
             impl<$($generics)*> __value::Serialize for $($this)* {

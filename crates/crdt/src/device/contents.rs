@@ -265,7 +265,7 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
                 news = news.difference(&self.state);
             }
             // Nobody would have validated such a field, and newer nodes might fail to read it.
-            if !T::ALWAYS_DECODES
+            if !T::IS_PLAIN_DATA
                 && let Some(unknown) = find_unknown(news.store(), news.context())
             {
                 return Err(SyncError::incompatible(format_args!(

@@ -94,7 +94,7 @@ impl<T: DocumentType> Syncable for Document<T> {
     fn summary(&self) -> Option<Digest> {
         self.log.follow();
         let digest = self.replica.state().digest();
-        if T::ALWAYS_DECODES {
+        if T::IS_PLAIN_DATA {
             return Some(digest);
         }
         let omitted = fragmented(&**self, digest.context());
@@ -146,7 +146,7 @@ impl<T: DocumentType> Syncable for Document<T> {
         let decoded: Causal<T> = decode_within(delta, &mut budget)?;
         let estimate = budget.spent.saturating_add(delta.len());
         let dots = decoded.context();
-        let has_unknown = !T::ALWAYS_DECODES && find_unknown(decoded.store(), dots).is_some();
+        let has_unknown = !T::IS_PLAIN_DATA && find_unknown(decoded.store(), dots).is_some();
         let dots = has_unknown.then(|| dots.clone());
         self.join_message(NODE, decoded, Some(estimate), None)?;
         Ok(dots.map_or(0, |dots| fragmented(&**self, &dots).event_count()))

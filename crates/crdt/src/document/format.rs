@@ -31,6 +31,7 @@ pub(crate) struct File<S> {
 impl<S: Shape> Shape for File<S> {
     const SHAPE: u32 = S::SHAPE;
     const ALWAYS_DECODES: bool = S::ALWAYS_DECODES;
+    const IS_PLAIN_DATA: bool = S::IS_PLAIN_DATA;
 }
 
 impl<S: Shape> Enveloped for File<S> {

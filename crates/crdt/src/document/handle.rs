@@ -249,9 +249,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `Some(None)` does), or if serialising one of your values fails in [`Format::Compatible`].
     /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
     ///   To detect this, `save` decodes the bytes that it has just encoded. It skips the check if
-    ///   `T` consists only of this crate's CRDTs, structs with `#[derive(Crdt)]`, scalars and
-    ///   strings, with no recursive or added field, `Merged`, `Unknown`, `OneOf`, tuple, `Option`,
-    ///   `Vec` or `Float`.
+    ///   `T` consists only of this crate's CRDTs, structs with `#[derive(Crdt)]`, types with
+    ///   `#[derive(Value)]`, `Unknown`, scalars, `Float`, strings and `Option`s, with no recursive
+    ///   or added field, `Merged`, `OneOf`, tuple or `Vec`. A derived value may hold the last two.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let file = File {
@@ -313,7 +313,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         before: &Causal<T>,
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<R, E> {
-        // Equal events do not imply the same actor of a `Merged`, or fragments of an `Unknown`.
+        // Equal events do not imply the same actor of a `Merged` field.
         if !T::ALWAYS_DECODES {
             return self.try_change(change);
         }
@@ -405,7 +405,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let news = other.difference(self.replica.state());
         self.join_news(&news, paths)?;
         self.record(origin, news, None);
-        if !T::ALWAYS_DECODES {
+        if !T::IS_PLAIN_DATA {
             let dots = replaceable::<T>(self, other);
             if !dots.is_empty() {
                 self.replica.replace_events(other, &dots);

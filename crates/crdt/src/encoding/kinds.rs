@@ -41,6 +41,7 @@ impl<S: Enveloped> Enveloped for Causal<S> {
 impl<S: Shape> Shape for Causal<S> {
     const SHAPE: u32 = shape_of("causal", &[S::SHAPE]);
     const ALWAYS_DECODES: bool = S::ALWAYS_DECODES;
+    const IS_PLAIN_DATA: bool = S::IS_PLAIN_DATA;
 }
 
 /// The kind of a [`Packet`] is the kind of its payload plus 0x1000.
@@ -64,6 +65,7 @@ macro_rules! kinds {
         impl $(<$($parameter: Shape $(+ $bound $(+ $more)*)?),+>)? Shape for $name $(<$($parameter),+>)? {
             const SHAPE: u32 = shape_of("crdt", &[$kind $($(, $parameter::SHAPE)+)?]);
             const ALWAYS_DECODES: bool = true $($(&& $parameter::ALWAYS_DECODES)+)?;
+            const IS_PLAIN_DATA: bool = true $($(&& $parameter::IS_PLAIN_DATA)+)?;
         })*
 
         const KINDS: &[(u16, &str)] = &[

@@ -352,7 +352,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     fn has_effect(&self, document: &Document<T>, dots: &CausalContext) -> bool {
         let is_visible = |watch: &Watch<T>| watch.is_visible(&self.seen.state, document, dots);
         // Newer apps see the unknown fields.
-        let has_unknown = |state: &T| !T::ALWAYS_DECODES && find_unknown(state, dots).is_some();
+        let has_unknown = |state: &T| !T::IS_PLAIN_DATA && find_unknown(state, dots).is_some();
         self.watch.as_ref().is_none_or(is_visible)
             || has_unknown(document)
             || has_unknown(&self.seen.state)

@@ -55,9 +55,14 @@ pub trait Shape {
     const SHAPE: u32;
 
     /// Whether every encoded value is known to decode, so that a document can skip a trial decode.
-    /// Such a type also has no `Merged` or `Unknown` field.
+    /// Such a type also has no `Merged` field.
     #[doc(hidden)]
     const ALWAYS_DECODES: bool = false;
+
+    /// Whether the type always decodes, and has neither an `Unknown` field nor a derived `Value`.
+    /// A container that sets `ALWAYS_DECODES` must set this too.
+    #[doc(hidden)]
+    const IS_PLAIN_DATA: bool = Self::ALWAYS_DECODES;
 }
 
 /// Computes the [`Shape`] fingerprint of a type from its name and the shapes of its parts. The
@@ -140,6 +145,12 @@ impl<T: Shape + ToOwned + ?Sized> Shape for Cow<'_, T> {
     const SHAPE: u32 = T::SHAPE;
 }
 
+impl<T: Shape> Shape for Option<T> {
+    const SHAPE: u32 = shape_of("option", &[T::SHAPE]);
+    const ALWAYS_DECODES: bool = T::ALWAYS_DECODES;
+    const IS_PLAIN_DATA: bool = T::IS_PLAIN_DATA;
+}
+
 macro_rules! of_parts {
     ($($name:literal: $type:ty where $($part:ident)+;)*) => {
         $(impl<$($part: Shape),+> Shape for $type {
@@ -149,7 +160,6 @@ macro_rules! of_parts {
 }
 
 of_parts! {
-    "option": Option<T> where T;
     "list": [T] where T;
     "list": Vec<T> where T;
     "list": VecDeque<T> where T;

@@ -47,6 +47,7 @@ pub(super) struct Header {
 impl<S: Shape> Shape for Contents<S> {
     const SHAPE: u32 = S::SHAPE;
     const ALWAYS_DECODES: bool = S::ALWAYS_DECODES;
+    const IS_PLAIN_DATA: bool = S::IS_PLAIN_DATA;
 }
 
 impl<S: Shape> Enveloped for Contents<S> {

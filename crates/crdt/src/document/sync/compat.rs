@@ -101,6 +101,7 @@ pub(super) struct Message<T> {
 impl<T: Shape> Shape for Message<T> {
     const SHAPE: u32 = Causal::<T>::SHAPE;
     const ALWAYS_DECODES: bool = T::ALWAYS_DECODES;
+    const IS_PLAIN_DATA: bool = T::IS_PLAIN_DATA;
 }
 
 impl<T: Shape> Enveloped for Message<T> {

@@ -6,6 +6,7 @@ mod large;
 mod laws;
 mod patches;
 mod records;
+mod shortcuts;
 mod undo;
 mod views;
 
