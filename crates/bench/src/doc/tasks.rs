@@ -1,6 +1,6 @@
 //! A list of tasks, each with a short text and three registers.
 
-use crdt::{Crdt, Edit, RecordList, Register, Text, view::View as _};
+use crdt::{Crdt, Edit, RecordList, Register, Text, Unknown, view::View as _};
 use loro::{Container, LoroDoc, LoroMap, LoroText, ToJson as _, ValueOrContainer};
 use serde_json::Value;
 use yrs::types::ToJson as _;
@@ -20,6 +20,7 @@ const KEYS_PER_TITLE: usize = 10;
 #[derive(Crdt)]
 pub struct Project {
     tasks: RecordList<Task>,
+    rest: Unknown,
 }
 
 #[derive(Crdt)]
@@ -28,6 +29,7 @@ pub struct Task {
     done: Register<bool>,
     owner: Register<String>,
     points: Register<i32>,
+    rest: Unknown,
 }
 
 pub enum Action {
