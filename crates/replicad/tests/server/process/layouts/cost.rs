@@ -1,6 +1,6 @@
 //! Measures the longest pause that a client sees during layout changes, and the data that moves.
 //! A run lasts from `layout plan` until every node knows that the change is complete. The baseline
-//! starts three seconds later, and lasts as long. `docs/benchmarks.md` has the rest of the method.
+//! starts three seconds later, and lasts as long. `docs/server/benchmarks.md` has the full method.
 //!
 //! ```sh
 //! cargo build --release -p replicad
