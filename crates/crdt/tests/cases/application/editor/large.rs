@@ -83,6 +83,15 @@ fn edit_and_its_acknowledgement_build_no_index_after_a_rollback() {
     assert_eq!(few, many);
 }
 
+#[test]
+fn saving_a_struct_of_built_in_types_does_not_decode_it() {
+    let file = file(500);
+    let shelf = open(&file, 1);
+    let saving = measure(|| drop(shelf.save().unwrap())).bytes_max;
+    let opening = measure(|| drop(open(&file, 1))).bytes_max;
+    assert!(saving < opening / 2, "{saving} and {opening} bytes");
+}
+
 /// Makes one to three edits anywhere.
 fn edit(shelf: &mut Edit<'_, Shelf>, choices: &mut Choices) {
     for _ in 0..[1, 1, 1, 2, 3][choices.pick(5)] {
