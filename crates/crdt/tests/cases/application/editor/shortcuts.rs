@@ -1,6 +1,7 @@
 //! A struct as the guide teaches it needs no trial decode to save, and no clone for a transaction.
 
 use allocation_counter::measure;
+use crdt::document::cluster::DocumentType;
 use crdt::laws::{Choices, Generate as _};
 use crdt::view::View as _;
 use crdt::{
@@ -105,11 +106,42 @@ fn failed_transactions_keep_the_fields_of_a_newer_app() {
     }
 }
 
-fn exchange(old: &mut Doc<Tasks>, new: &mut Doc<NewTasks>) {
+fn exchange(old: &mut Doc<impl DocumentType>, new: &mut Doc<impl DocumentType>) {
     for _ in 0..6 {
         old.receive_all("peer", new.sync_message("peer").unwrap())
             .unwrap();
         new.receive_all("peer", old.sync_message("peer").unwrap())
             .unwrap();
     }
+}
+
+/// Only its `Unknown` field makes a merge search this struct for fragments to replace.
+#[derive(Crdt)]
+#[crdt(rename = "Note")]
+struct OldNote {
+    rest: Unknown,
+}
+
+#[derive(Crdt)]
+struct Note {
+    #[crdt(added)]
+    body: Text,
+    rest: Unknown,
+}
+
+#[test]
+fn file_of_a_newer_app_removes_deleted_text_from_an_unknown_field() {
+    let has_secret = |file: Vec<u8>| file.windows(6).any(|bytes| bytes == b"secret");
+    let mut new = Doc::<RecordList<Note>>::new().unwrap();
+    new.change(|notes| notes.push(|note| note.body().push_str("a secret")));
+    let mut old = Doc::<RecordList<OldNote>>::open(&new.save().unwrap()).unwrap();
+    exchange(&mut old, &mut new);
+
+    let deleted = new.change(|notes| notes.update(0, |note| note.body().set("a")));
+    deleted.unwrap();
+    exchange(&mut old, &mut new);
+    assert!(has_secret(old.save().unwrap()));
+
+    old.merge(&new.save().unwrap()).unwrap();
+    assert!(!has_secret(old.save().unwrap()));
 }
