@@ -278,7 +278,7 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     }
 
     /// Edits the document, and adds the change to the last undo step, for example so that one undo
-    /// reverts all keystrokes of a word.
+    /// reverts all keystrokes of a word. [`History::amend`] lists what ends a step.
     pub fn amend<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
         let (history, document) = self.parts();
         history.amend(document, change)

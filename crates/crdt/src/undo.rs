@@ -44,8 +44,8 @@
 //! | created a record in a `RecordList`, [`Tree`](crate::Tree), `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
 //! | created a value in a `List`, `OrMap` or `Json` | removes the step's content, and the value if it is then empty |
 //!
-//! [`Doc::undo`](crate::Doc::undo) skips a step that has no visible effect left, with two
-//! exceptions. In both, the step is used up and the undo ends:
+//! [`Doc::undo`](crate::Doc::undo) skips a step that has no effect left on the [view](crate::view),
+//! with two exceptions. In both, the step is used up and the undo ends:
 //!
 //! - Another user has already brought back what the step removed.
 //! - The step created a record or variant that has other users' content, and that stays. It stays

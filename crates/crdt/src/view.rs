@@ -17,6 +17,8 @@
 //! text, an integer beyond 64 bits as its digits, and a float as `"inf"`, `"-inf"` or `"NaN"`.
 //! `to_plain` and `fill` read these strings, except under serde's `flatten`, `tag` and `untagged`.
 //! The key `None` is `"$null"`. Untagged keys with one text, such as 1 and "1", appear as one.
+//! A [`Float`](crate::Float) shows an unusual NaN as its bits. Views compare numbers by value, so a
+//! change from `0.0` to `-0.0` causes no patch.
 //!
 //! ```
 //! use crdt::view::View;

@@ -197,7 +197,9 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// Edits the document and adds the change to the last undo step, for example so that one undo
     /// reverts all keystrokes of a word.
     ///
-    /// A new step starts instead after an undo or redo, or once the step has 10,000 changes.
+    /// A new step starts instead after an undo, a redo or a restore, or once the step has 10,000
+    /// changes. `change` and `try_change` end the last step even if they record nothing, so the
+    /// keystrokes after a rejected first one do not join the previous word.
     #[doc(alias = "group")]
     pub fn amend<R>(
         &mut self,
