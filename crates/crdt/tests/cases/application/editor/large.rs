@@ -84,11 +84,12 @@ fn edit_and_its_acknowledgement_build_no_index_after_a_rollback() {
 }
 
 #[test]
-fn saving_a_struct_of_built_in_types_does_not_decode_it() {
+fn saving_texts_lists_and_maps_does_not_decode_them() {
     let file = file(500);
     let shelf = open(&file, 1);
     let saving = measure(|| drop(shelf.save().unwrap())).bytes_max;
     let opening = measure(|| drop(open(&file, 1))).bytes_max;
+    // A trial decode would take about as much memory as opening.
     assert!(saving < opening / 2, "{saving} and {opening} bytes");
 }
 

@@ -60,6 +60,7 @@ fn saving_does_not_decode() {
     let tasks = open(&file);
     let saving = measure(|| drop(tasks.save().unwrap())).bytes_max;
     let opening = measure(|| drop(open(&file))).bytes_max;
+    // A trial decode would take about as much memory as opening.
     assert!(saving < opening / 2, "{saving} and {opening} bytes");
 }
 
@@ -115,7 +116,8 @@ fn exchange(old: &mut Doc<impl DocumentType>, new: &mut Doc<impl DocumentType>) 
     }
 }
 
-/// Only its `Unknown` field makes a merge search this struct for fragments to replace.
+/// Only its `Unknown` field makes a merge search this struct for fragments to replace. A `Task`
+/// is searched anyway, because of its `Status`.
 #[derive(Crdt)]
 #[crdt(rename = "Note")]
 struct OldNote {
@@ -140,8 +142,17 @@ fn file_of_a_newer_app_removes_deleted_text_from_an_unknown_field() {
     let deleted = new.change(|notes| notes.update(0, |note| note.body().set("a")));
     deleted.unwrap();
     exchange(&mut old, &mut new);
+    // A sync message leaves the deleted bytes in the old fragment.
     assert!(has_secret(old.save().unwrap()));
 
     old.merge(&new.save().unwrap()).unwrap();
+    assert!(!has_secret(old.save().unwrap()));
+
+    let failed = old.try_change(|notes| {
+        notes.clear();
+        Err::<(), _>("cancelled")
+    });
+    assert_eq!(failed, Err("cancelled"));
+    assert_eq!(old.len(), 1);
     assert!(!has_secret(old.save().unwrap()));
 }
