@@ -26,7 +26,7 @@ pub(crate) use timeout::{Ending, LARGE_BYTES, Timeout};
 /// constant writes, it might never send a complete one.
 const PARTS_PER_TURN: u32 = 16;
 
-/// The most sync intervals for which busy links suspend the periodic requests.
+/// The most sync intervals for which busy or unopened links suspend the periodic requests.
 const MAX_SUSPENDED_INTERVALS: u64 = 20;
 
 /// The largest expected reply that a gossip node requests out of turn.
@@ -76,6 +76,8 @@ pub(crate) struct Fetcher {
     /// The sources that were asked recently or have not replied.
     asked: BTreeMap<NodeId, Backoff>,
     last_request_ms: u64,
+    /// Until when a new gossip node expects its unreachable peers to connect.
+    connecting_until_ms: u64,
     /// Until when large messages count as arriving at this node.
     busy_until_ms: u64,
     expects_large_reply: bool,
@@ -138,10 +140,17 @@ impl Fetcher {
         self.in_flight.ending = ending;
     }
 
-    /// Records whether this node may lack much, before any reply has shown that.
-    pub(super) const fn set_behind(&mut self, is_behind: bool) {
-        self.is_behind = is_behind;
-        self.expects_large_reply = is_behind;
+    /// Records that this node has joined a gossip store, and so may lack much.
+    pub(super) const fn note_joined(&mut self, config: &Config, now_ms: u64) {
+        self.is_behind = true;
+        self.expects_large_reply = true;
+        self.connecting_until_ms = now_ms + MAX_SUSPENDED_INTERVALS * config.sync_interval_ms;
+    }
+
+    /// Records that a gossip peer has the same events as this node.
+    pub(super) const fn note_caught_up(&mut self) {
+        self.is_behind = false;
+        self.expects_large_reply = false;
     }
 
     /// Records that a source has reported events that are missing here, which may be few.
@@ -169,7 +178,7 @@ impl Fetcher {
         self.pause_transfer();
     }
 
-    /// Records that the connection to `node` has opened or closed. Either loses a request to it.
+    /// Records that the connection to `node` has opened or closed. Either may lose a request.
     pub(super) fn note_connection(&mut self, node: NodeId) {
         self.in_flight.reset_backoff();
         self.asked.remove(&node);
@@ -274,7 +283,7 @@ impl<P: Policy> Context<P> {
         };
         if !self.is_gossip() || self.fetcher.is_busy(now_ms) || !lacks_little() {
             self.request_entries_if_idle(node);
-        } else if !self.was_just_asked(node) {
+        } else if !self.was_just_asked(node) && !self.is_connecting(node) {
             self.fetcher
                 .asked
                 .entry(node)
@@ -284,7 +293,7 @@ impl<P: Policy> Context<P> {
         }
     }
 
-    /// Requests entries from `node` as periodic work, unless this node is too busy.
+    /// Requests entries from `node` as periodic work, unless the link is busy or not yet open.
     ///
     /// On a busy link, the missing entries are mostly writes that are already on their way.
     pub(super) fn request_entries_if_idle(&mut self, node: NodeId) {
@@ -303,7 +312,7 @@ impl<P: Policy> Context<P> {
         };
         let overdue_ms = last_ms + MAX_SUSPENDED_INTERVALS * self.config.sync_interval_ms;
         let is_full = gossip.is_some_and(|gossip| fetcher.waiting.len() >= gossip.fanout as usize);
-        if is_full || (fetcher.is_busy(now_ms) && now_ms < overdue_ms) {
+        if is_full || self.is_connecting(node) || (fetcher.is_busy(now_ms) && now_ms < overdue_ms) {
             return;
         }
         self.request_entries_unless_pending(node);
@@ -454,6 +463,15 @@ impl<P: Policy> Context<P> {
     pub(super) fn awaits_reachable_source(&self) -> bool {
         let source = self.fetcher.in_flight.source();
         source.is_some_and(|source| !self.peers().is_unreachable(source))
+    }
+
+    /// Returns whether a new gossip node waits for `node` to become reachable, and asks it then.
+    ///
+    /// An earlier request may get through while the connections open, and would be answered too.
+    fn is_connecting(&self, node: NodeId) -> bool {
+        self.now.elapsed_ms < self.fetcher.connecting_until_ms
+            && self.fetcher.is_behind()
+            && self.peers().is_unreachable(node)
     }
 
     pub(super) fn was_just_asked(&self, node: NodeId) -> bool {

@@ -223,7 +223,7 @@ impl Lifecycle {
         let id = identity::random(cx);
         self.adopt(cx, id);
         self.enter(Phase::Ready, cx);
-        cx.fetcher.set_behind(true);
+        cx.fetcher.note_joined(&cx.config, cx.now.elapsed_ms);
     }
 
     /// Starts a recovery as a new incarnation. The remaining local data shortens the recovery.
