@@ -169,15 +169,17 @@ fn empty_node_whose_own_peers_are_down_fetches_from_a_node_that_probes_it() {
     assert_eq!(bench.shows(C, K), Some("v"));
 }
 
-/// Three nodes, of which C has just lost its data and is told that the others are unreachable.
-fn bench_with_unconnected_empty_node() -> Bench {
+/// Too many keys for a request out of turn.
+const MANY_KEYS: &[&str] = &["a", "b", "c", "d", "e", K];
+
+/// Three nodes, of which C has just lost the `keys` and is told that the others are unreachable.
+fn bench_with_unconnected_empty_node(keys: &[&'static str]) -> Bench {
     let mut bench = Bench::new(3, |config| {
         let fanout = 2;
         let peers = Vec::new();
         config.gossip = Some(Gossip { fanout, peers });
     });
-    // A node that lacks fewer keys asks several peers at once.
-    for key in ["a", "b", "c", "d", "e", K] {
+    for key in keys {
         bench.write_one(A, key, Some("v"));
     }
     bench.settle();
@@ -191,8 +193,8 @@ fn bench_with_unconnected_empty_node() -> Bench {
 /// The TCP transport may carry messages before it reports their receiver as reachable.
 #[test]
 fn empty_node_fetches_one_copy_while_its_connections_open() {
-    for first_to_tick in [A, C] {
-        let mut bench = bench_with_unconnected_empty_node();
+    for (first_to_tick, keys) in [(A, MANY_KEYS), (C, MANY_KEYS), (C, &[K])] {
+        let mut bench = bench_with_unconnected_empty_node(keys);
         bench.tick(first_to_tick);
         bench.run(|flight| flight.kind() != "sync answer");
         for peer in [A, B] {
@@ -207,7 +209,7 @@ fn empty_node_fetches_one_copy_while_its_connections_open() {
 
 #[test]
 fn empty_node_fetches_although_its_live_and_its_dead_peer_are_both_reported_wrongly() {
-    let mut bench = bench_with_unconnected_empty_node();
+    let mut bench = bench_with_unconnected_empty_node(MANY_KEYS);
     bench.hint(C, B, true);
     for _ in 0..40 {
         for node in [A, C] {
