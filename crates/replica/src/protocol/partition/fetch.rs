@@ -293,7 +293,8 @@ impl<P: Policy> Context<P> {
         }
     }
 
-    /// Requests entries from `node` as periodic work, unless the link is busy or not yet open.
+    /// Requests entries from `node` as periodic work, unless this node is too busy or
+    /// [waits for the connection](Self::is_connecting).
     ///
     /// On a busy link, the missing entries are mostly writes that are already on their way.
     pub(super) fn request_entries_if_idle(&mut self, node: NodeId) {
@@ -465,7 +466,7 @@ impl<P: Policy> Context<P> {
         source.is_some_and(|source| !self.peers().is_unreachable(source))
     }
 
-    /// Returns whether a new gossip node waits for `node` to become reachable, and asks it then.
+    /// Returns whether a new gossip node puts off asking `node` until that becomes reachable.
     ///
     /// An earlier request may get through while the connections open, and would be answered too.
     fn is_connecting(&self, node: NodeId) -> bool {
