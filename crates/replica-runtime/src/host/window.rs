@@ -7,8 +7,12 @@
 //! headroom. By Little's law, it grows while requests are faster than the target, and shrinks while
 //! they are slower, wherever the bottleneck is.
 
+mod collapse;
+
 use replica::api::RequestId;
 use std::collections::VecDeque;
+
+use self::collapse::Collapse;
 
 /// The headroom while requests meet the target latency. An idle node starts this many at once.
 pub(super) const MAX_HEADROOM: usize = 256;
@@ -30,6 +34,10 @@ const OVERLOADED_TARGET_MS: u64 = 50;
 /// With fewer pending and recent requests than this, a request measures the idle latency.
 const FEW_REQUESTS: usize = 16;
 
+/// A node that completes this many requests per second does not measure the idle latency. Under
+/// overload it can have few requests for a moment, while the queues are still long.
+const BUSY_PER_SECOND: f64 = 300.0;
+
 /// The weight of one sample in the average latency is one part in this many.
 const LATENCY_SAMPLES: f64 = 64.0;
 
@@ -47,6 +55,7 @@ pub(super) struct Window {
     average_latency_ms: f64,
     /// The latency without queueing.
     idle_latency_ms: u64,
+    collapse: Collapse,
     overloaded_until_ms: u64,
     /// The request that measures `idle_latency_ms`, and its start.
     probe: Option<(RequestId, u64)>,
@@ -70,6 +79,7 @@ impl Window {
             headroom: MAX_HEADROOM,
             average_latency_ms: 0.0,
             idle_latency_ms: 0,
+            collapse: Collapse::new(timeout_ms),
             overloaded_until_ms: 0,
             probe: None,
         }
@@ -104,6 +114,8 @@ impl Window {
         let target_ms = self.target_ms();
         if now_ms > self.now_ms {
             self.completed *= (-((now_ms - self.now_ms) as f64) / target_ms as f64).exp();
+            let latency_ms = self.is_overloaded().then_some(self.average_latency_ms);
+            self.collapse.advance(now_ms - self.now_ms, latency_ms);
             self.now_ms = now_ms;
         }
 
@@ -133,7 +145,8 @@ impl Window {
         let weight = 1 + bytes / REQUEST_BYTES;
         self.in_flight += weight;
         self.started.push_back(Started { id, at_ms, weight });
-        if pending.max(self.completed as usize) < FEW_REQUESTS && self.probe.is_none() {
+        let has_few = pending.max(self.completed as usize) < FEW_REQUESTS;
+        if has_few && self.collapse.per_second() < BUSY_PER_SECOND && self.probe.is_none() {
             self.probe = Some((id, at_ms));
         }
     }
@@ -144,8 +157,16 @@ impl Window {
         if let Ok(index) = index {
             if is_success {
                 self.completed += self.started[index].weight as f64;
+                self.collapse.add_success(self.started[index].weight);
             }
             self.release(index);
+        }
+        if self.collapse.take() {
+            // Other nodes may only have taken this node's share of a queue. The limit keeps the
+            // nodes from raising each other's targets beyond the usual target.
+            let limit_ms = self.timeout_ms / TIMEOUT_PARTS / 2;
+            let latency_ms = limit_ms.min(self.average_latency_ms as u64);
+            self.idle_latency_ms = self.idle_latency_ms.max(latency_ms);
         }
 
         if let Some((_, at_ms)) = self.probe.take_if(|(probe, _)| *probe == id)

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use super::*;
 
 const TIMEOUT_MS: u64 = 2_000;
@@ -43,4 +45,147 @@ fn large_request_without_a_reply_closes_the_window_for_a_quarter_of_the_timeout(
     assert!(!window.is_open());
     window.advance(TIMEOUT_MS / 4 + 1);
     assert!(window.is_open());
+}
+
+const DEFAULT_TIMEOUT_MS: u64 = 5_000;
+
+/// Overloaded nodes whose requests pass through one queue.
+struct Bottleneck {
+    /// Each node's window and number of pending requests.
+    nodes: Vec<(Window, usize)>,
+    per_second: u64,
+    /// The node and the start of each pending request, by its end.
+    pending: BTreeMap<(u64, RequestId), (usize, u64)>,
+    requests: u64,
+    busy_until_us: u64,
+    now_ms: u64,
+}
+
+impl Bottleneck {
+    /// Creates nodes that have just served a light load, with a latency of 1 ms.
+    fn new(nodes: usize, per_second: u64) -> Self {
+        let requests = 32;
+        let node = |_| {
+            let mut window = Window::new(DEFAULT_TIMEOUT_MS);
+            (0..requests).for_each(|id| window.start(RequestId(id), 0, 0));
+            window.advance(1);
+            (0..requests).for_each(|id| window.end(RequestId(id), true));
+            (window, 0)
+        };
+        Self {
+            nodes: (0..nodes).map(node).collect(),
+            per_second,
+            pending: BTreeMap::new(),
+            requests,
+            busy_until_us: 0,
+            now_ms: 1,
+        }
+    }
+
+    /// Keeps the windows full. Returns the latencies of the requests that complete.
+    fn run(&mut self, seconds: u64, round_trip_ms: impl Fn(u64) -> u64) -> Vec<u64> {
+        let mut latencies = Vec::new();
+        for _ in 0..seconds * 1_000 {
+            self.now_ms += 1;
+            for (node, (window, pending)) in self.nodes.iter_mut().enumerate() {
+                window.advance(self.now_ms);
+                while window.is_open() {
+                    window.note_wait(DEFAULT_TIMEOUT_MS / 2);
+                    self.requests += 1;
+                    let id = RequestId(self.requests);
+                    window.start(id, 0, *pending);
+                    *pending += 1;
+                    self.busy_until_us =
+                        self.busy_until_us.max(self.now_ms * 1_000) + 1_000_000 / self.per_second;
+                    let end_ms = self.busy_until_us / 1_000 + round_trip_ms(self.requests);
+                    self.pending.insert((end_ms, id), (node, self.now_ms));
+                }
+            }
+            latencies.extend(self.complete_until(self.now_ms));
+        }
+        latencies
+    }
+
+    /// Ends the requests that are due by `due_ms`, and returns their latencies.
+    fn complete_until(&mut self, due_ms: u64) -> Vec<u64> {
+        let mut latencies = Vec::new();
+        while let Some(first) = self.pending.first_entry()
+            && first.key().0 <= due_ms
+        {
+            let ((_, id), (node, at_ms)) = first.remove_entry();
+            let (window, pending) = &mut self.nodes[node];
+            window.end(id, true);
+            *pending -= 1;
+            latencies.push(self.now_ms - at_ms);
+        }
+        latencies
+    }
+
+    /// Checks that nodes with near replicas come to use the whole capacity, with a short queue.
+    fn assert_settles_below(&mut self, limit_ms: u64) {
+        self.run(30, |_| 1);
+        let latencies = self.run(1, |_| 1);
+        assert_eq!(latencies.len() as u64, self.per_second);
+        let longest_ms = latencies.into_iter().max().expect("a latency");
+        assert!(longest_ms < limit_ms, "{longest_ms} ms");
+    }
+}
+
+#[test]
+fn overloaded_nodes_regain_their_rate_after_failing_over_to_a_distant_replica() {
+    for (nodes, least_ms, jitter_ms) in [
+        (1, 80, 0),
+        (1, 100, 20),
+        (1, 300, 0),
+        (3, 100, 20),
+        (3, 150, 300),
+        (3, 300, 0),
+        (3, 450, 100),
+    ] {
+        let round_trip_ms = |request| least_ms + request * 7_919 % (jitter_ms + 1);
+        let mut cluster = Bottleneck::new(nodes, 5_000);
+        cluster.run(3, |_| 1);
+        cluster.run(20, round_trip_ms);
+        let rate = cluster.run(4, round_trip_ms).len() / 4;
+        assert!(rate > 4_000, "{nodes} nodes, {least_ms} ms: {rate}/s");
+    }
+}
+
+#[test]
+fn overloaded_node_regains_its_rate_after_each_rise_in_latency() {
+    let mut cluster = Bottleneck::new(1, 5_000);
+    for least_ms in [1, 80, 400] {
+        let round_trip_ms = |request| least_ms + request * 7_919 % 20;
+        cluster.run(20, round_trip_ms);
+        let rate = cluster.run(4, round_trip_ms).len() / 4;
+        assert!(rate > 4_000, "{least_ms} ms: {rate}/s");
+    }
+}
+
+#[test]
+fn overloaded_nodes_do_not_mistake_a_short_stall_for_distance() {
+    let mut cluster = Bottleneck::new(3, 5_000);
+    cluster.run(3, |_| 1);
+
+    // The replies arrive, the event loops stall, and the next requests meet a long queue.
+    cluster.complete_until(u64::MAX);
+    cluster.now_ms += 200;
+    cluster.busy_until_us = (cluster.now_ms + 150) * 1_000;
+    cluster.assert_settles_below(100);
+}
+
+#[test]
+fn loss_of_capacity_does_not_keep_lengthening_the_queue() {
+    let mut cluster = Bottleneck::new(1, 5_000);
+    cluster.run(3, |_| 1);
+    cluster.per_second = 1_000;
+    cluster.assert_settles_below(150);
+}
+
+#[test]
+fn nodes_that_join_a_queue_keep_the_latency_below_a_quarter_of_the_timeout() {
+    let mut cluster = Bottleneck::new(1, 5_000);
+    cluster.run(3, |_| 1);
+    cluster.nodes.extend(Bottleneck::new(2, 5_000).nodes);
+    cluster.assert_settles_below(DEFAULT_TIMEOUT_MS / 4);
 }
