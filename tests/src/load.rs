@@ -36,6 +36,27 @@ impl Results {
     }
 }
 
+/// The completed requests per second of one cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Rates {
+    peak: usize,
+    overloaded: usize,
+}
+
+/// Compares the total rates of several runs.
+///
+/// # Panics
+/// Panics unless the overloaded clusters have kept 80 % of their total peak rate, and each cluster
+/// has kept half of its own.
+pub fn assert_rate_is_kept(runs: &[Rates]) {
+    let peak: usize = runs.iter().map(|run| run.peak).sum();
+    let overloaded: usize = runs.iter().map(|run| run.overloaded).sum();
+    assert!(peak > 0 && 5 * overloaded >= 4 * peak, "{runs:?}");
+    for run in runs {
+        assert!(2 * run.overloaded >= run.peak, "{runs:?}");
+    }
+}
+
 /// A source of requests.
 #[derive(Debug)]
 pub struct Load<F> {
@@ -79,8 +100,9 @@ impl<F: FnMut(usize)> Load<F> {
     /// Measures the peak rate, and offers five times as much for four request timeouts.
     ///
     /// # Panics
-    /// Panics unless the cluster keeps 80 % of the peak rate, and then recovers.
-    pub fn assert_rate_is_kept(mut self, timeout: Duration) {
+    /// Panics unless the cluster recovers afterwards.
+    #[must_use = "pass the rates to `assert_rate_is_kept`"]
+    pub fn measure_rates(mut self, timeout: Duration) -> Rates {
         let peak = self.closed_loop(Duration::from_secs(3));
         // The queues fill during the first half.
         let early = self.open_loop(5 * peak, 2 * timeout);
@@ -91,7 +113,10 @@ impl<F: FnMut(usize)> Load<F> {
             self.results
         );
         println!("afterwards {}/s", self.closed_loop(Duration::from_secs(2)));
-        assert!(5 * late >= 4 * peak);
+        Rates {
+            peak,
+            overloaded: late,
+        }
     }
 
     fn overload(&mut self, capacity: usize, duration: Duration) {

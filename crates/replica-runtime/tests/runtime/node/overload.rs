@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use system_tests::link::Link;
-use system_tests::load::{Load, Results};
+use system_tests::load::{Load, Rates, Results, assert_rate_is_kept};
 
 use crate::node::Text;
 use crate::node::slow_links::cluster_with_link;
@@ -33,6 +33,20 @@ fn load<V: Value>(
             count.fetch_add(1, Relaxed);
         });
     })
+}
+
+/// Measures five clusters in turn. The CPU sets their capacity, and a virtual machine's speed can
+/// change by a quarter within one run.
+async fn rates_of_five_clusters<V: Value>(
+    call: fn(&Node<V>, usize) -> Call<'static, ()>,
+) -> Vec<Rates> {
+    let mut runs = Vec::new();
+    for _ in 0..5 {
+        let cluster = Cluster::start(3).await;
+        runs.push(load(&cluster, 3, call).measure_rates(DEFAULT_TIMEOUT));
+        cluster.shutdown().await;
+    }
+    runs
 }
 
 fn put<const BYTES: usize>(node: &Node<Text>, number: usize) -> Call<'static, ()> {
@@ -69,18 +83,18 @@ async fn overloaded_link_keeps_its_rate_of_puts() {
     let link = Link::default();
     let cluster = cluster_with_link(2, &link, |builder| builder).await;
     link.limit(600_000);
-    load(&cluster, 1, put::<1_000>).assert_rate_is_kept(DEFAULT_TIMEOUT);
+    assert_rate_is_kept(&[load(&cluster, 1, put::<1_000>).measure_rates(DEFAULT_TIMEOUT)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "measures rates, on an otherwise idle machine"]
 async fn overloaded_cluster_keeps_its_rate_of_puts() {
-    load(&Cluster::start(3).await, 3, put::<64>).assert_rate_is_kept(DEFAULT_TIMEOUT);
+    assert_rate_is_kept(&rates_of_five_clusters(put::<64>).await);
 }
 
 /// An update is a read and a write with one deadline.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "measures rates, on an otherwise idle machine"]
 async fn overloaded_cluster_keeps_its_rate_of_updates() {
-    load(&Cluster::start(3).await, 3, update).assert_rate_is_kept(DEFAULT_TIMEOUT);
+    assert_rate_is_kept(&rates_of_five_clusters(update).await);
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 use system_tests::link::Link;
-use system_tests::load::{Load, Results};
+use system_tests::load::{Load, Results, assert_rate_is_kept};
 
 use super::Cluster;
 use super::slow_links::{DEFAULT_SETTINGS, cluster_with_link};
@@ -84,12 +84,12 @@ fn overloaded_link_keeps_its_rate_of_writes() {
     let link = Link::default();
     let cluster = cluster_with_link(2, &link, DEFAULT_SETTINGS).begin();
     link.limit(1_250_000);
-    load(&[cluster.port(0)], 1_000).assert_rate_is_kept(DEFAULT_TIMEOUT);
+    assert_rate_is_kept(&[load(&[cluster.port(0)], 1_000).measure_rates(DEFAULT_TIMEOUT)]);
 }
 
 #[test]
 #[ignore = "measures rates, on an otherwise idle machine"]
 fn overloaded_cluster_keeps_its_rate_of_writes() {
     let cluster = Cluster::of(3, DEFAULT_SETTINGS).begin();
-    load(cluster.ports(), 64).assert_rate_is_kept(DEFAULT_TIMEOUT);
+    assert_rate_is_kept(&[load(cluster.ports(), 64).measure_rates(DEFAULT_TIMEOUT)]);
 }
