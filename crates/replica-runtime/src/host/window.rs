@@ -31,11 +31,12 @@ const TIMEOUT_PARTS: u64 = 8;
 /// that stay in flight for long, which takes capacity from the others.
 const OVERLOADED_TARGET_MS: u64 = 50;
 
-/// With fewer pending and recent requests than this, a request measures the idle latency.
+/// A request measures the idle latency if there are fewer pending and recent requests than this,
+/// and the rate is below [`BUSY_PER_SECOND`].
 const FEW_REQUESTS: usize = 16;
 
-/// A node that completes this many requests per second does not measure the idle latency. Under
-/// overload it can have few requests for a moment, while the queues are still long.
+/// A node that completes this many weighted requests per second does not measure the idle latency.
+/// Under overload it can have few requests for a moment, while the queues are still long.
 const BUSY_PER_SECOND: f64 = 300.0;
 
 /// The weight of one sample in the average latency is one part in this many.

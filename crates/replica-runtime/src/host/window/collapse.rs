@@ -36,7 +36,7 @@ impl Collapse {
         }
     }
 
-    /// Returns the recent rate of successful requests.
+    /// Returns the recent rate of successful requests, each counted by its weight.
     pub(super) fn per_second(&self) -> f64 {
         self.rate * AVERAGE_PARTS * 1_000.0 / self.timeout_ms as f64
     }
@@ -52,7 +52,8 @@ impl Collapse {
             latency_ms.is_some_and(|ms| (ms - first_ms).abs() <= STEADY_SHARE * first_ms);
         // Replies in bursts inflate the peak, so the rate must be low even just after a burst.
         if is_steady && 2.0 * self.rate < self.peak_rate {
-            // A stall of the event loop says nothing about the latency.
+            // A stall of the event loop says nothing about the latency, so it counts for at most
+            // an eighth of the timeout.
             self.lasted_ms += elapsed_ms.min(self.timeout_ms.div_ceil(8));
         } else {
             self.lasted_ms = 0;
