@@ -128,7 +128,9 @@ impl Window {
             self.release(0);
             self.started.pop_front();
         }
-        if self.started.is_empty() && self.completed < 1.0 && !self.is_overloaded() {
+        // A closed window sees no waiting request, so an overload seems to end just as it reopens.
+        let was_overloaded = self.now_ms < self.overloaded_until_ms + self.timeout_ms / 4;
+        if self.started.is_empty() && self.completed < 1.0 && !was_overloaded {
             self.headroom = MAX_HEADROOM;
         }
     }

@@ -47,6 +47,25 @@ fn large_request_without_a_reply_closes_the_window_for_a_quarter_of_the_timeout(
     assert!(window.is_open());
 }
 
+#[test]
+fn overloaded_node_without_replies_is_not_taken_for_idle() {
+    let mut window = Window::new(TIMEOUT_MS);
+    let mut ids = (0..).map(RequestId);
+    let mut fill = |now_ms| {
+        window.advance(now_ms);
+        let mut started = 0;
+        while window.is_open() {
+            window.note_wait(TIMEOUT_MS / 2);
+            window.start(ids.next().expect("an ID"), 0, started);
+            started += 1;
+        }
+        started
+    };
+    assert_eq!(fill(0), MAX_HEADROOM);
+    assert_eq!(fill(TIMEOUT_MS / 4 + 1), MIN_HEADROOM);
+    assert_eq!(fill(2 * TIMEOUT_MS), MAX_HEADROOM);
+}
+
 const DEFAULT_TIMEOUT_MS: u64 = 5_000;
 
 /// Overloaded nodes whose requests pass through one queue.
