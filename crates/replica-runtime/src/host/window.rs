@@ -8,11 +8,13 @@
 //! they are slower, wherever the bottleneck is.
 
 mod collapse;
+mod jump;
 
 use replica::api::RequestId;
 use std::collections::VecDeque;
 
 use self::collapse::Collapse;
+use self::jump::Jump;
 
 /// The headroom while requests meet the target latency. An idle node starts this many at once.
 pub(super) const MAX_HEADROOM: usize = 256;
@@ -54,9 +56,10 @@ pub(super) struct Window {
     completed: f64,
     headroom: usize,
     average_latency_ms: f64,
-    /// The latency without queueing.
+    /// The latency without queueing, from a probe or a collapse.
     idle_latency_ms: u64,
     collapse: Collapse,
+    jump: Jump,
     overloaded_until_ms: u64,
     /// The request that measures `idle_latency_ms`, and its start.
     probe: Option<(RequestId, u64)>,
@@ -81,6 +84,7 @@ impl Window {
             average_latency_ms: 0.0,
             idle_latency_ms: 0,
             collapse: Collapse::new(timeout_ms),
+            jump: Jump::new(timeout_ms),
             overloaded_until_ms: 0,
             probe: None,
         }
@@ -100,7 +104,7 @@ impl Window {
     /// reads and then writes, and a queue that doubles meanwhile.
     pub(super) fn needed_ms(&self) -> u64 {
         let latency_ms = self.average_latency_ms as u64;
-        let queued_ms = latency_ms.saturating_sub(self.idle_latency_ms);
+        let queued_ms = latency_ms.saturating_sub(self.unqueued_ms());
         2 * (latency_ms + queued_ms)
     }
 
@@ -118,6 +122,7 @@ impl Window {
             let latency_ms = self.is_overloaded().then_some(self.average_latency_ms);
             self.collapse.advance(now_ms - self.now_ms, latency_ms);
             self.now_ms = now_ms;
+            self.jump.advance(now_ms, self.is_overloaded());
         }
 
         // A request may wait for one silent replica, and must not hold up the others for long.
@@ -128,7 +133,7 @@ impl Window {
             self.release(0);
             self.started.pop_front();
         }
-        // A closed window sees no waiting request, so an overload seems to end just as it reopens.
+        // Waits are noted only while the window is open, so an overload can seem to have ended.
         let was_overloaded = self.now_ms < self.overloaded_until_ms + self.timeout_ms / 4;
         if self.started.is_empty() && self.completed < 1.0 && !was_overloaded {
             self.headroom = MAX_HEADROOM;
@@ -149,8 +154,14 @@ impl Window {
         self.in_flight += weight;
         self.started.push_back(Started { id, at_ms, weight });
         let has_few = pending.max(self.completed as usize) < FEW_REQUESTS;
-        if has_few && self.collapse.per_second() < BUSY_PER_SECOND && self.probe.is_none() {
-            self.probe = Some((id, at_ms));
+        let per_second = self.collapse.per_second();
+        if has_few && per_second < BUSY_PER_SECOND {
+            self.probe.get_or_insert((id, at_ms));
+        } else {
+            // Without recent successes, the expected time is infinite, and no request is late.
+            let per_ms = per_second / 1_000.0;
+            let expected_ms = self.average_latency_ms.max(self.in_flight as f64 / per_ms);
+            self.jump.start(id, expected_ms, per_ms);
         }
     }
 
@@ -172,6 +183,10 @@ impl Window {
             self.idle_latency_ms = self.idle_latency_ms.max(latency_ms);
         }
 
+        if self.jump.end(id, is_success, self.in_flight) {
+            self.average_latency_ms = self.average_latency_ms.max(self.jump.latency_ms() as f64);
+        }
+
         if let Some((_, at_ms)) = self.probe.take_if(|(probe, _)| *probe == id)
             && is_success
         {
@@ -181,13 +196,18 @@ impl Window {
         }
     }
 
+    /// Returns the estimate of the latency without queueing.
+    fn unqueued_ms(&self) -> u64 {
+        self.idle_latency_ms.max(self.jump.latency_ms())
+    }
+
     /// Distant replicas and slow disks raise the target, because fewer requests would be no faster.
     fn target_ms(&self) -> u64 {
         let mut least_ms = self.timeout_ms.div_ceil(TIMEOUT_PARTS);
         if self.is_overloaded() {
             least_ms = least_ms.min(OVERLOADED_TARGET_MS);
         }
-        (2 * self.idle_latency_ms).clamp(least_ms, self.timeout_ms.div_ceil(2))
+        (2 * self.unqueued_ms()).clamp(least_ms, self.timeout_ms.div_ceil(2))
     }
 
     fn release(&mut self, index: usize) {
@@ -200,6 +220,7 @@ impl Window {
 
         let latency_ms = self.now_ms - request.at_ms;
         self.average_latency_ms += (latency_ms as f64 - self.average_latency_ms) / LATENCY_SAMPLES;
+        self.jump.lower_to(self.average_latency_ms as u64);
         // A probe may have waited behind the requests of other nodes.
         if self.is_overloaded() {
             self.idle_latency_ms = self.idle_latency_ms.min(self.average_latency_ms as u64);

@@ -208,3 +208,102 @@ fn nodes_that_join_a_queue_keep_the_latency_below_a_quarter_of_the_timeout() {
     cluster.nodes.extend(Bottleneck::new(2, 5_000).nodes);
     cluster.assert_settles_below(DEFAULT_TIMEOUT_MS / 4);
 }
+
+/// A node whose clients send at their own rate. It rejects a request after half of the timeout.
+struct OpenLoop {
+    window: Window,
+    /// The arrival times of the requests that have not started.
+    backlog: VecDeque<u64>,
+    /// The start of each pending request, by its end.
+    pending: BTreeMap<(u64, RequestId), u64>,
+    requests: u64,
+    rejected: usize,
+    busy_until_us: u64,
+    now_ms: u64,
+}
+
+impl OpenLoop {
+    /// The cluster serves 10 requests in each millisecond.
+    const SERVICE_US: u64 = 100;
+
+    fn new() -> Self {
+        Self {
+            window: Window::new(TIMEOUT_MS),
+            backlog: VecDeque::new(),
+            pending: BTreeMap::new(),
+            requests: 0,
+            rejected: 0,
+            busy_until_us: 0,
+            now_ms: 0,
+        }
+    }
+
+    /// Offers `per_ms` requests in each millisecond, and returns the longest time in flight.
+    fn run(&mut self, duration_ms: u64, per_ms: usize, round_trip_ms: u64) -> u64 {
+        let mut longest_ms = 0;
+        for _ in 0..duration_ms {
+            self.now_ms += 1;
+            self.window.advance(self.now_ms);
+            self.backlog.extend(vec![self.now_ms; per_ms]);
+            while self.window.is_open()
+                && let Some(arrived_ms) = self.backlog.pop_front()
+            {
+                self.start(self.now_ms - arrived_ms, round_trip_ms);
+            }
+            while let Some(first) = self.pending.first_entry()
+                && first.key().0 <= self.now_ms
+            {
+                let ((_, id), at_ms) = first.remove_entry();
+                self.window.end(id, true);
+                longest_ms = longest_ms.max(self.now_ms - at_ms);
+            }
+        }
+        longest_ms
+    }
+
+    fn start(&mut self, waited_ms: u64, round_trip_ms: u64) {
+        self.window.note_wait(waited_ms);
+        if waited_ms > TIMEOUT_MS / 2 {
+            self.rejected += 1;
+            return;
+        }
+        self.requests += 1;
+        let id = RequestId(self.requests);
+        self.window.start(id, 0, self.pending.len());
+        self.busy_until_us = self.busy_until_us.max(self.now_ms * 1_000) + Self::SERVICE_US;
+        let jitter_ms = self.requests * 7_919 % (round_trip_ms / 10 + 1);
+        let end_ms = self.busy_until_us / 1_000 + round_trip_ms + jitter_ms;
+        self.pending.insert((end_ms, id), self.now_ms);
+    }
+}
+
+#[test]
+fn busy_node_rejects_nothing_after_failing_over_to_a_distant_replica() {
+    for per_ms in [1, 5] {
+        for (near_ms, far_ms) in [(1, 150), (40, 150), (1, 300), (30, 400)] {
+            let case = format!("{per_ms} per ms, from {near_ms} to {far_ms} ms");
+            let mut node = OpenLoop::new();
+            node.run(5_000, per_ms, near_ms);
+            node.run(20_000, per_ms, far_ms);
+            assert_eq!((node.rejected, node.backlog.len()), (0, 0), "{case}");
+
+            // The node still knows the distance after a long overload.
+            node.run(10_000, 50, far_ms);
+            node.run(2 * TIMEOUT_MS, per_ms, far_ms);
+            assert_eq!(node.backlog.len(), 0, "{case}");
+        }
+    }
+}
+
+#[test]
+fn stall_of_a_busy_node_does_not_lengthen_the_queue_of_a_later_overload() {
+    for overload_after_ms in [0, 200, 400, 1_000, 5_000] {
+        let mut node = OpenLoop::new();
+        node.run(5_000, 5, 1);
+        node.busy_until_us += 400_000;
+        node.run(overload_after_ms, 5, 1);
+        node.run(10_000, 50, 1);
+        let longest_ms = node.run(1_000, 50, 1);
+        assert!(longest_ms < 100, "{overload_after_ms}: {longest_ms} ms");
+    }
+}
