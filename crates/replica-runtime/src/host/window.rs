@@ -220,7 +220,7 @@ impl Window {
 
         let latency_ms = self.now_ms - request.at_ms;
         self.average_latency_ms += (latency_ms as f64 - self.average_latency_ms) / LATENCY_SAMPLES;
-        self.jump.lower_to(self.average_latency_ms as u64);
+        self.jump.note_average(self.average_latency_ms as u64);
         // A probe may have waited behind the requests of other nodes.
         if self.is_overloaded() {
             self.idle_latency_ms = self.idle_latency_ms.min(self.average_latency_ms as u64);

@@ -70,8 +70,7 @@ impl Jump {
             self.unconfirmed_since_ms = None;
             self.confirmed_ms = self.latency_ms;
         } else if timeouts >= TRIAL_TIMEOUTS {
-            self.unconfirmed_since_ms = None;
-            self.latency_ms = self.confirmed_ms;
+            self.forget_unconfirmed();
         }
     }
 
@@ -110,9 +109,19 @@ impl Jump {
         is_jump
     }
 
-    pub(super) fn lower_to(&mut self, average_ms: u64) {
+    /// Corrects the estimate by the node's average latency.
+    pub(super) fn note_average(&mut self, average_ms: u64) {
+        // A latency that keeps rising shows a queue, as at the start of an overload.
+        if average_ms as f64 > FACTOR * self.latency_ms as f64 {
+            self.forget_unconfirmed();
+        }
         self.latency_ms = self.latency_ms.min(average_ms);
         self.confirmed_ms = self.confirmed_ms.min(average_ms);
+    }
+
+    const fn forget_unconfirmed(&mut self) {
+        self.unconfirmed_since_ms = None;
+        self.latency_ms = self.confirmed_ms;
     }
 }
 
@@ -150,7 +159,7 @@ mod tests {
         let mut jump = Jump::new(2_000);
         watch(&mut jump, 150, true, 150);
         jump.advance(5_000, false);
-        jump.lower_to(120);
+        jump.note_average(120);
         watch(&mut jump, 20, true, 20);
         assert!(watch(&mut jump, 400, true, 400));
 

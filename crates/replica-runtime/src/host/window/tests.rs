@@ -307,3 +307,14 @@ fn stall_of_a_busy_node_does_not_lengthen_the_queue_of_a_later_overload() {
         assert!(longest_ms < 100, "{overload_after_ms}: {longest_ms} ms");
     }
 }
+
+#[test]
+fn stall_at_the_start_of_an_overload_stops_counting_once_the_queue_grows() {
+    let mut node = OpenLoop::new();
+    node.run(5_000, 5, 1);
+    node.busy_until_us += 100_000;
+    node.run(100, 5, 1);
+    node.run(TIMEOUT_MS, 50, 1);
+    let longest_ms = node.run(1_000, 50, 1);
+    assert!(longest_ms < 100, "{longest_ms} ms");
+}
