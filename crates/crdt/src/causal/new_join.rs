@@ -66,9 +66,13 @@ impl<S: DotStore> Causal<S> {
         }
     }
 
-    /// Returns `true` if all live events are unknown to `known`, and are at least half of the
-    /// context. Such a delta has at most twice the events of its difference from `known`.
+    /// Returns `true` if the delta has live events, all of which are unknown to `known`, and
+    /// removes at most 16 more events than it adds. That bounds the events by which the delta
+    /// exceeds its difference from `known`.
     pub(crate) fn is_mostly_new(&self, known: &CausalContext) -> bool {
+        /// One write can replace several concurrent values, or a small object.
+        const SPARE_REMOVALS: u64 = 16;
+
         let mut live = 0_u64;
         for range in joined_ranges(&self.store) {
             if known.knows_any(range) {
@@ -76,7 +80,8 @@ impl<S: DotStore> Causal<S> {
             }
             live = live.saturating_add(range.last - range.first + 1);
         }
-        live > 0 && self.context.event_count() <= live.saturating_mul(2)
+        let removed = self.context.event_count().saturating_sub(live);
+        live > 0 && removed <= live.saturating_add(SPARE_REMOVALS)
     }
 }
 

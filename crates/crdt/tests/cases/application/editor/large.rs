@@ -84,6 +84,34 @@ fn edit_and_its_acknowledgement_build_no_index_after_a_rollback() {
 }
 
 #[test]
+fn received_overwrite_of_concurrent_values_builds_no_index() {
+    let rename = |shelf: &mut Doc<Shelf>, title: &str| {
+        change(shelf, &mut |shelf| {
+            let renamed = shelf.notes().update(7, |note| note.title().set(title));
+            renamed.unwrap();
+        });
+    };
+    let [few, many] = [100, 1_000].map(|count| {
+        let file = file(count);
+        let mut merged = open(&file, 2);
+        for replica in 10..15 {
+            let mut copy = open(&file, replica);
+            rename(&mut copy, "concurrent");
+            merged.merge(&copy.save().unwrap()).unwrap();
+        }
+        let file = merged.save().unwrap();
+        let mut shelves = [1, 9].map(|replica| open(&file, replica));
+        exchange(&mut shelves);
+
+        rename(&mut shelves[0], "agreed");
+        let allocations = measure(|| exchange(&mut shelves));
+        assert_eq!(shelves[0].save().unwrap(), shelves[1].save().unwrap());
+        allocations.count_total
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
 fn saving_texts_lists_and_maps_does_not_decode_them() {
     let file = file(500);
     let shelf = open(&file, 1);
