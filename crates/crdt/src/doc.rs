@@ -478,8 +478,14 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     /// # Errors
     /// The errors of `patches`.
     pub fn patches_in(&mut self, unit: Unit) -> Result<Vec<Patch>, ViewError> {
-        let (history, document) = self.parts();
-        history.take_patches(document, unit)
+        self.document.make_compact();
+        if let Some(history) = &mut self.history {
+            return history.take_patches(&self.document, unit);
+        }
+
+        let (history, whole) = History::with_first_patches(&self.document, unit)?;
+        self.history = Some(history);
+        Ok(whole)
     }
 
     fn parts(&mut self) -> (&mut History<T>, &mut Document<T>) {

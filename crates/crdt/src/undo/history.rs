@@ -100,6 +100,21 @@ impl<T: Crdt + Serialize> History<T> {
 }
 
 impl<T: View + Serialize> History<T> {
+    /// Creates a history that collects patches, and returns it with the patch of the whole view.
+    pub(crate) fn with_first_patches(
+        document: &Document<T>,
+        unit: Unit,
+    ) -> Result<(Self, Vec<Patch>), ViewError> {
+        // Read the view before copying the state. The read orders the lists, and the copy then
+        // shares those orders.
+        let mut watch = Watch::<T>::new();
+        let whole = watch.take(document, unit)?;
+
+        let mut history = Self::of(document);
+        history.watch = Some(watch);
+        Ok((history, whole))
+    }
+
     /// Lets the history see which changes are visible.
     pub(crate) fn watch(&mut self) -> &mut Watch<T> {
         self.watch.get_or_insert_with(Watch::new)

@@ -112,6 +112,22 @@ fn received_overwrite_of_concurrent_values_builds_no_index() {
 }
 
 #[test]
+fn insertion_after_the_first_patches_does_not_order_the_list_again() {
+    let file = file(1_000);
+    let [unread, read] = [false, true].map(|is_read| {
+        let mut shelf = open(&file, 1);
+        if is_read {
+            view(&shelf);
+        }
+        shelf.patches().unwrap();
+
+        let insert = || change(&mut shelf, &mut |shelf| shelf.notes().push(|_| {}));
+        measure(insert).bytes_total
+    });
+    assert_eq!(unread, read);
+}
+
+#[test]
 fn saving_texts_lists_and_maps_does_not_decode_them() {
     let file = file(500);
     let shelf = open(&file, 1);
