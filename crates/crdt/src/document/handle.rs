@@ -424,6 +424,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         estimate: Option<usize>,
         paths: Option<&mut Paths>,
     ) -> Result<(), DocumentError> {
+        // An acknowledgement has no events.
+        if delta.context().is_empty() {
+            return Ok(delta.validate()?);
+        }
         if !delta.is_mostly_new(self.replica.state().context()) {
             return self.join(Some(origin), &delta, paths);
         }
