@@ -96,17 +96,25 @@ impl<K: Clone + Eq> KeyIndex<K> {
     }
 
     pub(crate) fn remove(&mut self, range: DotRange) {
-        let cut: Vec<Dot> = self.overlapping(range).map(|(run, _)| first(run)).collect();
-        for start in cut {
-            let Some((last, key)) = self.runs.remove(&start) else {
-                continue;
-            };
-            if last > range.last {
-                let rest = Dot::new(range.replica, range.last + 1);
-                self.runs.insert(rest, (last, key.clone()));
-            }
+        let end = Dot::new(range.replica, range.last);
+        while let Some((&start, (last, key))) = self.runs.range_mut(..=end).next_back()
+            && start.replica == range.replica
+            && *last >= range.first
+        {
+            let rest = (*last > range.last).then(|| (*last, key.clone()));
             if start.counter < range.first {
-                self.runs.insert(start, (range.first - 1, key));
+                *last = range.first - 1;
+            } else {
+                self.runs.remove(&start);
+            }
+            if let Some(rest) = rest {
+                let after = Dot::new(range.replica, range.last + 1);
+                self.runs.insert(after, rest);
+            }
+
+            // Runs do not overlap, so no earlier one reaches into `range`.
+            if start.counter <= range.first {
+                return;
             }
         }
     }
@@ -221,6 +229,31 @@ mod tests {
                 inserted.insert(range, key);
             }
             prop_assert_eq!(built.runs, inserted.runs);
+        }
+
+        #[test]
+        fn insertions_and_removals_agree_with_an_array_of_keys(
+            steps in proptest::collection::vec(
+                (0..2_usize, 1..=9_usize, 0..5_usize, 0..3_usize),
+                0..30,
+            ),
+        ) {
+            let mut index = index_of(&[]);
+            let mut keys = [['.'; 9]; 2];
+            for (replica, first, more, key) in steps {
+                let last = (first + more).min(9);
+                let range = run(replica as u64, first as u64, last as u64);
+                let key = ['.', 'a', 'b'][key];
+                if key == '.' {
+                    index.remove(range);
+                } else {
+                    index.insert(range, key);
+                }
+                keys[replica][first - 1..last].fill(key);
+
+                let found = [names(&index, 0), names(&index, 1)];
+                prop_assert_eq!(found, keys.map(String::from_iter));
+            }
         }
     }
 
