@@ -7,10 +7,23 @@ use super::span::Span;
 
 /// For each block, ascending offsets with a leaf. The greatest offset at or below a node gives its
 /// leaf, and all dots between the two are nodes of that leaf.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct Leaves(Vec<Vec<(u16, u32)>>);
 
 impl Leaves {
+    /// Creates an empty index that can take `spans` without growing.
+    pub(super) fn with_capacity_for<'a>(spans: impl Iterator<Item = &'a Span>) -> Self {
+        let mut counts = Vec::new();
+        for span in spans {
+            let block = span.node.block();
+            if counts.len() <= block {
+                counts.resize(block + 1, 0);
+            }
+            counts[block] += 1;
+        }
+        Self(counts.into_iter().map(Vec::with_capacity).collect())
+    }
+
     /// Returns the only leaf that can have `node`, and the next offset in the index.
     pub(super) fn around(&self, node: Id) -> (Option<usize>, Option<u16>) {
         let keys = self.0.get(node.block()).map_or(&[][..], Vec::as_slice);

@@ -371,7 +371,7 @@ impl Spans {
 
     fn leaves(&self) -> &Leaves {
         self.leaves.get_or_make(|| {
-            let mut leaves = Leaves::default();
+            let mut leaves = Leaves::with_capacity_for(self.iter());
             for (leaf, page) in self.pages.iter().enumerate() {
                 page.spans.iter().for_each(|span| leaves.set(span, leaf));
             }
