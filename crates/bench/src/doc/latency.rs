@@ -64,15 +64,19 @@ pub fn rows(report: &mut Report) {
         ] {
             let setup = || {
                 let mut doc = Doc::<Project>::open(&file).expect("the file opens");
-                doc.to_json().expect("the document has a view");
+                // The view stays, as in an application. Otherwise glibc would sort its freed blocks
+                // during the next allocations, which are those of the timed edit.
+                let view = doc.to_json().expect("the document has a view");
                 earlier.iter().for_each(|edit| change(&mut doc, edit));
-                doc
+                (doc, view)
             };
-            let run = move |mut doc| {
+            let run = move |(mut doc, view)| {
                 timed.iter().for_each(|edit| apply(&mut doc, edit));
-                doc
+                (doc, view)
             };
-            contest = contest.time(side, timed.len(), setup, run, |doc| doc.can_undo().into());
+            contest = contest.time(side, timed.len(), setup, run, |(doc, _)| {
+                doc.can_undo().into()
+            });
         }
         report.add(&contest.finish());
     }
