@@ -67,6 +67,8 @@
 //!   undo or removal of the value can then be lost.
 //! - In an `OrMap` of `RecordJson`, removing a record's last key removes the record. The undo then
 //!   restores that key even if another user concurrently removes it. `RecordMap` keeps the record.
+//! - In a `RecordJson`, a restored object, array or text hides a scalar that another user has
+//!   concurrently written in its place, as every container does.
 //! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.
 //! - If two users concurrently restore an item to different positions, one position wins.
 //! - If another user concurrently restores a record and removes it again, your restored record

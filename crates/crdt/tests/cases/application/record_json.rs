@@ -189,6 +189,23 @@ fn undo_of_a_replacement_does_not_revive_a_removed_key() {
 }
 
 #[test]
+fn object_returns_if_both_users_undo_their_concurrent_replacements() {
+    let start = json!({"a": {"n": 1}});
+    for replacement in [json!("ada"), json!("ben"), json!([1])] {
+        for ids in [[1, 2], [2, 1]] {
+            let [mut ada, mut ben] = ids.map(|id| copy(id, &start));
+            ada.change(|it| it.set("/a", &replacement)).unwrap();
+            ben.change(|it| it.set("/a", &json!("ben"))).unwrap();
+            sync(&mut ada, &mut ben);
+
+            ada.undo();
+            ben.undo();
+            assert_eq!(sync(&mut ada, &mut ben), start, "{replacement}, {ids:?}");
+        }
+    }
+}
+
+#[test]
 fn writing_an_equal_card_keeps_a_concurrent_edit() {
     assert_merges(
         &json!({"card": card()}),
