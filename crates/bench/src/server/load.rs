@@ -182,8 +182,13 @@ pub fn fill_with<V: AsRef<[u8]>>(
         let count = stream.read(&mut chunk).map_err(fail)?;
         buffer.extend_from_slice(&chunk[..count]);
         answered += replies.take(Wire::Resp, &mut buffer) as u64;
-        if count == 0 || replies.errors > 0 {
-            return Err(format!("loading keys into {address}: refused"));
+        if let Some(error) = replies.first_error {
+            return Err(format!(
+                "loading keys into {address}: near key {answered}, the server replied {error:?}"
+            ));
+        }
+        if count == 0 {
+            return Err(fail(std::io::ErrorKind::UnexpectedEof.into()));
         }
     }
     Ok(())
