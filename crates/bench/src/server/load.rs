@@ -14,6 +14,10 @@ use super::wire::{Replies, Wire, Work, command, key, prefixed_key};
 /// How long a request may take before the run fails, unless the run itself is longer.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// How often [`fill`] retries at most, and how long it pauses before each retry.
+const FILL_RETRIES: usize = 20;
+const FILL_PAUSE: Duration = Duration::from_millis(100);
+
 /// What clients do.
 #[derive(Debug, Clone)]
 pub struct Load {
@@ -140,10 +144,10 @@ pub fn run(
     })
 }
 
-/// Writes every key once.
+/// Writes every key. After a `TRYAGAIN`, reports it, pauses and repeats the recent writes.
 ///
 /// # Errors
-/// As [`run`]; and if a write was refused.
+/// As [`run`]; if a write fails otherwise; and after [`FILL_RETRIES`] retries.
 pub fn fill(
     address: SocketAddr,
     keys: std::ops::Range<u64>,
@@ -153,7 +157,7 @@ pub fn fill(
     fill_with(address, keys, |_| &value)
 }
 
-/// Writes every key once, with the value that `value_of` returns for the key's number.
+/// Does what [`fill`] does, with the value that `value_of` returns for the key's number.
 ///
 /// # Errors
 /// As [`fill`].
@@ -172,23 +176,40 @@ pub fn fill_with<V: AsRef<[u8]>>(
     let mut chunk = vec![0; 1 << 16];
     let mut next = keys.start;
     let mut answered = keys.start;
+    let mut retry_from = None;
+    let mut retries = 0;
     while answered < keys.end {
         let mut out = Vec::new();
-        while next < keys.end && next < answered + 8 * TOGETHER {
+        while retry_from.is_none() && next < keys.end && next < answered + 8 * TOGETHER {
             let _none = Wire::Resp.request(&mut out, true, &key(next), value_of(next).as_ref());
             next += 1;
         }
         stream.write_all(&out).map_err(fail)?;
         let count = stream.read(&mut chunk).map_err(fail)?;
-        buffer.extend_from_slice(&chunk[..count]);
-        answered += replies.take(Wire::Resp, &mut buffer) as u64;
-        if let Some(error) = replies.first_error {
-            return Err(format!(
-                "loading keys into {address}: near key {answered}, the server replied {error:?}"
-            ));
-        }
         if count == 0 {
             return Err(fail(std::io::ErrorKind::UnexpectedEof.into()));
+        }
+        buffer.extend_from_slice(&chunk[..count]);
+        let first = answered;
+        answered += replies.take(Wire::Resp, &mut buffer) as u64;
+
+        if let Some(error) = replies.first_error.take()
+            && retry_from.is_none()
+        {
+            let message = format!(
+                "loading keys into {address}: near key {first}, the server replied {error:?}"
+            );
+            if !error.starts_with("TRYAGAIN") || retries == FILL_RETRIES {
+                return Err(message);
+            }
+            eprintln!("{message}; retrying");
+            retries += 1;
+            retry_from = Some(first);
+        }
+        if let Some(first) = retry_from.take_if(|_| answered == next) {
+            std::thread::sleep(FILL_PAUSE);
+            next = first;
+            answered = first;
         }
     }
     Ok(())
@@ -348,5 +369,55 @@ impl Client {
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
         self.random
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    const KEYS: u64 = 5_000;
+
+    /// Fills a server that replies with `error` to each request whose number `fails` selects.
+    /// Returns the result and the number of stored keys.
+    fn fill_server(error: &str, fails: fn(usize) -> bool) -> (Result<(), String>, u64) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let client = std::thread::spawn(move || fill(address, 0..KEYS, 1));
+
+        let (stream, _) = listener.accept().unwrap();
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let mut stored = BTreeSet::new();
+        for (number, key) in lines.filter(|line| line.starts_with("key:")).enumerate() {
+            let reply = if fails(number) {
+                format!("-{error}\r\n")
+            } else {
+                stored.insert(key);
+                "+OK\r\n".into()
+            };
+            if (&stream).write_all(reply.as_bytes()).is_err() {
+                break;
+            }
+        }
+        (client.join().unwrap(), stored.len() as u64)
+    }
+
+    #[test]
+    fn fill_writes_rejected_keys_again() {
+        let filled = fill_server("TRYAGAIN later", |n| [0, 700, 4_000, 6_000].contains(&n));
+        assert_eq!(filled, (Ok(()), KEYS));
+    }
+
+    #[test]
+    fn fill_reports_a_lasting_overload_and_other_errors() {
+        let (lasting, _) = fill_server("TRYAGAIN later", |_| true);
+        assert!(lasting.unwrap_err().contains("TRYAGAIN later"));
+
+        let (other, _) = fill_server("NOROOM full", |n| n == 700);
+        assert!(other.unwrap_err().contains("NOROOM full"));
     }
 }
