@@ -14,8 +14,10 @@ use super::wire::{Replies, Wire, Work, command, key, prefixed_key};
 /// How long a request may take before the run fails, unless the run itself is longer.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How often [`fill`] retries at most, and how long it pauses before each retry.
+/// How many times [`fill`] retries from the same key.
 const FILL_RETRIES: usize = 20;
+
+/// The pause before each retry of [`fill`].
 const FILL_PAUSE: Duration = Duration::from_millis(100);
 
 /// What clients do.
@@ -144,10 +146,13 @@ pub fn run(
     })
 }
 
-/// Writes every key. After a `TRYAGAIN`, reports it, pauses and repeats the recent writes.
+/// Writes every key.
+///
+/// After a `TRYAGAIN`, prints the error, awaits the outstanding replies and pauses. It then sends
+/// the rejected write and all later ones again, so it ignores the errors of those later writes.
 ///
 /// # Errors
-/// As [`run`]; if a write fails otherwise; and after [`FILL_RETRIES`] retries.
+/// As [`run`]; on any other error reply; and after [`FILL_RETRIES`] retries without progress.
 pub fn fill(
     address: SocketAddr,
     keys: std::ops::Range<u64>,
@@ -157,7 +162,7 @@ pub fn fill(
     fill_with(address, keys, |_| &value)
 }
 
-/// Does what [`fill`] does, with the value that `value_of` returns for the key's number.
+/// Writes every key, with the value that `value_of` returns for the key's number.
 ///
 /// # Errors
 /// As [`fill`].
@@ -178,6 +183,7 @@ pub fn fill_with<V: AsRef<[u8]>>(
     let mut answered = keys.start;
     let mut retry_from = None;
     let mut retries = 0;
+    let mut last_retry = keys.start;
     while answered < keys.end {
         let mut out = Vec::new();
         while retry_from.is_none() && next < keys.end && next < answered + 8 * TOGETHER {
@@ -199,6 +205,10 @@ pub fn fill_with<V: AsRef<[u8]>>(
             let message = format!(
                 "loading keys into {address}: near key {first}, the server replied {error:?}"
             );
+            if first > last_retry {
+                last_retry = first;
+                retries = 0;
+            }
             if !error.starts_with("TRYAGAIN") || retries == FILL_RETRIES {
                 return Err(message);
             }
