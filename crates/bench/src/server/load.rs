@@ -390,7 +390,8 @@ mod tests {
 
     use super::*;
 
-    const KEYS: u64 = 5_000;
+    /// Enough keys for more than [`FILL_RETRIES`] rejections that are 5,000 requests apart.
+    const KEYS: u64 = 110_000;
 
     /// Fills a server that replies with `error` to each request whose number `fails` selects.
     /// Returns the result and the number of stored keys.
@@ -417,8 +418,8 @@ mod tests {
     }
 
     #[test]
-    fn fill_writes_rejected_keys_again() {
-        let filled = fill_server("TRYAGAIN later", |n| [0, 700, 4_000, 6_000].contains(&n));
+    fn fill_writes_rejected_keys_again_while_it_makes_progress() {
+        let filled = fill_server("TRYAGAIN later", |n| n % 5_000 == 0);
         assert_eq!(filled, (Ok(()), KEYS));
     }
 
