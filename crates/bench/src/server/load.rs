@@ -1,6 +1,7 @@
 //! The load generator: one thread, any number of connections, the same for every system.
 
 use bytes::BytesMut;
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,6 +14,9 @@ use super::wire::{Replies, Wire, Work, command, key, prefixed_key};
 
 /// How long a request may take before the run fails, unless the run itself is longer.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How many writes of [`fill`] may await their replies.
+const FILL_IN_FLIGHT: u64 = 2_048;
 
 /// How many times [`fill`] retries from the same key.
 const FILL_RETRIES: usize = 20;
@@ -171,58 +175,57 @@ pub fn fill_with<V: AsRef<[u8]>>(
     keys: std::ops::Range<u64>,
     value_of: impl Fn(u64) -> V,
 ) -> Result<(), String> {
-    use std::io::{Read as _, Write as _};
-    const TOGETHER: u64 = 256;
+    use std::io::Write as _;
     let fail = |error: std::io::Error| format!("loading keys into {address}: {error}");
-    let mut stream = std::net::TcpStream::connect(address).map_err(fail)?;
+    let stream = std::net::TcpStream::connect(address).map_err(fail)?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(fail)?;
-    let mut replies = Replies::default();
-    let mut buffer = BytesMut::new();
-    let mut chunk = vec![0; 1 << 16];
+    stream.set_write_timeout(Some(PATIENCE)).map_err(fail)?;
+    let mut replies = BufReader::with_capacity(1 << 16, &stream);
     let mut next = keys.start;
-    let mut answered = keys.start;
-    let mut retry_from = None;
+    let mut written = keys.start;
     let mut retries = 0;
-    let mut last_retry = keys.start;
-    while answered < keys.end {
-        let mut out = Vec::new();
-        while retry_from.is_none() && next < keys.end && next < answered + 8 * TOGETHER {
-            let _none = Wire::Resp.request(&mut out, true, &key(next), value_of(next).as_ref());
-            next += 1;
+    while written < keys.end {
+        if replies.buffer().is_empty() {
+            let mut out = Vec::new();
+            while next < keys.end && next < written + FILL_IN_FLIGHT {
+                let value = value_of(next);
+                if Wire::Resp.request(&mut out, true, &key(next), value.as_ref()) {
+                    out.extend_from_slice(value.as_ref());
+                    out.extend_from_slice(b"\r\n");
+                }
+                next += 1;
+            }
+            (&stream).write_all(&out).map_err(fail)?;
         }
-        stream.write_all(&out).map_err(fail)?;
-        let count = stream.read(&mut chunk).map_err(fail)?;
-        if count == 0 {
-            return Err(fail(std::io::ErrorKind::UnexpectedEof.into()));
-        }
-        buffer.extend_from_slice(&chunk[..count]);
-        let first = answered;
-        answered += replies.take(Wire::Resp, &mut buffer) as u64;
 
-        if let Some(error) = replies.first_error.take()
-            && retry_from.is_none()
-        {
-            let message = format!(
-                "loading keys into {address}: near key {first}, the server replied {error:?}"
-            );
-            if first > last_retry {
-                last_retry = first;
-                retries = 0;
-            }
-            if !error.starts_with("TRYAGAIN") || retries == FILL_RETRIES {
-                return Err(message);
-            }
-            eprintln!("{message}; retrying");
-            retries += 1;
-            retry_from = Some(first);
+        let Some(error) = read_set_error(&mut replies).map_err(fail)? else {
+            written += 1;
+            retries = 0;
+            continue;
+        };
+        let message =
+            format!("loading keys into {address}: at key {written}, the server replied {error:?}");
+        if !error.starts_with("TRYAGAIN") || retries == FILL_RETRIES {
+            return Err(message);
         }
-        if let Some(first) = retry_from.take_if(|_| answered == next) {
-            std::thread::sleep(FILL_PAUSE);
-            next = first;
-            answered = first;
+
+        eprintln!("{message}; retrying");
+        for _ in written + 1..next {
+            read_set_error(&mut replies).map_err(fail)?;
         }
+        std::thread::sleep(FILL_PAUSE);
+        retries += 1;
+        next = written;
     }
     Ok(())
+}
+
+/// Reads the reply to a `SET`, and returns its text if it is an error.
+fn read_set_error(replies: &mut impl BufRead) -> std::io::Result<Option<String>> {
+    let mut line = String::new();
+    replies.read_line(&mut line)?;
+    let line = line.strip_suffix("\r\n").ok_or(ErrorKind::UnexpectedEof)?;
+    Ok(line.strip_prefix('-').map(String::from))
 }
 
 /// One connection.
@@ -384,51 +387,85 @@ impl Client {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::collections::BTreeMap;
+    use std::io::Write as _;
     use std::net::TcpListener;
 
     use super::*;
 
-    /// Enough keys for more than [`FILL_RETRIES`] rejections that are 5,000 requests apart.
-    const KEYS: u64 = 110_000;
+    const OVERLOADED: &str = "TRYAGAIN later";
 
-    /// Fills a server that replies with `error` to each request whose number `fails` selects.
-    /// Returns the result and the number of stored keys.
-    fn fill_server(error: &str, fails: fn(usize) -> bool) -> (Result<(), String>, u64) {
+    /// Fills a server that replies with `error` if `fails` selects a key and the number of its
+    /// earlier writes. Returns the result, and the length of each stored value.
+    fn fill_server(
+        keys: u64,
+        value_bytes: usize,
+        error: &str,
+        fails: fn(u64, u64) -> bool,
+    ) -> (Result<(), String>, Vec<usize>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let client = std::thread::spawn(move || fill(address, 0..KEYS, 1));
+        let client = std::thread::spawn(move || fill(address, 0..keys, value_bytes));
 
         let (stream, _) = listener.accept().unwrap();
-        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-        let mut stored = BTreeSet::new();
-        for (number, key) in lines.filter(|line| line.starts_with("key:")).enumerate() {
-            let reply = if fails(number) {
-                format!("-{error}\r\n")
-            } else {
-                stored.insert(key);
-                "+OK\r\n".into()
-            };
-            if (&stream).write_all(reply.as_bytes()).is_err() {
+        let mut requests = BufReader::new(&stream);
+        let mut attempts = BTreeMap::new();
+        let mut stored = BTreeMap::new();
+        let mut replies = String::new();
+        loop {
+            let lines = (&mut requests).lines().take(7).map_while(Result::ok);
+            let [_, _, _, _, key, _, value] = &lines.collect::<Vec<_>>()[..] else {
                 break;
+            };
+            let key: u64 = key.strip_prefix("key:").unwrap().parse().unwrap();
+            let earlier = attempts.entry(key).or_insert(0);
+            if fails(key, *earlier) {
+                replies.extend(["-", error, "\r\n"]);
+            } else {
+                stored.insert(key, value.len());
+                replies.push_str("+OK\r\n");
+            }
+            *earlier += 1;
+
+            // Like a real server, this one replies to a batch of requests at once.
+            if requests.buffer().is_empty() {
+                let batch = std::mem::take(&mut replies);
+                if (&stream).write_all(batch.as_bytes()).is_err() {
+                    break;
+                }
             }
         }
-        (client.join().unwrap(), stored.len() as u64)
+        (client.join().unwrap(), stored.into_values().collect())
     }
 
     #[test]
-    fn fill_writes_rejected_keys_again_while_it_makes_progress() {
-        let filled = fill_server("TRYAGAIN later", |n| n % 5_000 == 0);
-        assert_eq!(filled, (Ok(()), KEYS));
+    fn fill_retries_for_as_long_as_it_makes_progress() {
+        let keys = FILL_RETRIES + 5;
+        let filled = fill_server(keys as u64, 1, OVERLOADED, |key, earlier| earlier < key);
+        assert_eq!(filled, (Ok(()), vec![1; keys]));
+    }
+
+    #[test]
+    fn fill_writes_every_key_of_a_long_series_of_rejections() {
+        let fails = |key, earlier| earlier == 0 && (100..5_000).contains(&key);
+        let filled = fill_server(6_000, 1, OVERLOADED, fails);
+        assert_eq!(filled, (Ok(()), vec![1; 6_000]));
+    }
+
+    #[test]
+    fn fill_sends_large_values() {
+        let filled = fill_server(3, 20_000, OVERLOADED, |_, _| false);
+        assert_eq!(filled, (Ok(()), vec![20_000; 3]));
     }
 
     #[test]
     fn fill_reports_a_lasting_overload_and_other_errors() {
-        let (lasting, _) = fill_server("TRYAGAIN later", |_| true);
-        assert!(lasting.unwrap_err().contains("TRYAGAIN later"));
+        let fails = |_, earlier| earlier <= FILL_RETRIES as u64;
+        let (lasting, _) = fill_server(10, 1, OVERLOADED, fails);
+        assert!(lasting.unwrap_err().contains(OVERLOADED));
 
-        let (other, _) = fill_server("NOROOM full", |n| n == 700);
-        assert!(other.unwrap_err().contains("NOROOM full"));
+        let (other, _) = fill_server(10, 1, "NOROOM full", |key, _| key == 7);
+        let message = other.unwrap_err();
+        assert!(message.ends_with(r#"at key 7, the server replied "NOROOM full""#));
     }
 }
