@@ -459,13 +459,20 @@ mod tests {
     }
 
     #[test]
-    fn fill_reports_a_lasting_overload_and_other_errors() {
+    fn fill_gives_up_after_its_last_retry() {
+        let fails = |_, earlier| earlier < FILL_RETRIES as u64;
+        assert_eq!(fill_server(10, 1, OVERLOADED, fails), (Ok(()), vec![1; 10]));
+
         let fails = |_, earlier| earlier <= FILL_RETRIES as u64;
         let (lasting, _) = fill_server(10, 1, OVERLOADED, fails);
         assert!(lasting.unwrap_err().contains(OVERLOADED));
+    }
 
-        let (other, _) = fill_server(10, 1, "NOROOM full", |key, _| key == 7);
-        let message = other.unwrap_err();
+    #[test]
+    fn fill_does_not_retry_other_errors() {
+        let fails = |key, earlier| key == 7 && earlier == 0;
+        let (filled, _) = fill_server(10, 1, "NOROOM full", fails);
+        let message = filled.unwrap_err();
         assert!(message.ends_with(r#"at key 7, the server replied "NOROOM full""#));
     }
 }
