@@ -185,6 +185,7 @@ pub fn fill_with<V: AsRef<[u8]>>(
     let mut written = keys.start;
     let mut retries = 0;
     while written < keys.end {
+        // Handling all received replies first lets one system call send many writes.
         if replies.buffer().is_empty() {
             let mut out = Vec::new();
             while next < keys.end && next < written + FILL_IN_FLIGHT {
@@ -413,6 +414,7 @@ mod tests {
         let mut stored = BTreeMap::new();
         let mut replies = String::new();
         loop {
+            // A `SET` has a header, and a line for the length and the text of each of its words.
             let lines = (&mut requests).lines().take(7).map_while(Result::ok);
             let [_, _, _, _, key, _, value] = &lines.collect::<Vec<_>>()[..] else {
                 break;
