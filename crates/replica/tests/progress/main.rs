@@ -1,0 +1,122 @@
+//! Checks that the five stores make progress when the network is full or a node is slow.
+//!
+//! `replica::sim` checks what the nodes store. These runs check how much they achieve, so they need
+//! more requests and a closer model of TCP. `PROGRESS_SEEDS=FROM..TO` selects the seeds of each store,
+//! and `--nocapture` shows the figures of each run:
+//!
+//! ```sh
+//! PROGRESS_SEEDS=0..2000 cargo test --release -p replica --test progress
+//! ```
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "a test's settings and figures"
+)]
+
+mod checks;
+mod clients;
+mod network;
+mod plan;
+mod policies;
+mod world;
+
+use replica::policies::expiring::ExpiringValue;
+use replica::policies::register::Register;
+use replica::policies::table::Table;
+use replica::{CausalValue, Level, Lww, MultiValue};
+
+use checks::{Verdict, check};
+use plan::{Plan, Store, Trouble, Values};
+use policies::Assign;
+
+fn run(plan: Plan) -> Verdict {
+    match plan.values {
+        Values::Lww => check::<Lww>(plan),
+        Values::Register => check::<Register>(plan),
+        Values::MultiValue => check::<MultiValue>(plan),
+        Values::Causal => check::<CausalValue<Assign>>(plan),
+        Values::Expiring => check::<ExpiringValue<Assign>>(plan),
+        Values::Table => check::<Table>(plan),
+    }
+}
+
+/// Runs all plans, and then fails with those that did not pass.
+fn assert_all_pass(plans: impl IntoIterator<Item = Plan>) {
+    let mut failures = Vec::new();
+    for plan in plans {
+        match run(plan) {
+            Ok(figures) => println!("{plan:?}: {figures}"),
+            Err(failure) => failures.push(format!("FAILED {plan:?}: {failure}")),
+        }
+    }
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+fn assert_seeds_pass(store: Store) {
+    let seeds = std::env::var("PROGRESS_SEEDS").unwrap_or_else(|_| "0..1".into());
+    let (first, end) = seeds.split_once("..").expect("PROGRESS_SEEDS is FROM..TO");
+    let number = |text: &str| text.parse::<u64>().expect("a seed is a number");
+    assert_all_pass((number(first)..number(end)).map(|seed| Plan::draw(store, seed)));
+}
+
+#[test]
+fn seeds_of_the_majority_store_make_progress() {
+    assert_seeds_pass(Store::Majority);
+}
+
+#[test]
+fn seeds_of_the_timestamped_store_make_progress() {
+    assert_seeds_pass(Store::Timestamped);
+}
+
+#[test]
+fn seeds_of_the_causal_store_make_progress() {
+    assert_seeds_pass(Store::Causal);
+}
+
+#[test]
+fn seeds_of_the_sibling_store_make_progress() {
+    assert_seeds_pass(Store::Sibling);
+}
+
+#[test]
+fn seeds_of_the_gossip_store_make_progress() {
+    assert_seeds_pass(Store::Gossip);
+}
+
+#[test]
+fn overloaded_stores_keep_working_and_recover() {
+    assert_all_pass(Store::ALL.map(|store| Plan::new(store, 8, 16_000, Trouble::Writes(15))));
+}
+
+#[test]
+fn overload_of_forwarded_large_reads_does_not_flood_the_way_back() {
+    assert_all_pass([Plan::new(Store::Causal, 20, 1 << 20, Trouble::Reads(15))]);
+}
+
+/// C4.
+#[test]
+fn requests_avoid_a_slow_replica() {
+    let troubles = [Trouble::SlowDisk(3_000), Trouble::SlowLink, Trouble::Pause];
+    assert_all_pass(troubles.map(|trouble| Plan::new(Store::Causal, 20, 16_000, trouble)));
+}
+
+#[test]
+fn node_with_concurrent_values_catches_up_under_writes() {
+    let gossip = Plan {
+        values: Values::MultiValue,
+        nodes: 3,
+        ..Plan::new(Store::Gossip, 8, 1_000, Trouble::Wipe)
+    };
+    let quorum = Plan {
+        level: Level::Quorum,
+        nodes: 3,
+        ..Plan::new(Store::Sibling, 8, 1_000, Trouble::Wipe)
+    };
+    assert_all_pass([gossip, quorum]);
+}
+
+#[test]
+fn pipelining_client_is_not_refused_after_a_stall() {
+    assert_all_pass([Plan::new(Store::Majority, 50, 100_000, Trouble::Pipeline)]);
+}

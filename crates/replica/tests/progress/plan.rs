@@ -1,0 +1,256 @@
+//! What a run simulates, and how a seed chooses that.
+
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use replica::api::Gossip;
+use replica::{ClockKind, Config, Level, NodeId};
+
+/// The default request timeout.
+pub(crate) const TIMEOUT_MS: u64 = 5_000;
+
+/// The bytes per millisecond of 1 Mbit/s.
+pub(crate) const MBIT: u64 = 125;
+
+/// An allowance for the key, the dot, the timestamp and the headers that travel with a value.
+const OVERHEAD_BYTES: u64 = 128;
+
+/// A seed accepts a plan with more requests than this only with a proportionally lower chance.
+const USUAL_REQUESTS: f64 = 5_000.0;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Store {
+    Majority,
+    Timestamped,
+    Causal,
+    Sibling,
+    Gossip,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Values {
+    Lww,
+    Register,
+    MultiValue,
+    Causal,
+    Expiring,
+    Table,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trouble {
+    /// All nodes take five times the writes that the links carry, for so many seconds.
+    Writes(u64),
+    /// All nodes take five times the reads that the links carry, of keys that they lack.
+    Reads(u64),
+    /// One node takes so many milliseconds for a commit.
+    SlowDisk(u64),
+    /// One node receives 1 Mbit/s.
+    SlowLink,
+    /// One node stops, and its connections time out.
+    Pause,
+    /// One node loses its data, and catches up under writes.
+    Wipe,
+    /// One node misses writes, and catches up under further ones.
+    Absence,
+    /// One client keeps many requests in flight, while the other nodes stall for half a timeout.
+    Pipeline,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) store: Store,
+    pub(crate) values: Values,
+    pub(crate) level: Level,
+    pub(crate) nodes: u32,
+    pub(crate) mbit: u64,
+    pub(crate) latency_ms: u64,
+    pub(crate) commit_ms: u64,
+    pub(crate) value_bytes: usize,
+    pub(crate) trouble: Trouble,
+}
+
+impl Store {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Majority,
+        Self::Timestamped,
+        Self::Causal,
+        Self::Sibling,
+        Self::Gossip,
+    ];
+}
+
+impl Plan {
+    /// Returns a plan for five nodes of `store` with its defaults, on a local network.
+    pub(crate) const fn new(store: Store, mbit: u64, value_bytes: usize, trouble: Trouble) -> Self {
+        Self {
+            seed: 0,
+            store,
+            values: match store {
+                Store::Sibling => Values::MultiValue,
+                _ => Values::Lww,
+            },
+            level: match store {
+                Store::Majority => Level::Quorum,
+                Store::Timestamped => Level::Sloppy,
+                _ => Level::One,
+            },
+            nodes: 5,
+            mbit,
+            latency_ms: 1,
+            commit_ms: 0,
+            value_bytes,
+            trouble,
+        }
+    }
+
+    pub(crate) fn draw(store: Store, seed: u64) -> Self {
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+        rng.set_stream(store as u64);
+        loop {
+            let plan = Self {
+                seed,
+                ..Self::draw_any(store, rng)
+            };
+            let chance = (USUAL_REQUESTS / plan.request_count()).min(1.0);
+            if plan.is_feasible() && rng.random_bool(chance) {
+                return plan;
+            }
+        }
+    }
+
+    fn draw_any(store: Store, rng: &mut ChaCha8Rng) -> Self {
+        fn pick<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
+            *choices.choose(rng).expect("there are choices")
+        }
+        let seconds = pick(rng, &[1, 5, 15, 30]);
+        let commit_ms = pick(rng, &[1_000, 3_000, 100_000]);
+        let troubles = [
+            Trouble::Writes(seconds),
+            Trouble::Writes(20),
+            Trouble::Reads(seconds),
+            Trouble::SlowDisk(commit_ms),
+            Trouble::SlowLink,
+            Trouble::Pause,
+            Trouble::Wipe,
+            Trouble::Absence,
+            Trouble::Pipeline,
+        ];
+        let mbit = pick(rng, &[2, 8, 20, 50, 1_000]);
+        let value_bytes = pick(rng, &[64, 1_000, 16_000, 100_000, 1 << 20]);
+        let mut plan = Self::new(store, mbit, value_bytes, pick(rng, &troubles));
+        plan.nodes = rng.random_range(3..=9);
+        plan.latency_ms = pick(rng, &[1, 1, 10, 40]);
+        plan.commit_ms = pick(rng, &[0, 2, 20]);
+        let concurrent = [
+            Values::MultiValue,
+            Values::Causal,
+            Values::Expiring,
+            Values::Table,
+        ];
+        match store {
+            Store::Majority | Store::Causal => {
+                plan.values = pick(rng, &[Values::Lww, Values::Register]);
+                plan.level = pick(
+                    rng,
+                    &[plan.level, plan.level, Level::Quorum, Level::Linearizable],
+                );
+            }
+            Store::Timestamped => {}
+            Store::Sibling => {
+                plan.values = pick(rng, &concurrent);
+                plan.level = pick(rng, &[Level::One, Level::Quorum]);
+            }
+            Store::Gossip => {
+                plan.values = pick(rng, &[Values::Lww, Values::MultiValue, Values::Causal]);
+            }
+        }
+        plan
+    }
+
+    /// Returns the settings that the runtime gives the store.
+    pub(crate) fn config(&self) -> Config {
+        let mut config = Config::new(NodeId(1), self.nodes);
+        config.max_value_bytes = 2 << 20;
+        let hybrid = ClockKind::Hybrid {
+            drift_bound_ms: 60_000,
+        };
+        match self.store {
+            Store::Majority => config.partitions = 16,
+            Store::Timestamped => {
+                config = config.with_owners(self.nodes.div_ceil(2));
+                config.partitions = 4 * self.nodes;
+                config.clock = ClockKind::Caller;
+                config.write_quorum = config.replication_factor.div_ceil(2);
+                config.read_quorum = config.replication_factor - config.write_quorum + 1;
+            }
+            Store::Causal => {
+                config = config.with_owners(3);
+                config.partitions = 4 * self.nodes;
+                config.clock = hybrid;
+            }
+            Store::Sibling => config.clock = hybrid,
+            Store::Gossip => {
+                config.gossip = Some(Gossip {
+                    fanout: 5,
+                    peers: Vec::new(),
+                });
+            }
+        }
+        config
+    }
+
+    /// Returns the bytes of one value on a link.
+    pub(crate) const fn wire_bytes(&self) -> u64 {
+        self.value_bytes as u64 + OVERHEAD_BYTES
+    }
+
+    /// Returns the values that one link carries in a second.
+    pub(crate) fn values_per_second(&self) -> f64 {
+        (self.mbit * MBIT * 1_000) as f64 / self.wire_bytes() as f64
+    }
+
+    /// Returns the share of the keys that `node` replicates.
+    pub(crate) fn share_of(&self, node: NodeId) -> f64 {
+        let placement = self.config().placement();
+        let partitions = placement.partitions();
+        let own = partitions.filter(|partition| placement.owners(*partition).contains(&node));
+        own.count() as f64 / placement.partitions().count() as f64
+    }
+
+    /// Returns the writes per second, through random nodes, that fill the busiest node's link. A
+    /// replica receives each value that its own clients have not written.
+    pub(crate) fn write_capacity(&self) -> f64 {
+        let shares = (1..=self.nodes).map(|node| self.share_of(NodeId(node)));
+        let from_others = 1.0 - 1.0 / f64::from(self.nodes);
+        self.values_per_second() / (shares.fold(0.0, f64::max) * from_others)
+    }
+
+    /// Returns whether a link carries one value from each peer in a third of the timeout.
+    pub(crate) fn has_small_values(&self) -> bool {
+        let bytes = u64::from(self.nodes - 1) * self.wire_bytes();
+        bytes <= self.mbit * MBIT * TIMEOUT_MS / 3
+    }
+
+    /// Returns whether some cluster could pass the checks.
+    fn is_feasible(&self) -> bool {
+        let config = self.config();
+        // A forwarded value crosses two links.
+        let fits = 2 * self.wire_bytes() < self.mbit * MBIT * TIMEOUT_MS / 2;
+        match self.trouble {
+            Trouble::Writes(_) => fits,
+            Trouble::Reads(_) => fits && config.replication_factor < self.nodes,
+            _ => fits && self.has_small_values(),
+        }
+    }
+
+    fn request_count(&self) -> f64 {
+        let seconds_of_capacity = match self.trouble {
+            Trouble::Writes(seconds) => 5 * seconds,
+            Trouble::Reads(seconds) => 5 * seconds * u64::from(self.nodes),
+            _ => 10,
+        };
+        self.write_capacity() * seconds_of_capacity as f64
+    }
+}
