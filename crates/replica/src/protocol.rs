@@ -61,13 +61,13 @@
 //! | Inspect a node, or compare two nodes | [`Status`], [`Counters`], [`checksum()`] |
 //! | Detect failed peers | [`liveness`](crate::liveness) |
 
-mod backlog;
 mod checksum;
 pub(crate) mod clock;
 pub(crate) mod layout_agent;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod partition;
+mod resending;
 pub(crate) mod stand_in;
 
 pub use crate::api::{PartitionId, Placement, StoredCell};

@@ -23,7 +23,7 @@ use std::fmt;
 use crate::api::{
     Config, Lww, NodeId, Outcome, PartitionId, Placement, Policy, Request, RequestError, RequestId,
 };
-use crate::protocol::backlog::Backlog;
+use crate::protocol::resending::Backlog;
 use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;

@@ -48,9 +48,9 @@ use std::collections::BTreeSet;
 
 use crate::api::{Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId, StoredCell};
 use crate::protocol::Now;
-use crate::protocol::backlog::Backlog;
 use crate::protocol::clock::Clock;
 use crate::protocol::message::{Envelope, Message};
+use crate::protocol::resending::Backlog;
 use crate::storage::{StorageError, WriteBatch};
 
 use anti_entropy::AntiEntropy;

@@ -7,7 +7,7 @@ use crate::api::panics::caught;
 use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
-use crate::protocol::backlog::{Backlog, Resending};
+use crate::protocol::resending::{Backlog, Resending};
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {

@@ -14,8 +14,8 @@ use super::{Counters, Output};
 use crate::api::{ClockKind, Config, NodeId, Outcome, Policy, RequestError, RequestId};
 use crate::layout::Assignment;
 use crate::protocol::Now;
-use crate::protocol::backlog::Backlog;
 use crate::protocol::message::{Envelope, Message, SyncAnswer};
+use crate::protocol::resending::Backlog;
 
 /// Capacity of the output buffer that is kept when the driver takes the outputs.
 const KEPT_OUTPUTS: usize = 256;

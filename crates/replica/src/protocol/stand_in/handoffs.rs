@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use crate::protocol::backlog::transit_ms;
+use crate::protocol::resending::transit_ms;
 
 /// No further hint is sent while this many hints, or this many bytes, are unconfirmed.
 const WINDOW_HINTS: usize = 64;

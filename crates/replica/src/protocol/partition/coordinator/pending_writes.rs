@@ -12,8 +12,8 @@ use super::attempt::{Attempt, EventStatus, Objection};
 use super::requests::{NewWrite, PendingWrite};
 use crate::api::{Level, NodeId, OperationId, RequestId};
 use crate::protocol::Now;
-use crate::protocol::backlog::Backlog;
 use crate::protocol::partition::membership::Membership;
+use crate::protocol::resending::Backlog;
 
 /// The writes that this node coordinates and has not completed.
 ///

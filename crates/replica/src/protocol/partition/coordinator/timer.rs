@@ -2,8 +2,8 @@
 
 use crate::api::Policy;
 use crate::protocol::Now;
-use crate::protocol::backlog::Resending;
 use crate::protocol::partition::context::Context;
+use crate::protocol::resending::Resending;
 
 /// The deadline and the retransmission timer of one request.
 #[derive(Debug, Clone, Copy)]
