@@ -277,6 +277,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         self.knowledge.insert(dot);
     }
 
+    pub(crate) fn defer_tidying(&mut self, is_deferred: bool) {
+        self.knowledge.defer_tidying(is_deferred);
+    }
+
     /// Adds every possible dot of `writer` to the base context. Returns `true` if the base grew.
     pub(crate) fn close(&mut self, writer: ReplicaId) -> bool {
         self.knowledge.close(writer)

@@ -20,6 +20,8 @@ pub(crate) struct Exceptions<K> {
     steps: BTreeMap<Cut<K>, Arc<CausalContext>>,
     /// The union of all steps, which lets `strip` detect in one test that it has nothing to remove.
     named: CausalContext,
+    /// The number of steps that are not empty.
+    len: usize,
 }
 
 impl<K> Default for Exceptions<K> {
@@ -27,6 +29,7 @@ impl<K> Default for Exceptions<K> {
         Self {
             steps: BTreeMap::new(),
             named: CausalContext::default(),
+            len: 0,
         }
     }
 }
@@ -37,8 +40,8 @@ impl<K: Ord + Clone> Exceptions<K> {
     }
 
     /// Number of intervals that have an exception.
-    pub(crate) fn len(&self) -> usize {
-        self.steps.values().filter(|c| !c.is_empty()).count()
+    pub(crate) const fn len(&self) -> usize {
+        self.len
     }
 
     /// Returns the union of the additional contexts of all keys.
@@ -103,6 +106,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         for (_, step) in self.steps.range_mut(interval.start()..interval.end()) {
             if step.is_empty() {
                 *step = Arc::clone(context);
+                self.len += 1;
             } else if !step.includes(context) {
                 Arc::make_mut(step).join(context);
             }
@@ -130,6 +134,7 @@ impl<K: Ord + Clone> Exceptions<K> {
                 after = Arc::new(step.difference(base));
             }
             *step = Arc::clone(&after);
+            self.len -= usize::from(after.is_empty());
         }
         self.unite_equal_neighbours(&Interval::all());
     }
@@ -163,6 +168,7 @@ impl<K: Ord + Clone> Exceptions<K> {
             steps: BTreeMap::new(),
             // Collect all ranges at once. Joining the contexts one by one could be quadratic.
             named: contexts.flat_map(CausalContext::ranges).collect(),
+            len: 0,
         };
         for (interval, context) in steps {
             exceptions
@@ -174,6 +180,11 @@ impl<K: Ord + Clone> Exceptions<K> {
                     .insert(interval.end().clone(), Arc::default());
             }
         }
+        exceptions.len = exceptions
+            .steps
+            .values()
+            .filter(|step| !step.is_empty())
+            .count();
         exceptions
     }
 
@@ -207,7 +218,9 @@ impl<K: Ord + Clone> Exceptions<K> {
             .range(..cut)
             .next_back()
             .map(|(_, context)| Arc::clone(context));
-        self.steps.insert(cut.clone(), before.unwrap_or_default());
+        let before = before.unwrap_or_default();
+        self.len += usize::from(!before.is_empty());
+        self.steps.insert(cut.clone(), before);
     }
 
     /// Restores normal form after a change within `interval`.
@@ -218,6 +231,7 @@ impl<K: Ord + Clone> Exceptions<K> {
         for (cut, step) in self.steps.range(interval.start()..=interval.end()) {
             if *step == before {
                 redundant.push(cut.clone());
+                self.len -= usize::from(!step.is_empty());
             } else {
                 before = Arc::clone(step);
             }

@@ -64,6 +64,8 @@ use crate::store::exceptions::Exceptions;
 pub struct Knowledge<K> {
     base: CausalContext,
     exceptions: Exceptions<K>,
+    /// Whether a run of joins suspends the invariants. It is `false` at any other time.
+    is_untidy: bool,
 }
 
 /// A borrowed view of one key's causal context: the map's base context plus any additional context
@@ -272,9 +274,18 @@ impl<K: Ord + Clone> Knowledge<K> {
         grew
     }
 
+    /// Suspends the invariants, or restores them. The context of each key is right meanwhile.
+    pub(crate) fn defer_tidying(&mut self, is_deferred: bool) {
+        self.is_untidy = is_deferred;
+        self.settle();
+    }
+
     /// Restores the invariants: adds the events known for all keys to the base, and removes the
     /// base's events from the exceptions.
     fn settle(&mut self) {
+        if self.is_untidy {
+            return;
+        }
         if let Some(meet) = self.exceptions.meet() {
             self.base.join(&meet);
         }
@@ -330,6 +341,7 @@ impl<K> Default for Knowledge<K> {
         Self {
             base: CausalContext::default(),
             exceptions: Exceptions::default(),
+            is_untidy: false,
         }
     }
 }
@@ -399,7 +411,11 @@ mod wire {
             {
                 return Err(D::Error::custom(InvalidBytes::Exceptions));
             }
-            Ok(Self { base, exceptions })
+            Ok(Self {
+                base,
+                exceptions,
+                is_untidy: false,
+            })
         }
     }
 }

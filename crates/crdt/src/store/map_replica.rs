@@ -4,6 +4,7 @@ mod answers;
 mod changes;
 mod checks;
 mod listings;
+mod parts;
 
 pub use answers::{Budget, Delta, TransferChunk, Truncated};
 pub use changes::Written;
@@ -215,6 +216,15 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// If the copy differs from the entry. The replica is unchanged.
     pub fn reallocate(&mut self, key: &K, copy: impl FnOnce(&K, &C) -> (K, C)) {
         self.map.entries.reallocate(key, copy);
+    }
+
+    /// Begins or ends a run of joins that share one pass over the additional contexts of keys. The
+    /// replica must only join listings until the run ends.
+    ///
+    /// Only for the crate `replica`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn defer_tidying(&mut self, is_deferred: bool) {
+        self.map.defer_tidying(is_deferred);
     }
 
     /// Returns the underlying map.

@@ -92,6 +92,15 @@ pub struct TransferChunk<K, C> {
     pub next: Option<Cut<K>>,
 }
 
+/// The events that fit into one reply.
+pub(super) struct Named<'a, K, C> {
+    /// The cell and the events of each key.
+    pub(super) by_key: BTreeMap<&'a K, (Option<&'a C>, SmallVec<[Dot; 1]>)>,
+    pub(super) bytes: usize,
+    /// Whether no event is left for a further reply.
+    pub(super) is_all: bool,
+}
+
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Computes the updates that a peer with the causal context `remote` lacks, up to `budget`.
     ///
@@ -109,29 +118,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         budget: Budget,
         weigh: impl Fn(&K, &C) -> usize,
     ) -> Result<Delta<K, C>, Truncated> {
-        let missing = self.knowledge().base().difference(remote.base());
-        // The lost events of closed writers do not count as missing.
-        let missing = self.closed.existing(missing);
-        let all: u64 = missing.event_count();
-        let mut by_key: BTreeMap<&K, (Option<&C>, SmallVec<[Dot; 1]>)> = BTreeMap::new();
-        let mut events = 0_usize;
-        let mut bytes = 0_usize;
-        'ranges: for range in missing.ranges() {
-            for (dot, key) in self.log.names(range) {
-                if events > 0 && (events >= budget.events || bytes >= budget.bytes) {
-                    break 'ranges;
-                }
-                let key = key.ok_or(Truncated)?;
-                let (_, dots) = by_key.entry(key).or_insert_with(|| {
-                    let cell = self.map.get(key);
-                    bytes += cell.map_or(0, |cell| weigh(key, cell));
-                    (cell, SmallVec::new())
-                });
-                dots.push(dot);
-                events += 1;
-            }
-        }
-        let all_named = events as u64 == all;
+        let missing = self.missing_from(remote);
+        let Named {
+            by_key,
+            bytes,
+            is_all: all_named,
+        } = self.name_events(&missing, budget, &weigh)?;
         // Computed lazily, because most cells can be merged without a causal context.
         let shared = OnceCell::new();
         let shared = || shared.get_or_init(|| self.knowledge().base().intersection(remote.base()));
@@ -156,6 +148,45 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
             complete = self.list_exceptions(remote, budget, bytes, weigh, &mut listings);
         }
         Ok(Delta { listings, complete })
+    }
+
+    /// Returns the events of the base context that `remote` lacks, apart from lost ones.
+    pub(super) fn missing_from(&self, remote: &Knowledge<K>) -> CausalContext {
+        self.closed
+            .existing(self.knowledge().base().difference(remote.base()))
+    }
+
+    /// Groups the first of the `missing` events by their keys, as far as they fit into `budget`.
+    pub(super) fn name_events(
+        &self,
+        missing: &CausalContext,
+        budget: Budget,
+        weigh: impl Fn(&K, &C) -> usize,
+    ) -> Result<Named<'_, K, C>, Truncated> {
+        let mut by_key: BTreeMap<&K, (Option<&C>, SmallVec<[Dot; 1]>)> = BTreeMap::new();
+        let mut events = 0_usize;
+        let mut bytes = 0_usize;
+        'ranges: for range in missing.ranges() {
+            for (dot, key) in self.log.names(range) {
+                if events > 0 && (events >= budget.events || bytes >= budget.bytes) {
+                    break 'ranges;
+                }
+                let key = key.ok_or(Truncated)?;
+                let (_, dots) = by_key.entry(key).or_insert_with(|| {
+                    let cell = self.map.get(key);
+                    bytes += cell.map_or(0, |cell| weigh(key, cell));
+                    (cell, SmallVec::new())
+                });
+                dots.push(dot);
+                events += 1;
+            }
+        }
+        let is_all = events as u64 == missing.event_count();
+        Ok(Named {
+            by_key,
+            bytes,
+            is_all,
+        })
     }
 
     /// Returns the chunk of a full state transfer that starts at `from` and is limited by `budget`.
@@ -189,7 +220,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 
     /// Appends deltas for the key ranges whose additional context `remote` lacks. Returns `true` if
     /// all of them fit into the budget.
-    fn list_exceptions(
+    pub(super) fn list_exceptions(
         &self,
         remote: &Knowledge<K>,
         budget: Budget,
@@ -257,7 +288,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// base saves the peer from storing it as additional context for this key. `dots` are the key's
     /// missing and live events. The live events are redundant unless a peer has reported the wrong
     /// key for an event.
-    fn claim_beyond(
+    pub(super) fn claim_beyond(
         &self,
         known: Known<'_>,
         shared: &CausalContext,
