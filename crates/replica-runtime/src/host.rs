@@ -31,7 +31,6 @@ mod startup;
 mod suspects;
 mod watch;
 mod watchdog;
-mod window;
 pub mod wire;
 
 use bytes::Bytes;

@@ -32,6 +32,9 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// The transport MUST report each peer through [`Handler::reachable`]. A node treats a peer as down
 /// until then. A transport without connections reports all peers as reachable when it starts.
 ///
+/// A node relies on the order of frames to limit what it has in flight, so a transport should rarely
+/// reorder them. See [`Frame::follows_large_frames`] if large frames have their own channel.
+///
 /// [`testing::transport`](crate::testing::transport) tests an implementation.
 pub trait Transport: Send + Sync + 'static {
     /// Sends a frame to a peer, or drops it. It MUST NOT block.

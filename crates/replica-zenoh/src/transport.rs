@@ -90,7 +90,7 @@ impl Transport for ZenohTransport {
         let is_large = frame.len() >= LARGE_FRAME_BYTES;
         let is_split = is_large && lock(&self.presence).joins_parts(to);
         if let Some(running) = &*lock(&self.running) {
-            let lane = if is_large {
+            let lane = if is_large || frame.follows_large_frames() {
                 &running.large
             } else {
                 &running.small

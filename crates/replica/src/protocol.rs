@@ -82,6 +82,8 @@ pub(crate) use node::is_for_stand_in;
 pub use node::{
     Header, HistoryMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start,
 };
+#[doc(hidden)]
+pub use node::{Patience, Pressure};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };

@@ -8,6 +8,7 @@ mod backend;
 mod data_dir;
 mod inbox;
 mod layouts;
+mod lines;
 mod local;
 mod network;
 mod network_admin;

@@ -27,8 +27,7 @@ use super::mailbox::{Input, Inspection, Shared, URGENT_MESSAGES, Weighed};
 use super::plans::Plans;
 use super::saving::Saving;
 use super::watch::Watch;
-use super::watchdog::{Clients, Watchdog, timed_out};
-use super::window::Window;
+use super::watchdog::{Clients, Watchdog};
 use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
@@ -40,9 +39,6 @@ const KEPT_OUTPUTS: usize = 1 << 12;
 
 /// How long an actor without timers sleeps, in milliseconds.
 const IDLE_MS: u64 = 1_000;
-
-/// How often an actor with a backlog checks whether time alone has opened its window.
-const BACKLOG_MS: u64 = 10;
 
 /// Sends a message to a peer, or drops it. It MUST NOT block.
 pub type Router<T> = Box<dyn FnMut(NodeId, T) + Send>;
@@ -66,7 +62,6 @@ pub struct Actor<M: Machine> {
     plans: Plans,
     clients: Clients<M>,
     batch: Batch<M>,
-    window: Window,
     request_timeout: Duration,
     /// The number of consecutive batches that ended at one of their limits.
     full_batches: u64,
@@ -150,7 +145,6 @@ impl<M: Machine> Actor<M> {
                 outputs: Vec::new(),
                 inspections: Vec::new(),
             },
-            window: Window::new(timeout_ms),
             request_timeout: Duration::from_millis(timeout_ms),
             full_batches: 0,
             next_request: 0,
@@ -223,7 +217,7 @@ impl<M: Machine> Actor<M> {
         if alarm.is_elapsed() || due < alarm.deadline() {
             alarm.as_mut().reset(due);
         }
-        let has_work = self.inbox.has_backlog() && self.may_start();
+        let has_work = self.inbox.has_backlog();
         let first = tokio::select! {
             biased;
             () = future::ready(()), if has_work => None,
@@ -246,10 +240,7 @@ impl<M: Machine> Actor<M> {
     fn time_to_next_timer(&self) -> Duration {
         let elapsed_ms = now(self.started).elapsed_ms;
         let deadline = deadline(&*self.shared.read());
-        let mut wait_ms = deadline.map_or(IDLE_MS, |due| due.saturating_sub(elapsed_ms));
-        if self.inbox.has_backlog() {
-            wait_ms = wait_ms.min(BACKLOG_MS);
-        }
+        let wait_ms = deadline.map_or(IDLE_MS, |due| due.saturating_sub(elapsed_ms));
         let wait = Duration::from_millis(wait_ms);
         let save = self.saving.time_to_next_save().filter(|_| !self.has_failed);
         save.map_or(wait, |save| save.min(wait))
@@ -266,8 +257,7 @@ impl<M: Machine> Actor<M> {
         self.publish_impairments();
         self.inbox.expire(self.node);
         self.take_inputs(first);
-        let overload = self.inbox.check_overload(&self.window);
-        self.health.set_overload(overload);
+        self.publish_overload();
         match self.commit().and_then(|()| self.upgrade_disk()) {
             Ok(()) => self.shared.set_durable(true),
             Err(error) => self.fail(&error),
@@ -279,6 +269,14 @@ impl<M: Machine> Actor<M> {
             blocking(|| self.disk.handle_up());
         }
         self.release();
+    }
+
+    fn publish_overload(&mut self) {
+        let now = now(self.started);
+        let machine = self.shared.read();
+        let pressures = machine.keyspaces().map(|keyspace| keyspace.pressure(now));
+        let overload = self.inbox.check_overload(pressures, self.request_timeout);
+        self.health.set_overload(overload);
     }
 
     fn publish_impairments(&self) {
@@ -336,27 +334,23 @@ impl<M: Machine> Actor<M> {
         }
     }
 
-    fn handle(&mut self, machine: &mut M, input: Input<M>, bytes: usize, now: Now) {
+    fn handle(&mut self, machine: &mut M, input: Input<M>, now: Now) {
         let admission = self.space.admission(now);
         match input {
             Input::Request {
                 request,
                 client,
                 arrived,
+                stage,
                 ..
             } => {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
                 let waited_ms = milliseconds(arrived.elapsed());
-                self.window.note_wait(waited_ms);
-                let admission = admission.after_waiting(waited_ms, self.window.needed_ms());
+                let admission = admission.after_waiting(waited_ms, stage);
                 if let Err(error) = machine.handle_request(id, request, admission) {
-                    if error == timed_out(false) && self.window.is_overloaded() {
-                        self.inbox.note_rejection();
-                    }
                     M::reply(client, self.node, id, Err(error));
                 } else {
-                    self.window.start(id, bytes, self.clients.len());
                     self.clients.insert(id, client);
                 }
             }
@@ -428,12 +422,10 @@ impl<M: Machine> Actor<M> {
     }
 
     fn release(&mut self) {
-        self.window.advance(milliseconds(self.started.elapsed()));
         for output in self.batch.outputs.drain(..) {
             match output {
                 Output::Send(to, message) => (self.router)(to, message),
                 Output::Reply(id, result) => {
-                    self.window.end(id, result.is_ok());
                     if let Some(client) = self.clients.remove(&id) {
                         self.saving
                             .withhold(M::reply(client, self.node, id, result));

@@ -1,4 +1,4 @@
-//! Rejects requests that are bound to time out, and writes for which the disk has no space.
+//! Rejects requests that have timed out, and writes for which the disk has no space.
 //!
 //! A node with a nearly full disk rejects writes before it executes them, including forwarded ones.
 //! It drops the peer messages that add data, as if they were lost, and it still serves reads.
@@ -12,12 +12,12 @@ use bytes::Bytes;
 use crdt::causal::DotStore as _;
 use crdt::store::Listing;
 use replica::api::RequestId;
-use replica::protocol::{Message, MessageOf, Node, NodeMessage, Now};
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, Now, Patience};
 use replica::{NodeId, Policy, Request, RequestError};
 use std::time::{Duration, Instant};
 
-use super::Batches;
 use super::watchdog::timed_out;
+use super::{Batches, Stage};
 use crate::disk::Room;
 
 /// How often the free space is checked. A disk writes less than the reserve in this time.
@@ -46,8 +46,7 @@ const DEADLINE_BYTES: usize = 64;
 pub struct Admission {
     now: Now,
     waited_ms: u64,
-    /// The time that a request is expected to need once it has started.
-    needed_ms: u64,
+    patience: Patience,
     room: Room,
     /// Whether anti-entropy may add data although the disk is nearly full.
     may_catch_up: bool,
@@ -60,7 +59,7 @@ impl Admission {
         Self {
             now,
             waited_ms: 0,
-            needed_ms: 0,
+            patience: Patience::New,
             may_catch_up: false,
             room: Room::Enough,
         }
@@ -71,11 +70,26 @@ impl Admission {
         self.now
     }
 
-    pub(super) const fn after_waiting(self, waited_ms: u64, needed_ms: u64) -> Self {
+    pub(super) const fn after_waiting(self, waited_ms: u64, stage: Stage) -> Self {
         Self {
             waited_ms,
-            needed_ms,
+            patience: match stage {
+                Stage::First => Patience::New,
+                Stage::FollowUp => Patience::Invested,
+            },
             ..self
+        }
+    }
+
+    /// Returns the admission, on the same disk, of a request at `now` that has waited `waited_ms`.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn resumed(self, now: Now, waited_ms: u64) -> Self {
+        Self {
+            now,
+            ..self.after_waiting(waited_ms, Stage::First)
         }
     }
 
@@ -83,31 +97,25 @@ impl Admission {
     /// counts against its timeout.
     ///
     /// # Errors
-    /// Fails if the request has waited too long to complete in time, or is a write for which the
-    /// disk has no space.
+    /// Fails if the request has timed out, or is a write for which the disk has no space.
     pub fn request<P: Policy>(
         self,
         node: &mut Node<P>,
         id: RequestId,
-        mut request: Request<P::Write>,
+        request: Request<P::Write>,
     ) -> Result<(), RequestError> {
         let limit_ms = node.config().request_timeout_ms;
         let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
-        // A request with over half of its time left always starts, whatever the estimate says.
-        let left_ms = allowed_ms.saturating_sub(self.waited_ms);
-        let needed_ms = self.needed_ms.max(allowed_ms / 4);
-        if left_ms <= needed_ms.min(self.waited_ms) {
+        if self.waited_ms >= allowed_ms {
             return Err(timed_out(false));
         }
-        request.timeout_ms = Some(left_ms);
-
         if let Some(write) = request.command.written()
             && let Some(refusal) = self.refusal(node.config().node, || P::is_removal(write))
             && node.partition_for(request.command.key()).is_some()
         {
             return Err(refusal);
         }
-        node.handle_request(id, request, self.now);
+        node.handle_delayed_request(id, request, (self.waited_ms, self.patience), self.now);
         Ok(())
     }
 

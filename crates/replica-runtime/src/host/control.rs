@@ -106,12 +106,12 @@ pub(super) struct Health {
     overload: Mutex<Option<Overload>>,
 }
 
-/// A backlog with more requests than the node can start soon.
+/// More waiting requests than the node can start soon.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overload {
     pub(super) pending: usize,
     pub(super) limit: usize,
-    /// Whether requests have failed in this backlog. Until then, it may be a burst that completes.
+    /// Whether requests have been refused. Until then, it may be a burst that completes.
     pub(super) is_shedding: bool,
 }
 

@@ -5,6 +5,7 @@
 //! have already started.
 
 use replica::api::RequestId;
+use replica::protocol::Pressure;
 use replica::{NodeId, RequestError};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -13,11 +14,16 @@ use tokio::sync::mpsc;
 use super::control::Overload;
 use super::mailbox::{Input, Stage, Weighed};
 use super::watchdog::timed_out;
-use super::window::Window;
 use super::{InboxLimits, Machine};
 
 /// The shortest time between two searches of the backlog for expired requests.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A node is overloaded if a request has waited for this part of the request timeout.
+const WAIT_DIVISOR: u32 = 16;
+
+/// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
+const MANY_REQUESTS: usize = 1 << 10;
 
 /// The inputs that wait for an actor.
 pub(super) struct Inbox<M: Machine> {
@@ -28,7 +34,7 @@ pub(super) struct Inbox<M: Machine> {
     /// The earliest deadline in the backlog, and the time of the latest search for expired ones.
     next_expiry: Option<Instant>,
     last_search: Option<Instant>,
-    /// Whether a request has failed in the backlog during the current overload.
+    /// Whether the backlog has overflowed since it was last empty.
     is_shedding: bool,
     limits: InboxLimits,
 }
@@ -65,25 +71,31 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
-    /// Describes the waiting inputs if `window` cannot start them soon, or if they fill more than
-    /// half of the backlog.
-    pub(super) fn check_overload(&mut self, window: &Window) -> Option<Overload> {
-        if !self.has_backlog() {
-            self.is_shedding &= window.is_overloaded();
-            return None;
+    /// Describes the requests that wait here or for room in a keyspace, if one has waited long or
+    /// they would fill more than half of the backlog.
+    pub(super) fn check_overload(
+        &mut self,
+        keyspaces: impl Iterator<Item = Pressure>,
+        timeout: Duration,
+    ) -> Option<Overload> {
+        self.is_shedding &= self.has_backlog();
+        let mut pending = self.backlog.len();
+        let mut wait = match self.backlog.front().map(|(input, _)| &**input) {
+            Some(Input::Request { arrived, .. }) => arrived.elapsed(),
+            _ => Duration::ZERO,
+        };
+        let mut has_refused = false;
+        for pressure in keyspaces {
+            pending += pressure.waiting;
+            wait = wait.max(Duration::from_millis(pressure.longest_wait_ms));
+            has_refused |= pressure.is_overloaded;
         }
-        let pending = self.backlog.len() + self.arrivals.len();
-        let limit = window.backlog_limit().min(self.limits.inputs / 2);
-        (pending > limit).then_some(Overload {
+        let limit = self.limits.inputs / 2;
+        (wait > timeout / WAIT_DIVISOR || pending > limit).then_some(Overload {
             pending,
-            limit,
-            is_shedding: self.is_shedding,
+            limit: limit.min(MANY_REQUESTS),
+            is_shedding: self.is_shedding || (has_refused && pending > MANY_REQUESTS),
         })
-    }
-
-    /// Records that a request has waited in vain.
-    pub(super) fn note_rejection(&mut self) {
-        self.is_shedding |= self.has_backlog();
     }
 
     /// Appends an input to the backlog of `node`, or rejects a request that does not fit.
@@ -91,7 +103,7 @@ impl<M: Machine> Inbox<M> {
         if let Err(error) = self.check_capacity(bytes)
             && let Input::Request { client, .. } = *input
         {
-            self.note_rejection();
+            self.is_shedding |= self.has_backlog();
             M::reply(client, node, RequestId(0), Err(error));
         } else {
             self.push((input, bytes));
@@ -133,15 +145,9 @@ impl<M: Machine> Inbox<M> {
         self.backlog.push_back((input, bytes));
     }
 
-    /// Takes the oldest input of the backlog, unless it is a request that is younger than `age`.
-    pub(super) fn take_deferred(&mut self, age: Duration) -> Option<Weighed<M>> {
-        let (oldest, bytes) = self.backlog.front()?;
-        if let Input::Request { arrived, .. } = **oldest
-            && !age.is_zero()
-            && arrived.elapsed() < age
-        {
-            return None;
-        }
+    /// Takes the oldest input of the backlog.
+    pub(super) fn take_deferred(&mut self) -> Option<Weighed<M>> {
+        let (_, bytes) = self.backlog.front()?;
         self.backlog_bytes -= bytes;
         self.backlog.pop_front()
     }

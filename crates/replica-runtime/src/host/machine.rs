@@ -2,7 +2,7 @@
 
 use replica::api::{PartitionId, RequestId};
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::protocol::{Counters, MessageOf, Node, NodeOutput, Now, State};
+use replica::protocol::{Counters, MessageOf, Node, NodeOutput, Now, Pressure, State};
 use replica::storage::{StorageError, WriteBatch};
 use replica::{Config, NodeId, Policy, RequestError};
 use std::collections::BTreeMap;
@@ -162,6 +162,13 @@ pub trait Keyspace {
         0
     }
 
+    /// Describes the requests that wait for room. Only for this crate.
+    #[doc(hidden)]
+    fn pressure(&self, now: Now) -> Pressure {
+        let _ = now;
+        Pressure::default()
+    }
+
     /// Returns the sum of the partitions' counters.
     fn counters(&self) -> Counters;
 
@@ -241,6 +248,10 @@ impl<P: Policy> Keyspace for Node<P> {
 
     fn unsaved_keys(&self) -> usize {
         self.unsaved_keys()
+    }
+
+    fn pressure(&self, now: Now) -> Pressure {
+        self.pressure(now)
     }
 
     fn counters(&self) -> Counters {

@@ -118,7 +118,7 @@ impl<M: Machine> Watchdog<M> {
                 M::reply(client, node, RequestId(0), Err(timed_out(false)));
             }
         };
-        while let Some((input, _)) = lent.inbox.take_deferred(Duration::ZERO) {
+        while let Some((input, _)) = lent.inbox.take_deferred() {
             discard(*input);
         }
         let arrivals = &mut lent.inbox.arrivals;

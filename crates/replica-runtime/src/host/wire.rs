@@ -50,6 +50,12 @@ pub trait WireFormat: Serialize + DeserializeOwned {
     /// Replaces each value with the result of `map`, and returns whether the message is still valid.
     /// See [`replica::map_values`].
     fn map_values(&mut self, map: &mut dyn FnMut(Bytes) -> Bytes) -> bool;
+
+    /// Returns the [`NodeMessage::follows_large_messages`] of the protocol message, which becomes
+    /// [`Frame::follows_large_frames`]. The default is `false`.
+    fn follows_large_messages(&self) -> bool {
+        false
+    }
 }
 
 /// Encodes a message without copying its large values.
@@ -65,11 +71,13 @@ pub fn encode_pieces(message: &impl WireFormat, min_bytes: usize) -> Frame {
         message.visit_values(min_bytes, &mut |value| large.push(value.clone()));
     }
     let in_pieces = large.iter().map(Bytes::len).sum();
-    pieces::encode(
+    let mut frame = pieces::encode(
         message,
         large,
         HEADER_BYTES + weight.saturating_sub(in_pieces),
-    )
+    );
+    frame.follows_large = message.follows_large_messages();
+    frame
 }
 
 /// Decodes a received frame. If the frame has at least 64 KiB and one value fills more than half of

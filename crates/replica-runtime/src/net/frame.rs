@@ -18,6 +18,7 @@ pub struct Frame {
     /// The first piece. Most frames have no other.
     first: Bytes,
     rest: Vec<Bytes>,
+    pub(crate) follows_large: bool,
 }
 
 impl Frame {
@@ -41,6 +42,14 @@ impl Frame {
     /// Returns whether the frame has no bytes.
     pub const fn is_empty(&self) -> bool {
         self.first.is_empty()
+    }
+
+    /// Returns whether this small frame must not overtake the large frames before it.
+    ///
+    /// A transport with a separate channel for large frames sends it on that channel. Otherwise a
+    /// node cannot limit the large values in flight, and may overfill a slow link with them.
+    pub const fn follows_large_frames(&self) -> bool {
+        self.follows_large
     }
 
     /// Iterates over the pieces in order.
@@ -70,7 +79,7 @@ impl From<Bytes> for Frame {
     fn from(first: Bytes) -> Self {
         Self {
             first,
-            rest: Vec::new(),
+            ..Self::default()
         }
     }
 }

@@ -353,7 +353,7 @@ impl Transport for TcpTransport {
             }
             return;
         }
-        let lane = if bytes < limits.large_frame_bytes {
+        let lane = if bytes < limits.large_frame_bytes && !frame.follows_large_frames() {
             Lane::Small
         } else {
             Lane::Large

@@ -13,7 +13,7 @@ use super::Error;
 use super::machine::Single;
 use super::service::NodeService;
 use super::writers::Writers;
-use crate::host::{Control, Host, Mailbox, NodeState, Stage};
+use crate::host::{Control, Host, Mailbox, NodeState, Stage, timed_out};
 use crate::system::{milliseconds, unix_ms};
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
@@ -143,7 +143,10 @@ impl<P: Policy> Engine<P> {
     ) -> Result<Outcome<P::Cell>, Error> {
         let mut pause = FIRST_PAUSE;
         let mut result = self.attempt(stage, request, deadline).await;
-        while result.as_ref().is_err_and(Error::is_transient) {
+        while result
+            .as_ref()
+            .is_err_and(|error| error.is_transient() || self.may_wait_on(error, deadline))
+        {
             time::sleep_until(deadline.min(Instant::now() + pause)).await;
             // An attempt without time would replace the cause with a mere timeout.
             if Instant::now() + FIRST_PAUSE >= deadline {
@@ -156,7 +159,7 @@ impl<P: Policy> Engine<P> {
                     answered: 0,
                     may_take_effect: false,
                     ..
-                })) => break,
+                })) if result.as_ref().is_err_and(Error::is_transient) => break,
                 next => next,
             };
         }
@@ -170,6 +173,13 @@ impl<P: Policy> Engine<P> {
             "a request has completed"
         );
         result
+    }
+
+    /// Returns whether a request has waited for room in vain, and its call has a whole request
+    /// timeout left.
+    fn may_wait_on(&self, error: &Error, deadline: Instant) -> bool {
+        matches!(error, Error::Request(error) if *error == timed_out(false))
+            && Instant::now() + Duration::from_millis(self.config.request_timeout_ms) < deadline
     }
 
     async fn attempt(

@@ -273,6 +273,10 @@ impl<P: Policy> WireFormat for Packet<P> {
         wire::weight::<P>(&self.message)
     }
 
+    fn follows_large_messages(&self) -> bool {
+        self.message.follows_large_messages()
+    }
+
     fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
         visit_values::<P>(&self.message, min_bytes, visit);
     }

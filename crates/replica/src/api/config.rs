@@ -102,8 +102,8 @@ pub struct Config {
     /// The maximum number of in-flight requests. Further requests fail with
     /// [`RequestError::Overloaded`](crate::RequestError::Overloaded).
     ///
-    /// While requests keep waiting for each other, a node lowers the limit to the number that it
-    /// can complete in two thirds of the request timeout.
+    /// The limit applies to each partition, to the forwarded requests, and to the requests that
+    /// [wait for room](crate::Node#flow-control).
     pub max_pending: usize,
     /// The request timeout in milliseconds.
     pub request_timeout_ms: u64,

@@ -467,6 +467,14 @@ impl<C> Message<C> {
         )
     }
 
+    /// Returns whether the message carries new writes that the receiver has not asked for.
+    pub(crate) const fn is_pushed_write(&self) -> bool {
+        matches!(
+            self,
+            Self::Write { .. } | Self::Writes { .. } | Self::Delta { .. } | Self::Repair { .. }
+        )
+    }
+
     /// Returns the deltas mutably. A delta that other messages share is copied.
     fn listings_mut(&mut self) -> &mut [StoreListing<C>]
     where

@@ -1,10 +1,12 @@
 //! A node: its partitions, and requests for keys that others own.
 
+mod admission;
 mod batching;
 mod behind;
 mod copy_pace;
 mod failure;
 mod fetch_window;
+mod flow;
 mod forwarding;
 mod history;
 mod layouts;
@@ -23,11 +25,12 @@ use std::fmt;
 use crate::api::{
     Config, Lww, NodeId, Outcome, PartitionId, Placement, Policy, Request, RequestError, RequestId,
 };
-use crate::protocol::resending::Backlog;
 use crate::protocol::{Now, Output, Partition, StandIn};
 use crate::storage::WriteBatch;
 pub use behind::Requester;
 use fetch_window::FetchWindow;
+use flow::{Charge, Links, Queue, Signal, Windows};
+pub use flow::{Patience, Pressure};
 use forwarding::Forwards;
 use history::Histories;
 pub use history::HistoryMessage;
@@ -38,6 +41,9 @@ pub(crate) use replication::is_for_stand_in;
 use routing::Waiting;
 use serving::{Asked, Serving};
 pub use starting::Start;
+
+/// The capacity of the output buffer that is kept between calls.
+const KEPT_OUTPUTS: usize = 1 << 12;
 
 type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 
@@ -62,6 +68,15 @@ type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 /// - A write with an idempotency key ([`Request::named`]) goes to the next replica as a retry.
 ///   So does a write at [`Level::Sloppy`](crate::Level::Sloppy).
 ///
+/// # Flow control
+///
+/// A node limits the bytes in flight to each peer, and the requests that wait for peers, to what
+/// was acknowledged recently. A further request waits inside the node without any effect, for up to
+/// two thirds of its timeout, and then fails with [`RequestError::Deadline`]. The requests for one
+/// key start in order. See also [`NodeMessage::follows_large_messages`].
+///
+/// # Shutdown
+///
 /// To stop a node without leaving the outcome of forwarded writes unknown, call
 /// [`handle_leave`](Self::handle_leave) first.
 #[expect(
@@ -77,18 +92,22 @@ pub struct Node<P: Policy = Lww> {
     stand_in: StandIn<P>,
     histories: Histories,
     window: FetchWindow,
-    /// The backlog of the requests that the partitions coordinate.
-    backlog: Backlog,
+    links: Links<P>,
+    /// The room for the requests that the partitions coordinate.
+    windows: Windows,
+    queue: Queue<P::Write>,
     /// The stand-in's messages to other nodes.
     hints: Vec<NodeOutput<P>>,
-    /// The origin of each request that a local partition coordinates.
-    origins: HashMap<RequestId, Origin, FixedState>,
+    /// The origin of each request that a local partition coordinates, and the room that it holds.
+    origins: HashMap<RequestId, (Origin, Option<Charge>), FixedState>,
     next_request: u64,
     /// During a graceful shutdown, the peers that may still wait for a reply from this node.
     awaited_by: Option<BTreeSet<NodeId>>,
     outputs: Vec<NodeOutput<P>>,
     /// A buffer for the outputs of a partition. It is empty between calls.
     taken: Vec<Output<P::Cell>>,
+    /// A buffer for the outputs that have yet to pass the links. It is empty between calls.
+    produced: Vec<NodeOutput<P>>,
     /// `None` if the configuration determines the replicas for good.
     layouts: Option<Box<Layouts>>,
     /// The plans that were given to a node that manages no layout.
@@ -194,6 +213,8 @@ impl<P: Policy> Node<P> {
             self.forwards.next_due(),
             self.stand_in.deadline(),
             self.waiting.due_ms,
+            self.queue.due_ms,
+            self.links.due_ms(),
             self.agent().and_then(|agent| agent.deadline()),
             self.layouts
                 .as_ref()
@@ -239,7 +260,17 @@ impl<P: Policy> Node<P> {
     /// are durable.
     pub fn take_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         let first = outputs.len();
-        self.take_full_outputs(outputs);
+        if self.is_upgraded() {
+            let mut produced = std::mem::take(&mut self.produced);
+            self.take_full_outputs(&mut produced);
+            self.links.pass(&mut produced, self.now.elapsed_ms, outputs);
+            produced.shrink_to(KEPT_OUTPUTS);
+            self.produced = produced;
+        } else {
+            self.take_full_outputs(outputs);
+            self.links
+                .pass(&mut Vec::new(), self.now.elapsed_ms, outputs);
+        }
         self.abbreviate(&mut outputs[first..]);
     }
 
@@ -295,8 +326,7 @@ impl<P: Policy> Node<P> {
     /// Starts a client request, and forwards it if this node is not a replica of the key. The
     /// result arrives as a [`NodeOutput::Reply`] with the same `id`.
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
-        self.now = now;
-        self.start_request(Origin::Client(id), request, now);
+        self.handle_delayed_request(id, request, (0, Patience::New), now);
     }
 
     /// Processes a message that the driver received from the peer `from`.
@@ -321,6 +351,10 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         self.now = now;
+        if let Some(signal) = Signal::of(&message) {
+            return self.handle_signal(from, signal, now);
+        }
+        self.links.note_message(from);
         if self.layouts.is_some() && !self.has_active_layout() && message.needs_upgrade() {
             self.handle_upgraded();
         }
@@ -344,7 +378,9 @@ impl<P: Policy> Node<P> {
                 request,
             } => self.serve((from, asker, number), life, request, refusal, now),
             NodeMessage::Life { number, life } => {
-                let next = self.forwards.note_epoch(from, number, life, now);
+                let next = self
+                    .forwards
+                    .note_epoch(from, number, life, &self.config, now);
                 self.send_forward(next, now);
                 self.release_any(now);
             }
@@ -355,6 +391,7 @@ impl<P: Policy> Node<P> {
                     .note_answer(from, number, result, &self.config, now);
                 self.send_forward(next, now);
                 self.release_any(now);
+                self.start_queued(now);
             }
             NodeMessage::Leaving => self.forwards.note_leaving(from),
             NodeMessage::Farewell => self.note_farewell(from),
@@ -370,26 +407,34 @@ impl<P: Policy> Node<P> {
     /// Call this at the time that [`deadline`](Self::deadline) returns.
     pub fn handle_timeout(&mut self, now: Now) {
         self.now = now;
+        self.links.handle_timeout(now.elapsed_ms, &mut self.outputs);
+        let unacknowledged = self.links.unacknowledged(now.elapsed_ms);
         for partition in self.partitions.values_mut() {
             if now.has_reached(partition.deadline()) {
-                *partition.backlog_mut() = self.backlog.shared(self.origins.len());
+                partition.set_unacknowledged(&unacknowledged);
                 partition.handle_timeout(now);
             }
         }
         self.stand_in.handle_timeout(now);
-        for next in self.forwards.expire(now) {
+        for next in self.forwards.expire(&unacknowledged, &self.config, now) {
             self.send_forward(Some(next), now);
         }
         self.handle_layout_timeout(now);
         self.take_stand_in_outputs(now);
         self.release_any(now);
+        self.review_queue(now);
     }
 
     /// Reports that the peer `node` has become reachable or unreachable.
     ///
     /// The report is a hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
+        self.now = now;
         self.forwards.set_reachable(node, reachable);
+        self.links.reset(node);
+        if reachable && self.is_upgraded() {
+            self.links.greet(node, now.elapsed_ms, &mut self.outputs);
+        }
         if !reachable {
             self.note_farewell(node);
             self.histories.forget(node);
@@ -399,6 +444,7 @@ impl<P: Policy> Node<P> {
         }
         self.with_agent(now, |agent| agent.handle_reachable(node, reachable, now));
         self.release_any(now);
+        self.start_queued(now);
     }
 
     /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
@@ -465,6 +511,16 @@ impl<P: Policy> Node<P> {
 
     fn send(&mut self, to: NodeId, message: MessageOf<P>) {
         self.outputs.push(NodeOutput::Send { to, message });
+    }
+
+    /// Forgets a request that a partition has ended, and returns where its reply goes.
+    fn end_request(&mut self, id: RequestId, is_success: bool) -> Option<Origin> {
+        let (origin, charge) = self.origins.remove(&id)?;
+        if let Some(charge) = charge {
+            self.windows
+                .free(charge, is_success, &self.config, self.now.elapsed_ms);
+        }
+        Some(origin)
     }
 
     fn reply_to(&mut self, origin: Origin, result: Answer<P>) {

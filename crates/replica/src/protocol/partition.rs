@@ -31,6 +31,7 @@ mod dispatch;
 mod explain;
 mod fences;
 pub(super) mod fetch;
+mod flow;
 mod gc;
 mod inspect;
 mod lifecycle;
@@ -50,7 +51,6 @@ use crate::api::{Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId,
 use crate::protocol::Now;
 use crate::protocol::clock::Clock;
 use crate::protocol::message::{Envelope, Message};
-use crate::protocol::resending::Backlog;
 use crate::storage::{StorageError, WriteBatch};
 
 use anti_entropy::AntiEntropy;
@@ -151,10 +151,6 @@ impl<P: Policy> Partition<P> {
             State::Entering => self.switch.deadline_ms,
             _ => self.coordinator.next_due_ms(),
         }
-    }
-
-    pub(super) const fn backlog_mut(&mut self) -> &mut Backlog {
-        &mut self.cx.backlog
     }
 
     /// Returns the fetcher, whose bulk requests from now on wait for

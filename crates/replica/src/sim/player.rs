@@ -99,6 +99,10 @@ impl<P: Simulated> Player<P> {
         };
         simulation.network = schedule.network.clone();
         simulation.capacity = schedule.capacity;
+        // Workloads choose their variants by smaller divisors of the seed.
+        if schedule.shipped && schedule.seed % 11 < 4 {
+            simulation.set_least_room(256);
+        }
         Self {
             simulation,
             workload,

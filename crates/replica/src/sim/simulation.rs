@@ -93,6 +93,8 @@ pub struct Simulation<P: Simulated = Lww> {
     pub network: Network,
     pub(super) capacity: Option<Capacity>,
     pub(super) queues: Queues,
+    /// Overrides the bytes that each node may always have in flight.
+    least_room_bytes: Option<usize>,
     nodes: BTreeMap<NodeId, SimNode<P>>,
     /// The replicas of each partition, in the latest layout.
     pub(super) owners: BTreeMap<PartitionId, Vec<NodeId>>,
@@ -204,6 +206,7 @@ impl<P: Simulated> Simulation<P> {
             network: Network::default(),
             capacity: None,
             queues: Queues::default(),
+            least_room_bytes: None,
             nodes: BTreeMap::new(),
             queue: BinaryHeap::new(),
             queued: BTreeMap::new(),
@@ -300,6 +303,19 @@ impl<P: Simulated> Simulation<P> {
     /// is the default.
     pub const fn set_capacity(&mut self, capacity: Option<Capacity>) {
         self.capacity = capacity;
+    }
+
+    /// Lets each node have only `bytes` in flight until it gets acknowledgements, so that the few
+    /// requests of a run have to wait for room.
+    pub(super) fn set_least_room(&mut self, bytes: usize) {
+        self.least_room_bytes = Some(bytes);
+        for node in self
+            .nodes
+            .values_mut()
+            .filter_map(|machine| machine.node.as_mut())
+        {
+            node.set_least_room(bytes);
+        }
     }
 
     /// Returns the virtual time, in milliseconds since the start of the simulation.

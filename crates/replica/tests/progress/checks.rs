@@ -22,13 +22,14 @@ pub(crate) type Verdict = Result<String, String>;
 
 pub(crate) fn check<P: Stores>(plan: Plan) -> Verdict {
     let mut run = Run::<P>::new(plan);
-    match plan.trouble {
+    let verdict = match plan.trouble {
         Trouble::Writes(seconds) => run.overload_with_writes(1_000 * seconds),
         Trouble::Reads(seconds) => run.overload_with_reads(1_000 * seconds),
         Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run.slow_down_one_node(),
         Trouble::Wipe | Trouble::Absence => run.catch_up_under_writes(),
         Trouble::Pipeline => run.pipeline_through_a_stall(),
-    }
+    };
+    verdict.map_err(|failure| format!("{failure}; KB sent: {}", run.world.describe_traffic()))
 }
 
 impl<P: Stores> Run<P> {

@@ -15,6 +15,9 @@ pub(crate) const MBIT: u64 = 125;
 /// An allowance for the key, the dot, the timestamp and the headers that travel with a value.
 const OVERHEAD_BYTES: u64 = 128;
 
+/// An allowance for one writer in a causal context.
+const WRITER_BYTES: u64 = 16;
+
 /// A seed accepts a plan with more requests than this only with a proportionally lower chance.
 const USUAL_REQUESTS: f64 = 5_000.0;
 
@@ -141,7 +144,12 @@ impl Plan {
         let value_bytes = pick(rng, &[64, 1_000, 16_000, 100_000, 1 << 20]);
         let mut plan = Self::new(store, mbit, value_bytes, pick(rng, &troubles));
         plan.nodes = rng.random_range(3..=9);
-        plan.latency_ms = pick(rng, &[1, 1, 10, 40]);
+        // The fastest links are those of a local network.
+        plan.latency_ms = if mbit < 1_000 {
+            pick(rng, &[1, 1, 10, 40])
+        } else {
+            1
+        };
         plan.commit_ms = pick(rng, &[0, 2, 20]);
         let concurrent = [
             Values::MultiValue,
@@ -201,9 +209,18 @@ impl Plan {
         config
     }
 
-    /// Returns the bytes of one value on a link.
-    pub(crate) const fn wire_bytes(&self) -> u64 {
-        self.value_bytes as u64 + OVERHEAD_BYTES
+    /// Returns the bytes of one value on a link, with the query and its reply if a write needs one.
+    pub(crate) fn wire_bytes(&self) -> u64 {
+        let is_ordered = matches!(self.values, Values::Lww | Values::Register);
+        let is_linearizable = self.level == Level::Linearizable;
+        let queries = is_linearizable || (self.values == Values::Table && self.level != Level::One);
+        let context = if is_ordered && !queries {
+            0
+        } else {
+            WRITER_BYTES * u64::from(self.nodes)
+        };
+        let messages = if queries { 3 } else { 1 };
+        self.value_bytes as u64 + messages * (OVERHEAD_BYTES + context)
     }
 
     /// Returns the values that one link carries in a second.

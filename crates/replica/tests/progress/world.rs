@@ -1,8 +1,9 @@
 //! Nodes that work in batches, as the runtime's event loop does, in virtual time.
 
 use replica::api::RequestId;
-use replica::protocol::{MessageOf, Node, NodeOutput, Now, Partition, Start, State};
+use replica::protocol::{Message, MessageOf, Node, NodeOutput, Now, Partition, Start, State};
 use replica::{Config, NodeId, Policy, Request, RequestError};
+use std::mem::{Discriminant, discriminant};
 
 use crate::network::{Arrival, Link};
 
@@ -39,8 +40,15 @@ pub(crate) struct World<P: Policy> {
     pub(crate) now_ms: u64,
     pub(crate) machines: Vec<Machine<P>>,
     pub(crate) calls: Vec<Call>,
+    /// The bytes sent, by the kind of message.
+    traffic: Vec<(Kind<P>, String, u64)>,
     config: Config,
 }
+
+type Kind<P> = (
+    Discriminant<MessageOf<P>>,
+    Option<Discriminant<Message<<P as Policy>::Cell>>>,
+);
 
 impl<P: Policy> World<P> {
     /// Starts a new cluster, and lets its nodes meet.
@@ -49,6 +57,7 @@ impl<P: Policy> World<P> {
             now_ms: 0,
             machines: Vec::new(),
             calls: Vec::new(),
+            traffic: Vec::new(),
             config: config.clone(),
         };
         for id in world.ids() {
@@ -174,12 +183,14 @@ impl<P: Policy> World<P> {
         for output in std::mem::take(&mut machine.outputs) {
             match output {
                 NodeOutput::Send { to, message } => {
-                    let receiver = self.machine(to);
-                    if is_connected && receiver.is_connected {
+                    if is_connected && self.machine(to).is_connected {
                         let size = postcard::experimental::serialized_size(&message);
                         let bytes = FRAME_BYTES + size.expect("messages serialise") as u64;
-                        let follows_large = false;
-                        receiver.link.send(id, (bytes, message), follows_large);
+                        let follows_large = message.follows_large_messages();
+                        self.count(&message, bytes);
+                        self.machine(to)
+                            .link
+                            .send(id, (bytes, message), follows_large);
                     }
                 }
                 NodeOutput::Reply { request, result } => {
@@ -189,6 +200,27 @@ impl<P: Policy> World<P> {
                 }
             }
         }
+    }
+
+    /// Lists the kilobytes that were sent in each kind of message.
+    pub(crate) fn describe_traffic(&self) -> String {
+        let kinds = self
+            .traffic
+            .iter()
+            .map(|(_, name, bytes)| format!("{name} {}", bytes / 1_000));
+        kinds.collect::<Vec<_>>().join(", ")
+    }
+
+    fn count(&mut self, message: &MessageOf<P>, bytes: u64) {
+        let inner = message.envelope().map(|(_, envelope)| &envelope.message);
+        let kind = (discriminant(message), inner.map(discriminant));
+        if let Some((.., sum)) = self.traffic.iter_mut().find(|(known, ..)| *known == kind) {
+            *sum += bytes;
+            return;
+        }
+        let text = inner.map_or_else(|| format!("{message:?}"), |inner| format!("{inner:?}"));
+        let name = text.chars().take_while(char::is_ascii_alphabetic).collect();
+        self.traffic.push((kind, name, bytes));
     }
 
     fn open(&self, node: NodeId, start: Start) -> Node<P> {

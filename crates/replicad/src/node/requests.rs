@@ -51,6 +51,13 @@ impl Job {
         }
     }
 
+    pub(super) fn connection(&self) -> Option<usize> {
+        match self {
+            Self::Operation(request, _) => request.allowance.connection(),
+            Self::Steps(request) => request.allowance.connection(),
+        }
+    }
+
     /// Returns the connection and the key of a write.
     pub(super) fn writer(&self) -> Option<(usize, Bytes)> {
         let (is_write, allowance, key) = match self {

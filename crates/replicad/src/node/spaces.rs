@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::layouts::Owned;
+use super::lines::{Lines, Waiting};
 use super::options::SpaceConfigs;
 use super::probes::{Probes, Tally};
 use super::requests::{Client, Done, Job};
@@ -43,6 +44,9 @@ pub(super) struct Spaces<S: StringPolicy> {
     effects: BTreeMap<RequestId, Told>,
     /// The key on which each connection may have a write that yields to another operation.
     yielded: BTreeMap<usize, Bytes>,
+    lines: Lines,
+    /// The state of the disk and the time at the latest input.
+    admission: Admission,
     probes: Probes,
     trails: Trails,
     /// Empty between calls. They are kept for their capacity.
@@ -74,6 +78,8 @@ impl<S: StringPolicy> Spaces<S> {
             following: None,
             effects: BTreeMap::new(),
             yielded: BTreeMap::new(),
+            lines: Lines::default(),
+            admission: Admission::at(Now::default()),
             probes: Probes::default(),
             trails: Trails::default(),
             buffers: Default::default(),
@@ -134,6 +140,64 @@ impl<S: StringPolicy> Spaces<S> {
                 .set_max_cell_bytes(configs.strings.max_cell_bytes);
             self.types
                 .set_max_cell_bytes(configs.records().max_cell_bytes);
+        }
+    }
+
+    /// Passes a request to its keyspace.
+    fn start(&mut self, id: RequestId, job: Job, admission: Admission) -> Result<(), RequestError> {
+        let connection = job.connection();
+        let writer = job.writer();
+        // The writes of a connection keep their order across keys.
+        if let Some((connection, key)) = &writer
+            && let Some(earlier) = self.yielded.get(connection).filter(|it| *it != key)
+        {
+            self.strings.stop_yielding(earlier, admission.now());
+        }
+        let writer = writer.filter(|_| job.overwrites_string());
+        match job {
+            Job::Operation(request, probe) => match request.operation.space() {
+                Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
+                Space::Types => self.start_on_record(id, request, admission),
+            },
+            Job::Steps(request) => self.start_steps(id, request, admission),
+        }?;
+        let is_queued = self.strings.is_queued(id) || self.types.is_queued(id);
+        if let Some(connection) = connection.filter(|_| is_queued) {
+            self.lines.open(connection, id);
+        }
+        if let Some((connection, key)) = writer
+            && (is_queued || self.strings.is_yielding(&key))
+        {
+            self.yielded.insert(connection, key);
+        }
+        Ok(())
+    }
+
+    /// Starts the requests whose predecessors no longer wait for room. The actor takes the changes
+    /// of a batch after its outputs, so those of these requests are committed in time.
+    fn advance_lines(&mut self, outputs: &mut Vec<Output<Self>>) {
+        let connections = self.lines.connections();
+        if connections.is_empty() {
+            return;
+        }
+        let now = self.admission.now();
+        // Once a request has waited in vain, slowing the clients down has not sufficed.
+        let is_overloaded = self
+            .keyspaces()
+            .any(|keyspace| keyspace.pressure(now).is_overloaded);
+        for connection in connections {
+            while let Some(Waiting { id, job, since_ms }) = self.lines.next(connection, |id| {
+                self.strings.is_queued(id) || self.types.is_queued(id)
+            }) {
+                let waited_ms = if is_overloaded {
+                    now.elapsed_ms - since_ms
+                } else {
+                    0
+                };
+                if let Err(error) = self.start(id, job, self.admission.resumed(now, waited_ms)) {
+                    outputs.push(Output::Reply(id, Err(error)));
+                }
+            }
         }
     }
 
@@ -263,6 +327,7 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     }
 
     fn lead(&mut self, now: Now) {
+        self.admission = self.admission.resumed(now, 0);
         self.strings.lead(&mut self.types, now);
         self.follow_layout();
     }
@@ -279,31 +344,23 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     ) -> Result<(), RequestError> {
         self.follow_upgrade();
         trails::asked(self.node(), id, &job);
-        let writer = job.writer();
-        // The writes of a connection keep their order across keys.
-        if let Some((connection, key)) = &writer
-            && let Some(earlier) = self.yielded.get(connection).filter(|it| *it != key)
+        self.admission = admission;
+        match job
+            .connection()
+            .filter(|connection| self.lines.contains(*connection))
         {
-            self.strings.stop_yielding(earlier, admission.now());
+            Some(connection) => {
+                let since_ms = admission.now().elapsed_ms;
+                self.lines.push(connection, Waiting { id, job, since_ms });
+                Ok(())
+            }
+            None => self.start(id, job, admission),
         }
-        let writer = writer.filter(|_| job.overwrites_string());
-        match job {
-            Job::Operation(request, probe) => match request.operation.space() {
-                Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
-                Space::Types => self.start_on_record(id, request, admission),
-            },
-            Job::Steps(request) => self.start_steps(id, request, admission),
-        }?;
-        if let Some((connection, key)) = writer
-            && self.strings.is_yielding(&key)
-        {
-            self.yielded.insert(connection, key);
-        }
-        Ok(())
     }
 
     fn handle_message(&mut self, from: NodeId, (message, name): Traced<S>, admission: Admission) {
         self.follow_upgrade();
+        self.admission = admission;
         let requester = || match &message {
             KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
                 self.strings.requester_of_answer(message)
@@ -327,6 +384,7 @@ impl<S: StringPolicy> Machine for Spaces<S> {
 
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>) {
         self.follow_upgrade();
+        self.advance_lines(outputs);
         let (mut strings, mut types) = std::mem::take(&mut self.buffers);
         // A message can carry the name of only one traced request.
         let is_batching = !trails::is_wanted();
@@ -344,7 +402,9 @@ impl<S: StringPolicy> Machine for Spaces<S> {
             });
         }
         self.probes.end_outputs();
-        self.yielded.retain(|_, key| self.strings.is_yielding(key));
+        self.yielded.retain(|connection, key| {
+            self.strings.is_yielding(key) || self.lines.contains(*connection)
+        });
         for output in types.drain(..) {
             outputs.push(match output {
                 NodeOutput::Send { to, message } => {

@@ -200,6 +200,14 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
         }
     }
 
+    fn follows_large_messages(&self) -> bool {
+        match self {
+            Self::Space(KeyspaceMessage::Strings(message)) => message.follows_large_messages(),
+            Self::Space(KeyspaceMessage::Records(message)) => message.follows_large_messages(),
+            _ => false,
+        }
+    }
+
     fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
         if let Self::Space(message) | Self::Named(_, message) = self {
             match message {

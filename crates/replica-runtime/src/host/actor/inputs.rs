@@ -46,7 +46,6 @@ impl<M: Machine> Actor<M> {
         let mut bytes = 0;
         loop {
             let now = now(self.started);
-            self.window.advance(now.elapsed_ms);
             let mut machine = shared.write();
             let mut is_last = false;
             for _ in 0..LOCKED_INPUTS {
@@ -55,7 +54,7 @@ impl<M: Machine> Actor<M> {
                         inputs += 1;
                         bytes += weight;
                         self.saving.add_bytes(weight);
-                        self.handle(&mut machine, *input, weight, now);
+                        self.handle(&mut machine, *input, now);
                         machine.lead(now);
                     }
                     Selected::Deferred => {}
@@ -113,11 +112,6 @@ impl<M: Machine> Actor<M> {
         }
     }
 
-    /// Returns whether a further request may start. A node that stops starts all of them.
-    pub(super) const fn may_start(&self) -> bool {
-        self.is_stopping || self.window.is_open()
-    }
-
     /// Full batches alternate between the backlog and the arrivals, so that neither starves.
     fn prefers_backlog(&self) -> bool {
         self.full_batches % 2 == 1 && self.inbox.has_backlog()
@@ -125,32 +119,21 @@ impl<M: Machine> Actor<M> {
 
     /// Takes an input from the backlog or from the arrivals, of which `first` is the oldest.
     fn select_input(&mut self, first: Option<Weighed<M>>) -> Selected<M> {
-        let may_start = self.may_start();
-        // A request that has timed out gets its error even while the window is closed.
-        let age = if may_start {
-            Duration::ZERO
-        } else {
-            self.request_timeout
-        };
-
         if first.is_none()
             && self.prefers_backlog()
-            && let Some(input) = self.inbox.take_deferred(age)
+            && let Some(input) = self.inbox.take_deferred()
         {
             return Selected::Input(input);
         }
         let Some((input, bytes)) = first.or_else(|| self.next_input()) else {
             return self
                 .inbox
-                .take_deferred(age)
+                .take_deferred()
                 .map_or(Selected::Nothing, Selected::Input);
         };
 
         self.shared.dequeue(bytes);
-        if self
-            .inbox
-            .must_defer(&input, !may_start || self.full_batches > 1)
-        {
+        if self.inbox.must_defer(&input, self.full_batches > 1) {
             self.inbox.defer(self.node, (input, bytes));
             return Selected::Deferred;
         }

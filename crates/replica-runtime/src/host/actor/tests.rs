@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use tokio::sync::oneshot;
 
 use super::super::saving::EARLY_BYTES;
-use super::super::window::MAX_HEADROOM;
+use super::super::watchdog::timed_out;
 use super::*;
 use crate::disk::Room;
 use crate::host::{Admission, NodeState, Stage};
@@ -265,33 +265,52 @@ fn time_in_the_inbox_counts_against_the_timeout() {
 }
 
 #[test]
-fn request_is_rejected_only_if_it_has_used_half_of_its_time_and_needs_more_than_the_rest() {
+fn request_is_refused_only_if_it_has_used_two_thirds_of_its_time() {
     let mut node = Node::<Lww>::bootstrap(Config::new(NODE, 1), 1, Now::default()).expect("valid");
-    for (waited_ms, needed_ms, starts) in [(40, 500, true), (60, 30, true), (60, 50, false)] {
-        let admission = Admission::at(Now::default()).after_waiting(waited_ms, needed_ms);
+    for (waited_ms, starts) in [(40, true), (60, true), (70, false)] {
+        let admission = Admission::at(Now::default()).after_waiting(waited_ms, Stage::First);
         let request = Request::new(put("a"), Level::One).within(100);
-        let result = admission.request(&mut node, RequestId(needed_ms), request);
-        assert_eq!(result.is_ok(), starts, "{waited_ms} and {needed_ms} ms");
+        admission
+            .request(&mut node, RequestId(1), request)
+            .expect("time is left");
+        let [NodeOutput::Reply { result, .. }] = &node.take_ready().outputs[..] else {
+            panic!("the request has no reply");
+        };
+        assert_eq!(result.is_ok(), starts, "{waited_ms} ms");
     }
+}
+
+/// Passes one request to an actor that is too busy to start it, and returns the reply so far.
+fn submit_to_busy(
+    actor: &mut Actor<Single<Lww>>,
+    log: &Log,
+    (stage, deadline): (Stage, Option<Instant>),
+    bytes: usize,
+) -> Reply {
+    let (client, reply) = oneshot::channel();
+    let request = Request::new(put("a"), Level::One);
+    let submitted = log
+        .mailbox()
+        .submit_at(stage, deadline, request, client, bytes);
+    submitted.expect("the inbox is empty");
+    let (input, bytes) = actor.next_input().expect("it was submitted");
+    actor.shared.dequeue(bytes);
+    if actor.inbox.must_defer(&input, true) {
+        actor.inbox.defer(NODE, (input, bytes));
+    } else {
+        actor.run_batch(Some((input, 0)));
+    }
+    reply
 }
 
 #[test]
 fn request_in_the_backlog_fails_at_its_own_deadline() {
     let (mut actor, log) = actor(InboxLimits::default(), |_| ());
-    let mut submit = |deadline| {
-        let (client, mut reply) = oneshot::channel();
-        let request = Request::new(put("a"), Level::Quorum);
-        log.mailbox()
-            .submit_at(Stage::First, deadline, request, client, 0)
-            .expect("the inbox is empty");
-        (0..3).for_each(|_| actor.step());
-        reply.try_recv().ok()
-    };
-    // No peer replies, so the last of these requests waits in the backlog.
-    for _ in 0..=MAX_HEADROOM {
-        assert_eq!(submit(None), None);
-    }
-    assert_eq!(submit(Some(Instant::now())), Some(Err(timed_out(false))));
+    let mut patient = submit_to_busy(&mut actor, &log, (Stage::First, None), 0);
+    let mut late = submit_to_busy(&mut actor, &log, (Stage::First, Some(Instant::now())), 0);
+    actor.inbox.expire(NODE);
+    assert_eq!(late.try_recv(), Ok(Err(timed_out(false))));
+    assert!(patient.try_recv().is_err());
 }
 
 #[test]
@@ -303,21 +322,13 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
         },
         |_| (),
     );
-    let mut submit = |stage, level, bytes| {
-        let (client, mut reply) = oneshot::channel();
-        let request = Request::new(put("a"), level);
-        log.mailbox()
-            .submit_at(stage, None, request, client, bytes)
-            .expect("the inbox is empty");
-        (0..3).for_each(|_| actor.step());
-        reply.try_recv().ok()
+    let mut submit = |stage, bytes| {
+        submit_to_busy(&mut actor, &log, (stage, None), bytes)
+            .try_recv()
+            .ok()
     };
-    // No peer replies, so these requests close the window.
-    for _ in 0..MAX_HEADROOM {
-        assert_eq!(submit(Stage::First, Level::Quorum, 0), None);
-    }
     assert!(matches!(
-        [80, 21, 20, 0].map(|bytes| submit(Stage::First, Level::One, bytes)),
+        [80, 21, 20, 0].map(|bytes| submit(Stage::First, bytes)),
         [
             None,
             Some(Err(RequestError::TooMuchWaiting { .. })),
@@ -325,8 +336,13 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
             Some(Err(RequestError::Overloaded { .. }))
         ]
     ));
-    assert_eq!(submit(Stage::FollowUp, Level::Quorum, 100), None);
-    assert_eq!(actor.clients.len(), MAX_HEADROOM + 1);
+    actor.publish_overload();
+    assert!(log.mailbox().control().rejection().is_some());
+    assert!(matches!(
+        submit_to_busy(&mut actor, &log, (Stage::FollowUp, None), 100).try_recv(),
+        Ok(Ok(_))
+    ));
+    assert!(log.mailbox().control().rejection().is_none());
 
     let request = Request::new(put("b"), Level::One);
     let forward = NodeMessage::Forward {
@@ -335,13 +351,17 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
         life: None,
         request,
     };
+    assert!(
+        !actor
+            .inbox
+            .must_defer(&Input::Message(NodeId(2), forward.clone()), true)
+    );
     log.mailbox().deliver(NodeId(2), forward, 100);
     actor.step();
     assert!(matches!(
         lock(&log.sent).pop(),
         Some(NodeMessage::Life { .. })
     ));
-    assert!(log.mailbox().control().rejection().is_some());
 }
 
 #[test]

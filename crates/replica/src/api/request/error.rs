@@ -109,8 +109,7 @@ pub enum RequestError {
     Overloaded {
         /// The number of requests in flight.
         pending: usize,
-        /// [`Config::max_pending`](crate::Config::max_pending), or under lasting overload the
-        /// number of requests that can complete within the request timeout.
+        /// [`Config::max_pending`](crate::Config::max_pending), or the limit of a driver's queue.
         limit: usize,
     },
     /// The write would need a timestamp that is further ahead of this node's wall clock than the

@@ -48,7 +48,7 @@ impl<P: Policy> Node<P> {
     }
 
     fn requester(&self, request: RequestId) -> Option<Requester> {
-        self.origins.get(&request).map(|origin| match *origin {
+        self.origins.get(&request).map(|(origin, _)| match *origin {
             Origin::Client(request) => Requester::Client(request),
             Origin::Peer((node, _, number)) => Requester::Peer { node, number },
         })

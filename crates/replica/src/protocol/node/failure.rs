@@ -19,6 +19,7 @@ impl<P: Policy> Node<P> {
         error: &StorageError,
         dropped: Vec<NodeOutput<P>>,
     ) {
+        self.links.drop_held();
         if let Some(failed) = self.partitions.get_mut(&partition) {
             failed.handle_storage_failure(error, &[]);
         }

@@ -1,13 +1,17 @@
 //! Forwarding requests to a replica. [`serving`](super::serving) is the replica's side.
 
+mod replicas;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::flow::{Charge, HEADER_BYTES, Rule, Size, WindowId};
 use super::{Answer, MessageOf, NodeMessage};
 use crate::api::panics::caught;
 use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
-use crate::protocol::resending::{Backlog, Resending};
+use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
+use replicas::{Replicas, Stay};
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
@@ -19,28 +23,11 @@ pub(super) struct Forwards<P: Policy> {
     boot_id: u64,
     /// The forwarding epoch that each replica has reported.
     epochs: BTreeMap<NodeId, u64>,
-    avoided: Avoided,
+    replicas: Replicas,
     /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
     /// How often a request was sent again.
     sent_again: u64,
-    backlog: Backlog,
-}
-
-/// The nodes that get a request only if no other replica is available.
-#[derive(Default)]
-struct Avoided {
-    unreachable: BTreeSet<NodeId>,
-    suspected: BTreeSet<NodeId>,
-    /// The nodes that have announced their shutdown and are still reachable.
-    leaving: BTreeSet<NodeId>,
-}
-
-impl Avoided {
-    fn contains(&self, node: NodeId) -> bool {
-        let sets = [&self.unreachable, &self.suspected, &self.leaving];
-        sets.iter().any(|nodes| nodes.contains(&node))
-    }
 }
 
 struct Pending<P: Policy> {
@@ -50,6 +37,7 @@ struct Pending<P: Policy> {
     owners: Vec<NodeId>,
     /// Which of the owners was asked last.
     asked: usize,
+    stay: Stay,
     /// The epoch of that replica. It executes the write only in this epoch.
     epoch: Option<u64>,
     /// How many owners have refused one after the other, without a silent one between them.
@@ -89,10 +77,9 @@ impl<P: Policy> Forwards<P> {
             next: random >> 1,
             boot_id: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
             epochs: BTreeMap::new(),
-            avoided: Avoided::default(),
+            replicas: Replicas::default(),
             farewells: BTreeSet::new(),
             sent_again: 0,
-            backlog: Backlog::default(),
         }
     }
 
@@ -103,16 +90,17 @@ impl<P: Policy> Forwards<P> {
 
     pub(super) fn set_reachable(&mut self, node: NodeId, reachable: bool) {
         if reachable {
-            self.avoided.unreachable.remove(&node);
+            self.replicas.unreachable.remove(&node);
+            self.replicas.forget_delays(node);
         } else {
-            self.avoided.unreachable.insert(node);
-            self.avoided.leaving.remove(&node);
+            self.replicas.unreachable.insert(node);
+            self.replicas.leaving.remove(&node);
             self.forget_epoch(node);
         }
     }
 
     pub(super) const fn unreachable(&self) -> &BTreeSet<NodeId> {
-        &self.avoided.unreachable
+        &self.replicas.unreachable
     }
 
     /// Returns whether a forwarded request for `key` has no reply yet.
@@ -139,10 +127,10 @@ impl<P: Policy> Forwards<P> {
 
     pub(super) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
         if suspected {
-            self.avoided.suspected.insert(node);
+            self.replicas.suspected.insert(node);
             self.forget_epoch(node);
-        } else {
-            self.avoided.suspected.remove(&node);
+        } else if self.replicas.suspected.remove(&node) {
+            self.replicas.forget_delays(node);
         }
     }
 
@@ -157,7 +145,7 @@ impl<P: Policy> Forwards<P> {
     /// Avoids a replica that is shutting down. It gets a farewell once it has replied to all
     /// requests.
     pub(super) fn note_leaving(&mut self, node: NodeId) {
-        self.avoided.leaving.insert(node);
+        self.replicas.leaving.insert(node);
         self.forget_epoch(node);
         self.farewells.insert(node);
     }
@@ -184,7 +172,36 @@ impl<P: Policy> Forwards<P> {
         self.pending.get(&number).map(|pending| pending.request)
     }
 
-    /// Forwards a request to the preferred owner that can be reached.
+    /// Returns the position of the most preferred of `owners` that makes progress.
+    pub(super) fn choose(
+        &self,
+        owners: &[NodeId],
+        size: Size,
+        config: &Config,
+        now_ms: u64,
+    ) -> usize {
+        self.replicas
+            .choose(owners.iter().copied(), size, config, now_ms)
+            .unwrap_or(0)
+    }
+
+    pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
+        self.replicas.windows.has_room(window, rule, now_ms)
+    }
+
+    /// Records how long `node` has taken to acknowledge messages of `size`.
+    pub(super) fn note_delay(&mut self, node: NodeId, size: Size, delay_ms: u64) {
+        self.replicas.note_delay(node, size, delay_ms);
+    }
+
+    /// Records that messages of `size` to `node` take at least `delay_ms`.
+    pub(super) fn note_wait(&mut self, node: NodeId, size: Size, delay_ms: u64) {
+        if delay_ms > self.replicas.latest_delay_ms(node, size) {
+            self.replicas.note_delay(node, size, delay_ms);
+        }
+    }
+
+    /// Forwards a request to the [chosen](Self::choose) owner.
     pub(super) fn start(
         &mut self,
         request: RequestId,
@@ -205,25 +222,22 @@ impl<P: Policy> Forwards<P> {
         // The replica reports a write whose size cannot be measured.
         let size = || forwarded.command.written().map_or(0, P::size);
         let bytes = caught::<P, _>(size).unwrap_or(0);
-        if let Err(error) = self
-            .backlog
-            .admit(config, self.pending.len(), bytes, now.elapsed_ms)
-        {
-            let result = Err(error);
-            return Some(Next::Reply { request, result });
-        }
-
+        let charged_bytes = HEADER_BYTES + forwarded.command.key().len() + bytes;
         let limit_ms = config.request_timeout_ms;
         let timeout_ms = forwarded.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
-        let asked = owners
-            .iter()
-            .position(|o| !self.avoided.contains(*o))
-            .unwrap_or(0);
+        let asked = self.choose(&owners, Size::of(charged_bytes), config, now.elapsed_ms);
         let number = self.next;
         self.next = self.next.wrapping_add(1);
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
+        let stay = Stay {
+            charge: Charge::new(owners[asked], forwarded.level, charged_bytes),
+            number,
+            since_ms: now.elapsed_ms,
+        };
+        self.replicas.begin(stay);
         let pending = Pending {
+            stay,
             request,
             epoch,
             partition,
@@ -234,7 +248,7 @@ impl<P: Policy> Forwards<P> {
             is_doubtful: false,
             has_moved: false,
             deadline_ms: now.elapsed_ms + timeout_ms,
-            resending: resending.with_load(bytes, self.pending.len()),
+            resending: resending.with_size(bytes),
         };
         let next = pending.send(number, self.boot_id, now);
         let due_ms = pending.due_ms();
@@ -262,10 +276,12 @@ impl<P: Policy> Forwards<P> {
         pending.has_moved |= matches!(result, Err(RequestError::Moving { .. }));
         if is_refusal && pending.refusals + 1 < pending.owners.len() {
             pending.refusals += 1;
-            pending.ask_next(&self.epochs, &self.avoided);
+            pending.ask_next(&self.epochs, &mut self.replicas, config, now);
             return Some(pending.send(number, self.boot_id, now));
         }
         let mut pending = self.pending.remove(&number)?;
+        self.replicas
+            .end(pending.stay, result.is_ok(), config, now.elapsed_ms);
         if is_refusal && pending.has_moved && !pending.is_doubtful {
             let left_ms = pending.deadline_ms.saturating_sub(now.elapsed_ms);
             pending.forwarded.timeout_ms = Some(left_ms);
@@ -273,10 +289,6 @@ impl<P: Policy> Forwards<P> {
                 request: pending.request,
                 forwarded: pending.forwarded,
             });
-        }
-        if result.is_ok() {
-            self.backlog
-                .record(config, &pending.resending, now.elapsed_ms);
         }
         let result = result.map_err(|error| pending.as_far_as_known(error));
         Some(Next::Reply {
@@ -294,6 +306,7 @@ impl<P: Policy> Forwards<P> {
         from: NodeId,
         number: u64,
         epoch: u64,
+        config: &Config,
         now: Now,
     ) -> Option<Next<P>> {
         // Without a pending request, the message may predate a restart of this node.
@@ -306,9 +319,12 @@ impl<P: Policy> Forwards<P> {
         if is_new || pending.become_retry() {
             pending.is_doubtful |= !is_new;
             pending.epoch = Some(epoch);
+            pending.resending.sent_ms = now.elapsed_ms;
             return Some(pending.send(number, self.boot_id, now));
         }
         let pending = self.pending.remove(&number)?;
+        self.replicas
+            .end(pending.stay, false, config, now.elapsed_ms);
         let request = pending.request;
         let result = Err(RequestError::Unreachable {
             partition: pending.partition,
@@ -319,7 +335,12 @@ impl<P: Policy> Forwards<P> {
 
     /// Fails the requests that are past their deadline, and retransmits the others if due. A read,
     /// or a write that is safe to retry, goes to the next replica.
-    pub(super) fn expire(&mut self, now: Now) -> Vec<Next<P>> {
+    pub(super) fn expire(
+        &mut self,
+        unacknowledged: &Unacknowledged,
+        config: &Config,
+        now: Now,
+    ) -> Vec<Next<P>> {
         let mut next = Vec::new();
         let now_ms = now.elapsed_ms;
         if !now.has_reached(self.due_ms) {
@@ -329,8 +350,9 @@ impl<P: Policy> Forwards<P> {
         let expired = expired.filter(|(_, p)| now_ms >= p.deadline_ms);
         let expired: Vec<u64> = expired.map(|(number, _)| *number).collect();
         for pending in expired.into_iter().filter_map(|n| self.pending.remove(&n)) {
+            self.replicas.end(pending.stay, false, config, now_ms);
             let may_take_effect = pending.forwarded.command.is_write();
-            let is_cut_off = |owner: &NodeId| self.avoided.unreachable.contains(owner);
+            let is_cut_off = |owner: &NodeId| self.replicas.unreachable.contains(owner);
             let result = Err(if pending.owners.iter().all(is_cut_off) {
                 RequestError::Unreachable {
                     partition: pending.partition,
@@ -349,16 +371,23 @@ impl<P: Policy> Forwards<P> {
             });
         }
         for (number, pending) in &mut self.pending {
-            if pending.resending.take_due(&self.backlog, now_ms) {
-                self.sent_again += 1;
-                let is_write = pending.forwarded.command.is_write();
-                if !is_write || pending.become_retry() {
-                    pending.is_doubtful |= is_write;
-                    pending.refusals = 0;
-                    pending.ask_next(&self.epochs, &self.avoided);
-                }
-                next.push(pending.send(*number, self.boot_id, now));
+            if !pending.take_due(&self.replicas, now_ms) {
+                continue;
             }
+            let replica = pending.owners[pending.asked];
+            let delivery = unacknowledged.delivery(replica, pending.resending.sent_ms);
+            let is_write = pending.forwarded.command.is_write();
+            if delivery == Delivery::InFlight && !self.replicas.suspected.contains(&replica) {
+                continue;
+            } else if !is_write || pending.become_retry() {
+                pending.is_doubtful |= is_write;
+                pending.refusals = 0;
+                pending.ask_next(&self.epochs, &mut self.replicas, config, now);
+            } else if delivery != Delivery::Unknown {
+                continue;
+            }
+            self.sent_again += 1;
+            next.push(pending.send(*number, self.boot_id, now));
         }
         self.due_ms = self.pending.values().map(Pending::due_ms).min();
         next
@@ -411,13 +440,37 @@ impl<P: Policy> Pending<P> {
         self.deadline_ms.min(self.resending.due_ms)
     }
 
-    /// Turns to the next owner, one that is not avoided if there is one.
-    fn ask_next(&mut self, epochs: &BTreeMap<NodeId, u64>, avoided: &Avoided) {
+    /// Returns whether a retransmission is due. It is not while the replica takes this long for
+    /// other requests too.
+    fn take_due(&mut self, replicas: &Replicas, now_ms: u64) -> bool {
+        if now_ms >= self.resending.due_ms {
+            let window = self.stay.charge.window;
+            let usual_ms = replicas.latest_delay_ms(window.coordinator, window.size);
+            self.resending.postpone(self.stay.since_ms + 2 * usual_ms);
+        }
+        self.resending.take_due(now_ms)
+    }
+
+    /// Turns to the next owner, one that makes progress if there is one.
+    fn ask_next(
+        &mut self,
+        epochs: &BTreeMap<NodeId, u64>,
+        replicas: &mut Replicas,
+        config: &Config,
+        now: Now,
+    ) {
+        let now_ms = now.elapsed_ms;
+        replicas.end(self.stay, false, config, now_ms);
         let count = self.owners.len();
-        let mut others = (1..count).map(|step| (self.asked + step) % count);
-        let usable = others.find(|next| !avoided.contains(self.owners[*next]));
-        self.asked = usable.unwrap_or((self.asked + 1) % count);
-        self.epoch = epochs.get(&self.owners[self.asked]).copied();
+        let others = (1..count).map(|step| self.owners[(self.asked + step) % count]);
+        let position = replicas.choose(others, self.stay.charge.window.size, config, now_ms);
+        self.asked = (self.asked + 1 + position.unwrap_or(0)) % count;
+        let replica = self.owners[self.asked];
+        self.epoch = epochs.get(&replica).copied();
+        self.stay.charge.window.coordinator = replica;
+        self.stay.since_ms = now_ms;
+        self.resending.sent_ms = now_ms;
+        replicas.begin(self.stay);
     }
 
     /// Builds the message to the current replica, with the remaining time as its timeout.

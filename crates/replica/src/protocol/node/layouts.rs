@@ -294,7 +294,7 @@ impl<P: Policy> Node<P> {
         }
         for reply in replies {
             if let Output::Reply { request, result } = reply
-                && let Some(origin) = self.origins.remove(&request)
+                && let Some(origin) = self.end_request(request, result.is_ok())
             {
                 self.reply_to(origin, result);
             }

@@ -1,7 +1,7 @@
 //! Passing replication messages between the network and the partitions or the stand-in.
 
 use super::batching::OpenBatches;
-use super::{Header, MessageOf, Node, NodeMessage, NodeOutput, Origin};
+use super::{Header, MessageOf, Node, NodeMessage, NodeOutput, Origin, Signal};
 use crate::api::{NodeId, PartitionId, Policy};
 use crate::protocol::{Envelope, HintMessage, Message, Now, Output, State};
 
@@ -27,9 +27,33 @@ impl<P: Policy> Node<P> {
         };
         let agrees = is_hint || self.layouts.is_none() || partition.agrees_with(from, header.epoch);
         let before = partition.state();
-        *partition.backlog_mut() = self.backlog.shared(self.origins.len());
+        let earlier_outputs = partition.outputs().len();
+        let is_push = envelope.message.is_pushed_write();
+        if matches!(envelope.message, Message::SyncRequest { .. }) {
+            partition.set_link_congested(self.links.is_congested(from, now.elapsed_ms));
+        }
         partition.handle_message_in(header.epoch, from, envelope, now);
-        self.backlog = *partition.backlog_mut();
+        if is_push && partition.lags() && partition.is_upgraded() {
+            self.links.signal(from, Signal::Pause(id));
+        }
+        // The queued requests must start now, because taking the outputs cannot start any.
+        let mut has_freed_room = false;
+        let outputs = partition
+            .outputs()
+            .get(earlier_outputs..)
+            .filter(|_| !self.queue.is_empty());
+        for output in outputs.into_iter().flatten() {
+            if let Output::Reply { request, result } = output
+                && let Some(charge) = self
+                    .origins
+                    .get_mut(request)
+                    .and_then(|(_, charge)| charge.take())
+            {
+                self.windows
+                    .free(charge, result.is_ok(), &self.config, now.elapsed_ms);
+                has_freed_room = true;
+            }
+        }
         let may_release =
             partition.take_released() || partition.state() != before || before == State::Leaving;
         if let Some(bytes) = partition.take_copied_bytes()
@@ -39,6 +63,9 @@ impl<P: Policy> Node<P> {
         }
         if may_release {
             self.release_any(now);
+        }
+        if has_freed_room {
+            self.start_queued(now);
         }
         if !agrees {
             self.with_agent(now, |agent| agent.compare_with(from, now));
@@ -50,7 +77,8 @@ impl<P: Policy> Node<P> {
         let mut taken = std::mem::take(&mut self.taken);
         let mut answers = Vec::new();
         let has_header = self.has_active_layout();
-        for (id, partition) in &mut self.partitions {
+        let mut partitions = std::mem::take(&mut self.partitions);
+        for (id, partition) in &mut partitions {
             partition.take_outputs(&mut taken);
             if taken.is_empty() {
                 continue;
@@ -70,17 +98,20 @@ impl<P: Policy> Node<P> {
                         let message = message_of::<P>(*id, header, envelope);
                         outputs.push(NodeOutput::Send { to, message });
                     }
-                    Output::Reply { request, result } => match self.origins.remove(&request) {
-                        // After a reply to a peer, the others must keep their order.
-                        Some(Origin::Client(request)) if answers.is_empty() => {
-                            self.outputs.push(NodeOutput::Reply { request, result });
+                    Output::Reply { request, result } => {
+                        match self.end_request(request, result.is_ok()) {
+                            // After a reply to a peer, the others must keep their order.
+                            Some(Origin::Client(request)) if answers.is_empty() => {
+                                self.outputs.push(NodeOutput::Reply { request, result });
+                            }
+                            Some(origin) => answers.push((origin, result)),
+                            None => {}
                         }
-                        Some(origin) => answers.push((origin, result)),
-                        None => {}
-                    },
+                    }
                 }
             }
         }
+        self.partitions = partitions;
         self.taken = taken;
         outputs.extend(std::mem::take(&mut self.hints));
         for (origin, result) in answers {

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Node, Origin};
+use super::{Charge, Node, Origin};
 use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::protocol::{Now, Partition};
 
@@ -34,6 +34,7 @@ pub(super) struct Waiting<P: Policy> {
 
 struct Waiter<P: Policy> {
     origin: Origin,
+    charge: Option<Charge>,
     partition: PartitionId,
     request: Request<P::Write>,
     deadline_ms: u64,
@@ -132,25 +133,33 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Starts a request, or lets it wait until it can start.
-    pub(super) fn start_request(&mut self, origin: Origin, request: Request<P::Write>, now: Now) {
+    /// Starts an admitted request, or lets it wait until it can start. It takes the room `charge`
+    /// if this node coordinates it.
+    pub(super) fn start_request(
+        &mut self,
+        origin: Origin,
+        partition: PartitionId,
+        request: Request<P::Write>,
+        charge: Option<Charge>,
+        now: Now,
+    ) {
         let key = request.command.key();
         if request.level == Level::One {
             self.release_yielding(key, now);
         }
-        let partition = self.placement.partition_of(key);
         let follows_forwards = self.waiting.has_new_role(partition, now);
         let route = self.route(origin, partition, key, follows_forwards);
         let yields_until_ms = self.yields_until_ms(partition, &request, now);
         if !matches!(route, Route::Wait) && yields_until_ms.is_none() {
-            return self.send_along(route, origin, partition, request, now);
+            return self.send_along(route, (origin, charge), partition, request, now);
         }
         let pending = self.waiting.queue.len();
         let limit = self.config.max_pending;
         if pending >= limit {
             return self.reply_to(origin, Err(RequestError::Overloaded { pending, limit }));
         }
-        let waiter = self.waiter(origin, request, follows_forwards, now);
+        let mut waiter = self.waiter(origin, request, follows_forwards, now);
+        waiter.charge = charge;
         let key = waiter.request.command.key();
         let limits = &mut self.waiting.yield_limits;
         if let Some(until_ms) = limits.get(key).copied().or(yields_until_ms) {
@@ -200,7 +209,13 @@ impl<P: Policy> Node<P> {
                 self.waiting.queue.push_back(waiter);
             } else {
                 waiter.request.timeout_ms = Some(left_ms);
-                self.send_along(route, origin, partition, waiter.request, now);
+                self.send_along(
+                    route,
+                    (origin, waiter.charge),
+                    partition,
+                    waiter.request,
+                    now,
+                );
             }
         }
     }
@@ -251,7 +266,7 @@ impl<P: Policy> Node<P> {
     fn send_along(
         &mut self,
         route: Route,
-        origin: Origin,
+        (origin, charge): (Origin, Option<Charge>),
         partition: PartitionId,
         request: Request<P::Write>,
         now: Now,
@@ -260,9 +275,11 @@ impl<P: Policy> Node<P> {
             Route::Local => {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
-                self.origins.insert(id, origin);
+                self.origins.insert(id, (origin, charge));
+                if let Some(charge) = charge {
+                    self.windows.take(charge);
+                }
                 if let Some(partition) = self.partitions.get_mut(&partition) {
-                    *partition.backlog_mut() = self.backlog.shared(self.origins.len() - 1);
                     partition.handle_request(id, request, now);
                 }
             }
@@ -289,6 +306,7 @@ impl<P: Policy> Node<P> {
         let timeout_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
         Waiter {
             origin,
+            charge: None,
             partition: self.placement.partition_of(request.command.key()),
             request,
             deadline_ms: now.elapsed_ms + timeout_ms,

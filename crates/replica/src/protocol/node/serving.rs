@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Answer, Node, NodeMessage, Origin};
+use super::{Answer, Node, NodeMessage, Origin, Patience};
 use crate::api::{MAX_NODES, NodeId, Policy, Request, RequestError};
 use crate::protocol::{Now, Partition, State};
 
@@ -90,9 +90,14 @@ impl<P: Policy> Node<P> {
         // unknown. This request has not started, so another replica can take it.
         let has_failed = own == Some(State::StorageFailed);
         let failure = has_failed.then_some(RequestError::NodeFailed(self.config.node));
+        let patience = if request.command.is_write() {
+            Patience::Invested
+        } else {
+            Patience::New
+        };
         match failure.or_else(|| refusal.filter(|_| request.command.is_write())) {
             Some(refusal) => self.answer_peer(asked, Err(refusal)),
-            None => self.start_request(Origin::Peer(asked), request, now),
+            None => self.admit(Origin::Peer(asked), request, (0, patience), now),
         }
     }
 

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Backlog, FetchWindow, Forwards, Histories, Layouts, Node, Serving, Waiting};
+use super::{
+    FetchWindow, Forwards, Histories, Layouts, Links, Node, Queue, Serving, Waiting, Windows,
+};
 use crate::api::{Config, ConfigError, MAX_NODES, NodeId, PartitionId, Policy};
 use crate::protocol::layout_agent::LayoutAgent;
 use crate::protocol::{Now, Partition, StandIn};
@@ -271,7 +273,10 @@ impl<P: Policy> Node<P> {
             is_batching: false,
             is_hedging: false,
             window: FetchWindow::default(),
-            backlog: Backlog::default(),
+            links: Links::new(&config, random),
+            windows: Windows::default(),
+            queue: Queue::new(random),
+            produced: Vec::new(),
             hints: Vec::new(),
             unmanaged_plans: Vec::new(),
             now,

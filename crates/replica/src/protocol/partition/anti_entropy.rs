@@ -10,6 +10,7 @@
 //! Replicated Database Maintenance*, 1987.
 
 mod audit;
+mod recent;
 
 use bytes::Bytes;
 use crdt::causal::{CausalContext, Cell as _, Dot, DotStore as _};
@@ -25,6 +26,7 @@ use crate::protocol::Now;
 use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
 use audit::Audits;
 pub(super) use audit::Corrupt;
+use recent::Recent;
 
 /// Approximate size of a range of events in a message.
 const BYTES_OF_RANGE: usize = 16;
@@ -32,7 +34,7 @@ const BYTES_OF_RANGE: usize = 16;
 /// The size below which a value costs little more than the causal context that could replace it.
 const MIN_LEFT_OUT_BYTES: usize = 128;
 
-/// The number of exceptions from which a gossip node [ignores pushed writes](ignores_pushes).
+/// The number of exceptions from which a replica that is catching up, or any gossip node, [`lags`].
 const MAX_PUSHED_EXCEPTIONS: usize = 16;
 
 /// The periodic exchanges of a serving node.
@@ -42,6 +44,7 @@ pub(super) struct AntiEntropy {
     /// For each peer, the number of consecutive replies in which its log did not cover the gap.
     truncations: BTreeMap<NodeId, u32>,
     pub(super) audits: Audits,
+    pub(super) recent: Recent,
 }
 
 impl AntiEntropy {
@@ -53,6 +56,7 @@ impl AntiEntropy {
             next_tick_ms: now.elapsed_ms + offset_ms,
             truncations: BTreeMap::new(),
             audits: Audits::default(),
+            recent: Recent::default(),
         }
     }
 
@@ -79,6 +83,7 @@ impl AntiEntropy {
 
     /// Starts the exchanges of one sync interval, and trims the event log.
     pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
+        self.recent.tick(cx);
         if cx.is_gossip() {
             let digest = cx.local.digest();
             let mut peers = cx.broadcast_targets();
@@ -97,7 +102,7 @@ impl AntiEntropy {
                 cx.send(peer, Message::Probe { digest });
             }
         } else {
-            if has_too_many_exceptions(cx.local.knowledge(), &cx.config)
+            if has_too_many_exceptions(cx)
                 && let Some(peer) = transfer_source(cx)
             {
                 cx.transfer_from(&[peer]);
@@ -113,7 +118,7 @@ impl AntiEntropy {
             cx.members
                 .update_stable(&known_to_all, cx.local.replica().closed());
             cx.local
-                .trim_log(&cx.members.known_to_learners(known_to_all));
+                .trim_log(&trimmable(cx, cx.members.known_to_learners(known_to_all)));
         }
         cx.local.limit_log(cx.config.max_log_events);
     }
@@ -190,8 +195,9 @@ pub(super) fn missing_entries<P: Policy>(
     keeps_data: bool,
 ) -> (Vec<StoreListing<P::Cell>>, Extent) {
     let mut listings = Vec::new();
-    let mut covered = queued.difference(remote.base());
-    let omits_events = !covered.is_empty();
+    let queued = queued.difference(remote.base());
+    let omits_events = !queued.is_empty();
+    let mut covered = CausalContext::default();
     let mut budget = budget(&cx.config);
     for delta in cx.local.missing_deltas(remote) {
         if budget.bytes == 0 {
@@ -219,7 +225,11 @@ pub(super) fn missing_entries<P: Policy>(
             weight::<P>(key, cell)
         }
     };
-    match cx.local.replica().delta_since(&assumed, budget, weigh) {
+    match cx
+        .local
+        .replica()
+        .delta_apart_from(&assumed, &queued, budget, weigh)
+    {
         // A transfer would repeat the parts, so the peer had better start with it.
         Ok(delta) if delta.complete || log_reaches_back(cx, assumed.base()) => {
             let whole = delta.listings.into_iter();
@@ -249,30 +259,34 @@ fn log_reaches_back<P: Policy>(cx: &Context<P>, remote: &CausalContext) -> bool 
     starts.all(|dot| replica.log().key(dot).is_some())
 }
 
-/// Returns whether a partial reply with `listings` would leave a peer with too many exceptions.
+/// Returns the events that the log can do without, of those that all replicas have.
 ///
-/// Each delta that needs a causal context leaves one, until the peer has all parts. The peer would
-/// spend quadratic time on them, and then start a full state transfer anyway.
-pub(super) fn would_fragment<P: Policy>(
-    config: &Config,
-    remote: &Knowledge<Bytes>,
-    listings: &[StoreListing<P::Cell>],
-) -> bool {
-    let keys = listings
-        .iter()
-        .filter(|listing| matches!(listing, Listing::Key(_)))
-        .count();
-    !P::Cell::PROVES_ITSELF && keys > 0 && keys + remote.exception_count() > config.max_exceptions
+/// Concurrent values keep the events beyond a gap, so that a reply can tell which keys they belong
+/// to. Otherwise the causal context of each delta would have to list them all.
+fn trimmable<P: Policy>(cx: &Context<P>, known_to_all: CausalContext) -> CausalContext {
+    if P::Cell::PROVES_ITSELF {
+        return known_to_all;
+    }
+    let ranges = known_to_all.ranges();
+    ranges
+        .filter(|range| range.first == 1 || cx.members.is_fenced(range.replica))
+        .collect()
 }
 
-/// Returns whether a gossip node leaves the writes that peers push to a later exchange.
+/// Returns whether this replica had better fetch the peers' new writes than have them pushed.
 ///
-/// A node is pushed only some of each peer's writes. Each that needs a causal context leaves an
-/// exception and a gap, which every later delta of this node would have to list.
-pub(super) fn ignores_pushes<P: Policy>(cx: &Context<P>) -> bool {
-    !P::Cell::PROVES_ITSELF
-        && cx.is_gossip()
-        && cx.local.knowledge().exception_count() >= MAX_PUSHED_EXCEPTIONS
+/// While it lacks earlier writes, each pushed one that needs a causal context leaves an exception,
+/// which every later join visits. A gossip node is pushed only some of each peer's writes.
+pub(super) fn lags<P: Policy>(cx: &Context<P>) -> bool {
+    if P::Cell::PROVES_ITSELF {
+        return false;
+    }
+    let limit = if cx.is_gossip() || cx.fetcher.is_behind() {
+        MAX_PUSHED_EXCEPTIONS
+    } else {
+        MAX_PUSHED_EXCEPTIONS.max(cx.config.max_exceptions / 8)
+    };
+    cx.local.knowledge().exception_count() >= limit
 }
 
 /// Returns whether a peer with the base context `remote` has `cell`, and the cell is large enough
@@ -331,8 +345,11 @@ const fn budget(config: &Config) -> Budget {
 }
 
 /// Returns whether the additional causal contexts of key ranges (the *exceptions*) exceed their
-/// limits. Every comparison with a peer carries them.
-fn has_too_many_exceptions(knowledge: &Knowledge<Bytes>, config: &Config) -> bool {
+/// limits. Every comparison with a peer carries them. Their number does not count while partial
+/// replies arrive, because the last of those removes them.
+fn has_too_many_exceptions<P: Policy>(cx: &Context<P>) -> bool {
+    let knowledge = cx.local.knowledge();
+    let config = &cx.config;
     let bytes = knowledge.exceptions().map(|(interval, beyond)| {
         let key_bytes = [interval.start(), interval.end()].map(|cut| match cut {
             Cut::Before(key) | Cut::After(key) => key.len(),
@@ -340,7 +357,7 @@ fn has_too_many_exceptions(knowledge: &Knowledge<Bytes>, config: &Config) -> boo
         });
         key_bytes[0] + key_bytes[1] + beyond.range_count() * BYTES_OF_RANGE
     });
-    knowledge.exception_count() > config.max_exceptions
+    (knowledge.exception_count() > config.max_exceptions && !cx.fetcher.is_fetching_parts())
         || bytes.sum::<usize>() > config.max_exception_bytes
 }
 

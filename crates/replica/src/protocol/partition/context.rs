@@ -2,6 +2,7 @@
 
 use crdt::Timestamp;
 use crdt::causal::CausalContext;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::clock_skew::PeerClock;
@@ -15,7 +16,7 @@ use crate::api::{ClockKind, Config, NodeId, Outcome, Policy, RequestError, Reque
 use crate::layout::Assignment;
 use crate::protocol::Now;
 use crate::protocol::message::{Envelope, Message, SyncAnswer};
-use crate::protocol::resending::Backlog;
+use crate::protocol::resending::{Delivery, Unacknowledged};
 
 /// Capacity of the output buffer that is kept when the driver takes the outputs.
 const KEPT_OUTPUTS: usize = 256;
@@ -35,7 +36,10 @@ pub(super) struct Context<P: Policy> {
     pub(super) fences: Fences,
     pub(super) fetcher: Fetcher,
     pub(super) response_time: ResponseTime,
-    pub(super) backlog: Backlog,
+    /// The messages that were on their way at the latest timeout. Only a `Node` knows of any.
+    pub(super) unacknowledged: Unacknowledged,
+    /// Until when each lagging peer wants no pushed writes.
+    pub(super) paused: BTreeMap<NodeId, u64>,
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
     pub(super) doubts_layout: bool,
@@ -56,7 +60,8 @@ impl<P: Policy> Context<P> {
             fences: Fences::default(),
             fetcher: Fetcher::default(),
             response_time: ResponseTime::default(),
-            backlog: Backlog::default(),
+            unacknowledged: Unacknowledged::default(),
+            paused: BTreeMap::new(),
             doubts_layout: false,
             boot_id: random,
             random,
@@ -161,13 +166,20 @@ impl<P: Policy> Context<P> {
         self.outputs.push(Output::Reply { request, result });
     }
 
-    /// Runs `send`, and counts the messages that it sends as retransmissions.
-    pub(super) fn retransmit(&mut self, send: impl FnOnce(&mut Self)) {
+    /// Runs `send` to repeat messages from `sent_ms`. Drops the copies of those that are still on
+    /// their way, and counts the others as retransmissions.
+    pub(super) fn retransmit(&mut self, sent_ms: u64, send: impl FnOnce(&mut Self)) {
         let before = self.outputs.len();
         send(self);
-        let is_message = |output: &&Output<P::Cell>| matches!(output, Output::Send { .. });
-        let sent = self.outputs[before..].iter().filter(is_message).count();
-        self.counters.messages_sent_again += sent as u64;
+        for output in self.outputs.split_off(before) {
+            if let Output::Send { to, .. } = output {
+                if self.unacknowledged.delivery(to, sent_ms) != Delivery::Unknown {
+                    continue;
+                }
+                self.counters.messages_sent_again += 1;
+            }
+            self.outputs.push(output);
+        }
     }
 
     /// Asks a peer for its causal context, without any entries.
@@ -204,6 +216,16 @@ impl<P: Policy> Context<P> {
         }
         peers.truncate(count);
         peers
+    }
+
+    pub(super) fn is_paused(&self, peer: NodeId) -> bool {
+        self.paused
+            .get(&peer)
+            .is_some_and(|until_ms| self.now.elapsed_ms < *until_ms)
+    }
+
+    pub(super) fn outputs(&self) -> &[Output<P::Cell>] {
+        &self.outputs
     }
 
     pub(super) fn take_outputs(&mut self) -> Vec<Output<P::Cell>> {

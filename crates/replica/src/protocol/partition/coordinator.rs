@@ -37,8 +37,6 @@ mod turns;
 mod write_backs;
 mod writes;
 
-use crdt::causal::CausalContext;
-
 use super::clock_skew;
 use super::context::Context;
 use crate::api::{
@@ -48,6 +46,7 @@ use crate::protocol::message::Message;
 use expiry::Sweep;
 pub(super) use flows::Coordinator;
 use jobs::Jobs;
+pub(super) use limits::replicas_needed;
 use operations::Operations;
 use pending_reads::PendingReads;
 use pending_writes::PendingWrites;
@@ -78,18 +77,6 @@ impl<P: Policy> Coordinator<P> {
     /// Returns the number of requests that have no reply yet.
     pub(super) const fn pending(&self) -> usize {
         self.writes.pending.len() + self.reads.len() + self.jobs.len()
-    }
-
-    /// Returns the events of the pending writes, if these wait in a long queue.
-    pub(super) fn queued_events(&self, cx: &Context<P>) -> CausalContext {
-        if cx
-            .backlog
-            .is_long(&cx.config, self.pending(), cx.now.elapsed_ms)
-        {
-            self.writes.pending.events()
-        } else {
-            CausalContext::default()
-        }
     }
 
     /// Returns a time before which no request times out or needs a retransmission.
@@ -176,9 +163,7 @@ impl<P: Policy> Coordinator<P> {
             floor.context = events;
         }
         let mut timer = Timer::new(cx, timeout_ms);
-        timer.resending = timer
-            .resending
-            .with_load(bytes, cx.backlog.pending(pending));
+        timer.resending = timer.resending.with_size(bytes);
         match command {
             Command::Get { key } => {
                 let reader = Reader {

@@ -120,6 +120,15 @@ impl<P: Policy> Partition<P> {
         let Some(sender) = envelope.from else { return };
         let cx = &mut self.cx;
         let is_ready = self.lifecycle.is_ready();
+        if envelope.message.is_pushed_write() && anti_entropy::lags(cx) {
+            if !is_ready {
+                // The write would get no reply anyway.
+                return;
+            }
+            if !cx.fetcher.is_behind() && !cx.is_gossip() {
+                cx.request_entries_unless_pending(from);
+            }
+        }
         let origin = Origin {
             sender,
             clock: envelope.clock,
@@ -133,7 +142,7 @@ impl<P: Policy> Partition<P> {
                 listing,
                 operations,
             } => self.handle_write(from, dot, &listing, &operations),
-            Message::Repair { .. } if anti_entropy::ignores_pushes(cx) => {}
+            Message::Repair { .. } if anti_entropy::lags(cx) => {}
             Message::Repair { listing } => {
                 self.join(&listing);
                 if let (State::Leaving, Listing::Key(event)) = (self.state(), &*listing) {
@@ -295,6 +304,7 @@ impl<P: Policy> Partition<P> {
         // An unknown event with this node's replica ID means that its disk was rolled back or
         // cloned.
         if self.replica().check_identity(listing).is_err() {
+            self.cx.local.defer_tidying(false);
             self.give_up_identity();
         }
         let cx = &mut self.cx;

@@ -102,6 +102,11 @@ impl Fetcher {
         self.is_behind || self.is_transferring()
     }
 
+    /// Returns whether the rest of a partial reply, or the writes during an absence, are awaited.
+    pub(super) fn is_fetching_parts(&self) -> bool {
+        self.unfinished.is_some() || self.in_flight.is_bulk()
+    }
+
     /// Returns whether a full state transfer is unfinished, even if it pauses.
     pub(super) const fn has_transfer(&self) -> bool {
         self.transfer.is_some()
@@ -114,6 +119,10 @@ impl Fetcher {
     /// Returns whether large messages are arriving at this node.
     pub(super) const fn is_busy(&self, now_ms: u64) -> bool {
         now_ms < self.busy_until_ms
+    }
+
+    pub(super) fn note_busy(&mut self, until_ms: u64) {
+        self.busy_until_ms = self.busy_until_ms.max(until_ms);
     }
 
     pub(crate) fn has_bulk_in_flight(&self) -> bool {
@@ -195,7 +204,7 @@ impl Fetcher {
         progress: Progress,
         now_ms: u64,
     ) {
-        self.busy_until_ms = now_ms + Timeout::shortest_ms(config);
+        self.note_busy(now_ms + Timeout::shortest_ms(config));
         self.in_flight
             .note_progress(config, source, progress, now_ms);
     }

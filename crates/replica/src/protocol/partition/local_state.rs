@@ -216,6 +216,11 @@ impl<P: Policy> LocalState<P> {
         joined.knowledge_grew
     }
 
+    /// Lets a run of joins share one pass over the exceptions. It must end before any other use.
+    pub(super) fn defer_tidying(&mut self, is_deferred: bool) {
+        self.replica.defer_tidying(is_deferred);
+    }
+
     /// Advances the clock to `time`. Returns `false` if `time` is beyond the drift bound.
     pub(super) fn observe(&mut self, time: Timestamp, now: Now) -> bool {
         self.clock.observe(time, now).is_ok()

@@ -222,13 +222,17 @@ impl<P: Simulated> Simulation<P> {
     ) -> Result<Node<P>, StorageError> {
         let config = self.config.node.of_node(node, &self.config.peers);
         let storage = |partition| Some(disk?.get(&partition)? as &dyn Storage);
-        match start {
-            _ if self.layouts.is_some() => Node::open(config, start, storage, random, now),
-            Start::Bootstrap => Ok(Node::bootstrap(config, random, now)?),
-            _ if disk.is_none() || !config.durable => Ok(Node::recover(config, random, now)?),
-            Start::Restore => Node::restore(config, storage, random, now),
-            _ => Node::recover_with(config, storage, random, now),
+        let mut opened = match start {
+            _ if self.layouts.is_some() => Node::open(config, start, storage, random, now)?,
+            Start::Bootstrap => Node::bootstrap(config, random, now)?,
+            _ if disk.is_none() || !config.durable => Node::recover(config, random, now)?,
+            Start::Restore => Node::restore(config, storage, random, now)?,
+            _ => Node::recover_with(config, storage, random, now)?,
+        };
+        if let Some(bytes) = self.least_room_bytes {
+            opened.set_least_room(bytes);
         }
+        Ok(opened)
     }
 
     /// Creates the state machine of `node` without data.

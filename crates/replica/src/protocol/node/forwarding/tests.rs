@@ -153,7 +153,15 @@ fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
     for now in [200, 400, 800].map(at) {
         let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), &config(), now);
         assert_eq!(sent(next).0, OWNERS[2]);
-        assert_eq!(sent(forwards.expire(now).pop()).0, OWNERS[0]);
+        assert_eq!(
+            sent(
+                forwards
+                    .expire(&Unacknowledged::default(), &config(), now)
+                    .pop()
+            )
+            .0,
+            OWNERS[0]
+        );
     }
 }
 
@@ -164,7 +172,11 @@ fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
     let named = put().named(OperationId::new(5));
     let (first, number, ..) = sent(ask(&mut forwards, 1, named));
     // It is silent, so the others are asked for the write that it may have made, and they refuse.
-    let (second, ..) = sent(forwards.expire(at(200)).pop());
+    let (second, ..) = sent(
+        forwards
+            .expire(&Unacknowledged::default(), &config(), at(200))
+            .pop(),
+    );
     assert_ne!(first, second);
     let (third, ..) =
         sent(forwards.note_answer(second, number, refusal(second), &config(), at(201)));
@@ -205,17 +217,17 @@ fn write_is_resent_only_in_the_first_epoch_that_its_replica_reports() {
     let mut forwards = Forwards::new(1);
     let (_, number, life, _) = sent(ask(&mut forwards, 1, put()));
     assert_eq!(life, None);
-    let other = forwards.note_epoch(OWNERS[1], number, 20, START);
+    let other = forwards.note_epoch(OWNERS[1], number, 20, &config(), START);
     assert!(other.is_none(), "it was not asked");
-    let told = sent(forwards.note_epoch(OWNERS[0], number, 10, START));
+    let told = sent(forwards.note_epoch(OWNERS[0], number, 10, &config(), START));
     assert_eq!(told, (OWNERS[0], number, Some(10), Some(1_000)));
-    let copy = forwards.note_epoch(OWNERS[0], number, 10, START);
+    let copy = forwards.note_epoch(OWNERS[0], number, 10, &config(), START);
     assert!(copy.is_none(), "it was sent to that life");
     let (.., life, _) = sent(ask(&mut forwards, 2, put()));
     assert_eq!(life, Some(10), "lives are remembered");
-    let elsewhere = forwards.note_epoch(OWNERS[1], number, 21, START);
+    let elsewhere = forwards.note_epoch(OWNERS[1], number, 21, &config(), START);
     assert!(elsewhere.is_none(), "another owner starts again");
-    let next = forwards.note_epoch(OWNERS[0], number, 11, START);
+    let next = forwards.note_epoch(OWNERS[0], number, 11, &config(), START);
     assert_eq!(reply(next), (1, unreachable(true)));
     let refused = forwards.note_answer(OWNERS[0], number + 1, refusal(OWNERS[0]), &config(), START);
     assert_eq!(sent(refused).2, Some(21), "the latest life of the second");
@@ -231,7 +243,7 @@ fn epoch_of_an_unavailable_replica_is_requested_again() {
     for hint in hints {
         let mut forwards = Forwards::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, put()));
-        let told = sent(forwards.note_epoch(OWNERS[0], number, 10, START));
+        let told = sent(forwards.note_epoch(OWNERS[0], number, 10, &config(), START));
         assert_eq!((told.0, told.2), (OWNERS[0], Some(10)));
         hint(&mut forwards, false);
         let (.., life, _) = sent(ask(&mut forwards, 2, put()));
@@ -240,7 +252,7 @@ fn epoch_of_an_unavailable_replica_is_requested_again() {
         hint(&mut forwards, false);
         let (_, number, life, _) = sent(ask(&mut forwards, 3, put()));
         assert_eq!(life, None, "it may have ended meanwhile");
-        let again = sent(forwards.note_epoch(OWNERS[0], number, 11, START));
+        let again = sent(forwards.note_epoch(OWNERS[0], number, 11, &config(), START));
         assert_eq!((again.0, again.2), (OWNERS[0], Some(11)));
     }
 }
@@ -251,7 +263,7 @@ fn retransmissions_back_off_until_the_deadline() {
         let is_write = request.command.is_write();
         let mut forwards = Forwards::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, request));
-        let mut expire = |ms| forwards.expire(at(ms));
+        let mut expire = |ms| forwards.expire(&Unacknowledged::default(), &config(), at(ms));
         assert!(expire(199).is_empty());
         let again = sent(expire(200).pop());
         assert_eq!(again, (next_owner, number, None, Some(900)));
@@ -272,7 +284,12 @@ fn timeout_and_unreachable_replicas_give_different_errors() {
     let mut forwards = Forwards::new(1);
     let given_up = |forwards: &mut Forwards<Lww>| {
         ask(forwards, 1, put());
-        reply(forwards.expire(at(1_100)).pop()).1
+        reply(
+            forwards
+                .expire(&Unacknowledged::default(), &config(), at(1_100))
+                .pop(),
+        )
+        .1
     };
     for owner in &OWNERS[..2] {
         forwards.set_reachable(*owner, false);
@@ -295,7 +312,7 @@ fn requests_go_around_a_suspect_if_others_will_do() {
     assert_eq!(sent(ask(&mut forwards, 2, get())).0, OWNERS[1]);
     let again = |forwards: &mut Forwards<Lww>, ms| {
         let sent = forwards
-            .expire(at(ms))
+            .expire(&Unacknowledged::default(), &config(), at(ms))
             .into_iter()
             .map(|next| sent(Some(next)));
         sent.map(|(to, ..)| to).collect::<Vec<_>>()
@@ -319,7 +336,14 @@ fn requests_go_around_a_suspect_if_others_will_do() {
 fn a_read_goes_round_among_its_owners() {
     let mut forwards = Forwards::new(1);
     ask(&mut forwards, 1, get());
-    let asked = [200, 400, 800].map(|ms| sent(forwards.expire(at(ms)).pop()).0);
+    let asked = [200, 400, 800].map(|ms| {
+        sent(
+            forwards
+                .expire(&Unacknowledged::default(), &config(), at(ms))
+                .pop(),
+        )
+        .0
+    });
     assert_eq!(asked, [OWNERS[1], OWNERS[2], OWNERS[0]]);
 }
 
@@ -328,7 +352,11 @@ fn a_read_goes_round_among_its_owners() {
 fn epoch_reported_for_no_pending_request_is_ignored() {
     let mut asker = Forwards::<Lww>::new(2);
     let (owner, number, ..) = sent(ask(&mut asker, 1, put()));
-    assert!(asker.note_epoch(owner, number + 1, 10, START).is_none());
+    assert!(
+        asker
+            .note_epoch(owner, number + 1, 10, &config(), START)
+            .is_none()
+    );
     let (.., life, _) = sent(ask(&mut asker, 2, put()));
     assert_eq!(life, None);
 }
@@ -347,7 +375,14 @@ fn a_read_goes_round_also_where_every_owner_is_suspected() {
     }
     assert_eq!(sent(ask(&mut forwards, 1, get())).0, OWNERS[0]);
     assert_eq!(forwards.sent_again(), 0);
-    let asked = [200, 400, 800].map(|ms| sent(forwards.expire(at(ms)).pop()).0);
+    let asked = [200, 400, 800].map(|ms| {
+        sent(
+            forwards
+                .expire(&Unacknowledged::default(), &config(), at(ms))
+                .pop(),
+        )
+        .0
+    });
     assert_eq!(asked, [OWNERS[1], OWNERS[2], OWNERS[0]]);
     assert_eq!(forwards.sent_again(), 3);
 }
@@ -362,7 +397,7 @@ fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
         let (mut asked, number, life, _) = sent(ask(&mut forwards, 1, named));
         assert_eq!(life, None);
         for life in 0..lives {
-            let again = sent(forwards.note_epoch(asked, number, 10 + life, START));
+            let again = sent(forwards.note_epoch(asked, number, 10 + life, &config(), START));
             assert_eq!((again.0, again.2), (asked, Some(10 + life)));
         }
         for _ in 1..OWNERS.len() {

@@ -61,10 +61,6 @@ pub(super) fn check_limits<P: Policy>(
     if pending >= limit {
         return Err(RequestError::Overloaded { pending, limit });
     }
-    // A request at level `One` waits in no queue.
-    if level != Level::One {
-        cx.backlog.admit(config, pending, size, cx.now.elapsed_ms)?;
-    }
     Ok(size)
 }
 
@@ -110,7 +106,7 @@ fn check_linearizable<P: Policy>(config: &Config) -> Result<(), RequestError> {
 }
 
 /// Returns how many replicas `level` requires, given the size of the read or write quorum.
-pub(super) const fn replicas_needed(config: &Config, level: Level, quorum: u32) -> usize {
+pub(crate) const fn replicas_needed(config: &Config, level: Level, quorum: u32) -> usize {
     match level {
         Level::One => 1,
         Level::Quorum | Level::Linearizable | Level::Sloppy => quorum as usize,

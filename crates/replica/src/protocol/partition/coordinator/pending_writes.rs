@@ -1,7 +1,7 @@
 //! The writes in flight at a coordinator, and the replicas that hold their events.
 
 use bytes::Bytes;
-use crdt::causal::{CausalContext, Dot};
+use crdt::causal::Dot;
 use crdt::{ReplicaId, Timestamp};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -13,7 +13,6 @@ use super::requests::{NewWrite, PendingWrite};
 use crate::api::{Level, NodeId, OperationId, RequestId};
 use crate::protocol::Now;
 use crate::protocol::partition::membership::Membership;
-use crate::protocol::resending::Backlog;
 
 /// The writes that this node coordinates and has not completed.
 ///
@@ -318,7 +317,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     }
 
     /// Advances all timers. Returns the keys with an expired request, and the keys to retransmit.
-    pub(super) fn run_timers(&mut self, backlog: &Backlog, now: Now) -> (Vec<Bytes>, Vec<Bytes>) {
+    pub(super) fn run_timers(&mut self, now: Now) -> (Vec<Bytes>, Vec<Bytes>) {
         let mut expired = Vec::new();
         let mut resend = Vec::new();
         self.due_ms = None;
@@ -329,7 +328,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
                 if timer.has_expired(now) {
                     has_expired = true;
                 } else {
-                    resends |= timer.resending.take_due(backlog, now.elapsed_ms);
+                    resends |= timer.resending.take_due(now.elapsed_ms);
                     timer.schedule(&mut self.due_ms);
                 }
             }
@@ -343,11 +342,6 @@ impl<W, C: Clone> PendingWrites<W, C> {
         expired.sort_unstable();
         resend.sort_unstable();
         (expired, resend)
-    }
-
-    /// Returns the events that requests wait for.
-    pub(super) fn events(&self) -> CausalContext {
-        self.keys.keys().copied().collect()
     }
 
     /// Removes the requests of `key` that match `predicate`.

@@ -44,9 +44,9 @@ pub(super) struct DueReads<C> {
     /// The rounds whose ballots a replica has refused.
     pub(super) refused: Vec<u64>,
     pub(super) expired: Vec<u64>,
-    /// The queries to retransmit.
-    pub(super) queries: Vec<(NodeId, Message<C>)>,
-    pub(super) write_backs: Vec<u64>,
+    /// The queries and the write-backs to retransmit, each with the time when it was first sent.
+    pub(super) queries: Vec<(u64, NodeId, Message<C>)>,
+    pub(super) write_backs: Vec<(u64, u64)>,
 }
 
 impl<P: Policy> PendingReads<P> {
@@ -225,7 +225,8 @@ impl<P: Policy> PendingReads<P> {
             if cx.fetcher.is_busy(cx.now.elapsed_ms) {
                 resending.await_reply(&cx.config, cx.now.elapsed_ms);
             }
-            let resends = resending.take_due(&cx.backlog, cx.now.elapsed_ms);
+            let resends = resending.take_due(cx.now.elapsed_ms);
+            let sent_ms = resending.sent_ms;
             let is_open = pending.purpose.is_some();
             let is_due = |hedge: &mut Hedge| is_open && hedge.due_ms <= cx.now.elapsed_ms;
             if let Some(hedge) = pending.hedge.take_if(is_due)
@@ -237,7 +238,7 @@ impl<P: Policy> PendingReads<P> {
             }
             pending.schedule(&mut due_ms);
             match &pending.purpose {
-                Some(Purpose::WriteBack(_)) if resends => due.write_backs.push(read),
+                Some(Purpose::WriteBack(_)) if resends => due.write_backs.push((sent_ms, read)),
                 Some(_) if resends && !pending.refusals.is_empty() => due.refused.push(read),
                 Some(purpose) if resends => {
                     // A replica that has replied may know more by now. A session or a retry may be
@@ -246,7 +247,7 @@ impl<P: Policy> PendingReads<P> {
                     let is_queried = |peer: &NodeId| to_all || !pending.replies.contains_key(peer);
                     let peers = cx.peers().all().filter(is_queried);
                     due.queries
-                        .extend(peers.map(|peer| (peer, pending.query(read))));
+                        .extend(peers.map(|peer| (sent_ms, peer, pending.query(read))));
                 }
                 _ => {}
             }
@@ -308,6 +309,7 @@ impl<P: Policy> PendingReads<P> {
         back.read = Some((reader, outcome));
         pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
         pending.needed = cx.config.write_quorum as usize;
+        pending.timer.resending.sent_ms = cx.now.elapsed_ms;
         Some(is_confirmed)
     }
 }

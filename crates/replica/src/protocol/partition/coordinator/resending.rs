@@ -79,7 +79,7 @@ impl<P: Policy> Writes<P> {
             let delta = original(attempt).or_else(|| cx.local.empty_delta(key));
             let update = delta.unwrap_or_else(|| whole_value(cx, key, dot));
             if is_sloppy {
-                sloppy::send_hints(cx, dot, &update.listing, usize::MAX);
+                sloppy::resend_hints(cx, attempt, &update.listing, self.sent_ms(key));
             }
             let operations = self.pending.operations_completed_by(dot);
             for peer in cx.peers().all().filter(|n| !attempt.has_reply_from(*n)) {
@@ -89,11 +89,22 @@ impl<P: Policy> Writes<P> {
     }
 
     pub(super) fn expire(&mut self, cx: &mut Context<P>) {
-        let (expired, resend) = self.pending.run_timers(&cx.backlog, cx.now);
+        let (expired, resend) = self.pending.run_timers(cx.now);
         for key in expired {
             self.fail_expired(cx, &key);
         }
-        cx.retransmit(|cx| resend.iter().for_each(|key| self.resend(cx, key)));
+        for key in resend {
+            cx.retransmit(self.sent_ms(&key), |cx| self.resend(cx, &key));
+        }
+    }
+
+    /// Returns when the latest pending write of `key` was first sent.
+    fn sent_ms(&self, key: &Bytes) -> u64 {
+        let requests = self.pending.requests(key);
+        requests
+            .map(|request| request.timer.resending.sent_ms)
+            .max()
+            .unwrap_or(0)
     }
 }
 

@@ -28,11 +28,15 @@ pub(super) fn broadcast<P: Policy>(cx: &mut Context<P>, dot: Dot, update: &Updat
         return send_to_all(cx, dot, update, &[]);
     }
     for peer in cx.broadcast_targets() {
-        let listing = Arc::clone(&update.listing);
-        cx.send(peer, Message::Repair { listing });
+        if !cx.is_paused(peer) {
+            let listing = Arc::clone(&update.listing);
+            cx.send(peer, Message::Repair { listing });
+        }
     }
 }
 
+/// Sends a write to all peers, except the paused ones if the others suffice for a quorum. A
+/// retransmission goes to those too.
 pub(super) fn send_to_all<P: Policy>(
     cx: &mut Context<P>,
     dot: Dot,
@@ -40,8 +44,14 @@ pub(super) fn send_to_all<P: Policy>(
     operations: &[(OperationId, Dot)],
 ) {
     cx.counters.deltas_sent += u64::from(update.requires.is_some());
+    let is_willing = |peer: &NodeId| !cx.is_paused(*peer) && cx.peers().is_responsive(*peer);
+    let skips_paused = !cx.paused.is_empty()
+        && (cx.is_gossip()
+            || cx.peers().all().filter(is_willing).count() + 1 >= cx.config.write_quorum as usize);
     for peer in cx.peers().all() {
-        send(cx, peer, dot, update, operations.to_vec());
+        if !(skips_paused && cx.is_paused(peer)) {
+            send(cx, peer, dot, update, operations.to_vec());
+        }
     }
 }
 

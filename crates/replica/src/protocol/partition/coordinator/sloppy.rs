@@ -10,11 +10,13 @@ use crdt::store::Listing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::attempt::Attempt;
 use super::pending_reads::PendingReads;
 use crate::api::{Level, NodeId, Policy};
 use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::context::Context;
+use crate::protocol::resending::Delivery;
 
 /// After this many retransmissions, a sloppy read returns what it has.
 const MAX_RESENDS: u8 = 3;
@@ -80,6 +82,32 @@ pub(super) fn send_hints<P: Policy>(
         let listing = Arc::clone(listing);
         cx.send(node, Message::Hint(HintMessage::Keep { dot, listing }));
     }
+}
+
+/// Asks stand-ins to keep a write from `sent_ms`, in place of the replicas that are silent.
+///
+/// A replica that is still receiving the write is not silent. Further stand-ins are asked as the
+/// write gets older, because the first ones may be silent too.
+pub(super) fn resend_hints<P: Policy>(
+    cx: &mut Context<P>,
+    attempt: &Attempt<P::Cell>,
+    listing: &Arc<StoreListing<P::Cell>>,
+    sent_ms: u64,
+) {
+    let is_receiving = |peer| {
+        !attempt.has_reply_from(peer)
+            && cx.unacknowledged.delivery(peer, sent_ms) == Delivery::InFlight
+    };
+    let receiving = cx.peers().all().filter(|peer| is_receiving(*peer)).count();
+    let missing =
+        (cx.config.write_quorum as usize).saturating_sub(attempt.reply_count() + receiving);
+    let rounds = (cx.now.elapsed_ms.saturating_sub(sent_ms) / cx.config.resend_ms).max(1);
+    send_hints(
+        cx,
+        attempt.dot,
+        listing,
+        missing.saturating_mul(rounds as usize),
+    );
 }
 
 pub(super) fn hinted_write<P: Policy>(

@@ -46,7 +46,5 @@ impl Timer {
     /// Records that the request has had the replies that it needs.
     pub(super) fn record_completion<P: Policy>(&self, cx: &mut Context<P>) {
         cx.response_time.record(self.elapsed_ms(cx.now));
-        cx.backlog
-            .record(&cx.config, &self.resending, cx.now.elapsed_ms);
     }
 }

@@ -56,6 +56,8 @@ impl<P: Policy> Writes<P> {
         let is_after_read = write.mode == Some(Mode::AfterRead);
         let fallback = (is_after_read && P::OFFERS_ATOMIC && needed > 1)
             .then(|| Box::new(Job::of_fallback(write, issued.reply.clone())));
+        let mut timer = write.timer;
+        timer.resending.sent_ms = cx.now.elapsed_ms;
         let request = PendingWrite {
             id: write.request,
             dot,
@@ -69,7 +71,7 @@ impl<P: Policy> Writes<P> {
             executed: write.mode.map(|mode| (mode, issued.reply)),
             fallback,
             met: write.met,
-            timer: write.timer,
+            timer,
         };
         if needed > 1 && (issued.update.is_some() || !write.is_stored) {
             let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));

@@ -104,15 +104,8 @@ impl<P: Policy> Partition<P> {
         // join the replies to their earlier requests then.
         let keeps_data =
             cx.members.epoch() == 0 || cx.peers().has_completed(node_of(sender), sender);
-        let queued = self.coordinator.queued_events(cx);
-        let (listings, extent) = anti_entropy::missing_entries(cx, remote, &queued, keeps_data);
-        if extent == Extent::Part
-            && anti_entropy::would_fragment::<P>(&cx.config, remote, &listings)
-        {
-            cx.counters.truncated_answers += 1;
-            return (Vec::new(), Extent::Truncated);
-        }
-        (listings, extent)
+        let queued = self.anti_entropy.recent.omitted(cx);
+        anti_entropy::missing_entries(cx, remote, &queued, keeps_data)
     }
 
     /// Returns whether `remote` has an event of this node that the local data lacks.
@@ -210,6 +203,7 @@ impl<P: Policy> Partition<P> {
     /// Joins the deltas of a reply, and measures how much of them was new.
     fn join_fetched(&mut self, listings: &[StoreListing<P::Cell>]) -> Received {
         let mut received = Received::default();
+        self.cx.local.defer_tidying(true);
         for listing in listings {
             // A key range may be new only in part, which shows only before the join.
             if let Listing::Interval(range) = listing {
@@ -228,6 +222,7 @@ impl<P: Policy> Partition<P> {
                 );
             }
         }
+        self.cx.local.defer_tidying(false);
         received
     }
 

@@ -122,7 +122,8 @@ impl<P: Policy> Coordinator<P> {
         };
         let key = pending.key.clone();
         let needed = pending.needed;
-        let timer = pending.timer;
+        let mut timer = pending.timer;
+        timer.resending.sent_ms = cx.now.elapsed_ms;
         let is_latest = cx.local.cell(&key).and_then(P::time_of) < Some(ballot);
         let event = (ballot, Some(cx.local.id()));
         if !is_latest || !cx.fences.confirms(&key, event, true) {

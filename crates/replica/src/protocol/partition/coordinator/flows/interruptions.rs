@@ -57,14 +57,12 @@ impl<P: Policy> Coordinator<P> {
         for read in due.expired {
             self.fail_read(cx, read, timed_out);
         }
-        cx.retransmit(|cx| {
-            for (peer, query) in due.queries {
-                cx.send(peer, query);
-            }
-            for read in due.write_backs {
-                self.send_write_back(cx, read);
-            }
-        });
+        for (sent_ms, peer, query) in due.queries {
+            cx.retransmit(sent_ms, |cx| cx.send(peer, query));
+        }
+        for (sent_ms, read) in due.write_backs {
+            cx.retransmit(sent_ms, |cx| self.send_write_back(cx, read));
+        }
     }
 
     /// Fails the operations that are past their deadline, and resumes the queues.

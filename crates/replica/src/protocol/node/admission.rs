@@ -1,0 +1,317 @@
+//! Starting a request once there is room for it. See [`flow`](super::flow).
+
+use smallvec::SmallVec;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use super::flow::{Charge, HEADER_BYTES, LineId, Patience, Pressure, Queue, Queued, Signal, Size};
+use super::{Node, Origin};
+use crate::api::panics::caught;
+use crate::api::{Command, Level, NodeId, PartitionId, Policy, Request, RequestId};
+use crate::protocol::{Now, Partition, State};
+
+/// While requests wait, a node reviews them after this part of the retransmission timeout.
+const REVIEW_DIVISOR: u64 = 10;
+
+/// The room that a request takes when it starts.
+#[derive(Debug, Default)]
+pub(super) struct Demand {
+    /// The peers that get its messages, each with their size.
+    messages: SmallVec<[(NodeId, usize); 4]>,
+    /// Its place in a window, if this node coordinates it and waits for other replicas.
+    charge: Option<Charge>,
+}
+
+impl<P: Policy> Node<P> {
+    /// Starts a client request that has already waited for `waited_ms` in the driver's own queue.
+    ///
+    /// Only for `replica-runtime`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn handle_delayed_request(
+        &mut self,
+        id: RequestId,
+        request: Request<P::Write>,
+        (waited_ms, patience): (u64, Patience),
+        now: Now,
+    ) {
+        self.now = now;
+        self.admit(Origin::Client(id), request, (waited_ms, patience), now);
+    }
+
+    /// Returns whether the request `id` waits for room, and so has not started.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn is_queued(&self, id: RequestId) -> bool {
+        self.queue.contains(id)
+    }
+
+    /// Describes the requests that wait for room.
+    ///
+    /// Only for `replica-runtime` and `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn pressure(&self, now: Now) -> Pressure {
+        self.queue.pressure(now.elapsed_ms)
+    }
+
+    /// Lowers the bytes that may always be in flight, so that a small simulation fills its links.
+    #[cfg(feature = "sim")]
+    pub(crate) fn set_least_room(&mut self, bytes: usize) {
+        self.links.set_least_room(bytes);
+    }
+
+    /// Starts a request if there is room and no request must precede it. Otherwise queues it.
+    pub(super) fn admit(
+        &mut self,
+        origin: Origin,
+        request: Request<P::Write>,
+        (waited_ms, patience): (u64, Patience),
+        now: Now,
+    ) {
+        let key = request.command.key();
+        let partition = self.placement.partition_of(key);
+        // The coordinator reports a write whose size cannot be measured.
+        let value_bytes = caught::<P, _>(|| request.command.written().map_or(0, P::size));
+        let limit_ms = self.config.request_timeout_ms;
+        let timeout_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
+        let queued = Queued {
+            origin,
+            patience,
+            bytes: HEADER_BYTES + key.len() + value_bytes.unwrap_or(0),
+            timeout_ms,
+            deadline_ms: now.elapsed_ms + timeout_ms.saturating_sub(waited_ms),
+            request,
+        };
+        if let Err(error) = self.queue.check_wait(&queued, &self.config, now.elapsed_ms) {
+            return self.reply_to(origin, Err(error));
+        }
+        let line = LineId::new(partition, &queued);
+        if !self.queue.is_behind(line, queued.request.command.key())
+            && let Some(demand) = self.demand(partition, &queued, now.elapsed_ms)
+        {
+            return self.start_admitted(partition, queued, &demand, now);
+        }
+        if let Err(error) = self
+            .queue
+            .check_capacity(&queued, &self.config, now.elapsed_ms)
+        {
+            return self.reply_to(origin, Err(error));
+        }
+        self.queue.push(line, queued);
+        let review_ms = now.elapsed_ms + self.config.resend_ms.div_ceil(REVIEW_DIVISOR);
+        self.queue.due_ms.get_or_insert(review_ms);
+    }
+
+    /// Starts the queued requests that have room by now, the oldest first.
+    pub(super) fn start_queued(&mut self, now: Now) {
+        if self.queue.is_empty() {
+            return;
+        }
+        // A request that starts adds none to the queue.
+        let mut queue = std::mem::replace(&mut self.queue, Queue::new(0));
+        let mut lines: BinaryHeap<_> = queue.lines().map(Reverse).collect();
+        while let Some(Reverse((_, line))) = lines.pop() {
+            let partition = line.partition();
+            let may_start = |queued: &_| self.demand(partition, queued, now.elapsed_ms);
+            let Some((queued, demand, next)) = queue.pop_if(line, may_start) else {
+                continue;
+            };
+            lines.extend(next.map(|number| Reverse((number, line))));
+            match queue.check_wait(&queued, &self.config, now.elapsed_ms) {
+                Ok(()) => self.start_admitted(partition, queued, &demand, now),
+                Err(error) => self.reply_to(queued.origin, Err(error)),
+            }
+        }
+        debug_assert!(
+            self.queue.is_empty(),
+            "a request was queued while others started"
+        );
+        self.queue = queue;
+    }
+
+    /// Refuses the requests that have waited too long. Time also shows which replicas are slow, so
+    /// others may start.
+    pub(super) fn review_queue(&mut self, now: Now) {
+        if !now.has_reached(self.queue.due_ms) {
+            return;
+        }
+        for (origin, error) in self.queue.take_late(&self.config, now.elapsed_ms) {
+            self.reply_to(origin, Err(error));
+        }
+        self.start_queued(now);
+        let review_ms = now.elapsed_ms + self.config.resend_ms.div_ceil(REVIEW_DIVISOR);
+        self.queue.due_ms = (!self.queue.is_empty()).then_some(review_ms);
+    }
+
+    pub(super) fn handle_signal(&mut self, from: NodeId, signal: Signal, now: Now) {
+        let sample = self.links.handle_signal(from, signal, now.elapsed_ms);
+        let until_ms = now.elapsed_ms + self.links.rule.span_ms;
+        match signal {
+            Signal::Mark(..) => {}
+            Signal::Acknowledgement(size, _) => {
+                if let Some(sample) = sample.filter(|sample| sample.bytes > 0) {
+                    self.forwards.note_delay(from, size, sample.delay_ms);
+                }
+                self.start_queued(now);
+            }
+            Signal::Congested => {
+                for partition in self.partitions.values_mut() {
+                    partition.note_congestion(until_ms);
+                }
+            }
+            Signal::Pause(id) => {
+                if let Some(partition) = self.partitions.get_mut(&id) {
+                    partition.pause_pushes(from, until_ms);
+                }
+            }
+        }
+    }
+
+    fn start_admitted(
+        &mut self,
+        partition: PartitionId,
+        queued: Queued<P::Write>,
+        demand: &Demand,
+        now: Now,
+    ) {
+        for &(peer, bytes) in &demand.messages {
+            self.links.reserve(peer, bytes);
+        }
+        let has_waited = queued.waited_ms(now.elapsed_ms) > 0;
+        let mut request = queued.request;
+        if has_waited {
+            request.timeout_ms = Some(queued.deadline_ms.saturating_sub(now.elapsed_ms));
+        }
+        self.start_request(queued.origin, partition, request, demand.charge, now);
+    }
+
+    /// Returns the room that a request takes, or `None` if it has to wait for that room.
+    fn demand(
+        &mut self,
+        id: PartitionId,
+        queued: &Queued<P::Write>,
+        now_ms: u64,
+    ) -> Option<Demand> {
+        match (self.partition(id), queued.origin) {
+            (Some(partition), _) if partition.state() == State::Up => {
+                let needs = Needs::of(partition, queued);
+                self.demand_of_coordinator(needs, queued.request.level, now_ms)
+            }
+            (None, Origin::Client(_)) => self.demand_of_forwarder(id, queued, now_ms),
+            // The request fails, or waits for a layout change.
+            _ => Some(Demand::default()),
+        }
+    }
+
+    fn demand_of_coordinator(
+        &mut self,
+        mut needs: Needs,
+        level: Level,
+        now_ms: u64,
+    ) -> Option<Demand> {
+        let mut demand = Demand::default();
+        if let Some((reader, bytes)) = needs.reply {
+            if !self.links.has_room(reader, Size::of(bytes), now_ms) {
+                return None;
+            }
+            demand.messages.push((reader, bytes));
+        }
+        if needs.replies == 0 {
+            return Some(demand);
+        }
+        if level == Level::Sloppy {
+            // Stand-ins replace the replicas that have stalled.
+            needs
+                .peers
+                .retain(|peer| !self.links.is_stalled(*peer, now_ms));
+        } else if needs.peers.len() < needs.replies {
+            // The request fails at once.
+            return Some(demand);
+        }
+        let charge = Charge::new(self.config.node, level, needs.moved_bytes);
+        let rule = self.links.rule_for(&needs.peers);
+        let replies = needs.replies.min(needs.peers.len());
+        if !self.windows.has_room(charge.window, rule, now_ms)
+            || !self
+                .links
+                .have_room(&needs.peers, replies, Size::of(needs.sent_bytes), now_ms)
+        {
+            return None;
+        }
+        demand
+            .messages
+            .extend(needs.peers.iter().map(|peer| (*peer, needs.sent_bytes)));
+        demand.charge = Some(charge);
+        Some(demand)
+    }
+
+    fn demand_of_forwarder(
+        &mut self,
+        id: PartitionId,
+        queued: &Queued<P::Write>,
+        now_ms: u64,
+    ) -> Option<Demand> {
+        let mut demand = Demand::default();
+        let mut owners = self.owners(id);
+        owners.retain(|owner| *owner != self.config.node);
+        let size = Size::of(queued.bytes);
+        for &owner in &owners {
+            self.forwards
+                .note_wait(owner, size, self.links.delay_ms(owner, size, now_ms));
+        }
+        let Some(&replica) = owners.get(self.forwards.choose(&owners, size, &self.config, now_ms))
+        else {
+            return Some(demand);
+        };
+        let window = Charge::new(replica, queued.request.level, queued.bytes).window;
+        let rule = self.links.rule_for(&[replica]);
+        demand.messages.push((replica, queued.bytes));
+        let has_room = self.forwards.has_room(window, rule, now_ms)
+            && self.links.has_room(replica, size, now_ms);
+        has_room.then_some(demand)
+    }
+}
+
+/// What a request needs from other nodes if this node coordinates it.
+struct Needs {
+    /// The reachable other replicas, and the number that must reply.
+    peers: SmallVec<[NodeId; 8]>,
+    replies: usize,
+    /// The bytes that go to each of them.
+    sent_bytes: usize,
+    /// Those bytes, and the value that the replicas send back or that a write-back carries.
+    moved_bytes: usize,
+    /// The node that has forwarded a read, and the size of the value that it gets.
+    reply: Option<(NodeId, usize)>,
+}
+
+impl Needs {
+    fn of<P: Policy>(partition: &Partition<P>, queued: &Queued<P::Write>) -> Self {
+        let request = &queued.request;
+        let stored_bytes = || {
+            let cell = partition.replica().map().get(request.command.key());
+            caught::<P, _>(|| cell.map_or(0, P::weight)).unwrap_or(0)
+        };
+        let reply = match (queued.origin, &request.command) {
+            (Origin::Peer((reader, ..)), Command::Get { .. }) => {
+                Some((reader, HEADER_BYTES + stored_bytes()))
+            }
+            _ => None,
+        };
+        let replies = partition.replicas_needed(request) - 1;
+        let mut needs = Self {
+            peers: SmallVec::new(),
+            replies,
+            sent_bytes: queued.bytes,
+            moved_bytes: queued.bytes,
+            reply,
+        };
+        if replies > 0 {
+            needs.peers.extend(partition.reachable_peers());
+            if partition.fetches_value(request) {
+                needs.moved_bytes += stored_bytes();
+            }
+        }
+        needs
+    }
+}

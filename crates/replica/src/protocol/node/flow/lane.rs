@@ -1,0 +1,238 @@
+//! The messages of one size to one peer: those in flight, and those that wait for room.
+
+use std::collections::VecDeque;
+
+use super::room::{Room, Rule};
+use super::traffic::Traffic;
+
+/// The most bytes of each kind that a lane holds.
+const MOST_HELD_BYTES: usize = 64 << 20;
+
+/// A mark follows at least this part of the least room. Fewer bytes are not worth two messages.
+const LEAST_MARKED_DIVISOR: usize = 8;
+
+/// A long run of messages gets a mark after each such part of the room, so that the room is freed
+/// as they arrive.
+const MARKS_PER_ROOM: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Lane<M> {
+    room: Room,
+    /// The marks without an acknowledgement, oldest first.
+    marks: VecDeque<Mark>,
+    /// The bytes that were sent after the latest mark.
+    unmarked: usize,
+    /// When the latest sent message was produced.
+    produced_ms: u64,
+    /// The messages that were produced before this time have been acknowledged.
+    delivered_ms: u64,
+    /// The bytes of the requests that have started since the node last took its outputs.
+    pub(super) reserved: usize,
+    awaited: Held<M>,
+    pushes: Held<M>,
+    /// The time and the delay of the latest acknowledgement of any bytes.
+    latest: Option<(u64, u64)>,
+}
+
+#[derive(Debug)]
+struct Mark {
+    number: u64,
+    /// The bytes between the previous mark and this one, and when the last of them were produced.
+    bytes: usize,
+    produced_ms: u64,
+    sent_ms: u64,
+}
+
+/// What an acknowledgement has measured.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sample {
+    pub(crate) delay_ms: u64,
+    /// The bytes before the mark. A bare mark says nothing about the peer's speed.
+    pub(crate) bytes: usize,
+}
+
+/// Messages that wait for room, each with its size and the time at which it was produced.
+#[derive(Debug)]
+struct Held<M> {
+    messages: VecDeque<(M, usize, u64)>,
+    bytes: usize,
+}
+
+impl<M> Lane<M> {
+    /// Returns whether a further request may start. Requests go ahead of held pushes.
+    pub(super) fn has_room(&mut self, rule: Rule, now_ms: u64) -> bool {
+        self.awaited.messages.is_empty() && self.room.is_open(self.reserved, rule, now_ms)
+    }
+
+    /// Returns `message` if it may be sent now, and otherwise holds it.
+    pub(super) fn offer(
+        &mut self,
+        (message, traffic, bytes): (M, Traffic, usize),
+        rule: Rule,
+        now_ms: u64,
+    ) -> Option<M> {
+        let (held, planned) = match traffic {
+            Traffic::Awaited => {
+                self.reserved = self.reserved.saturating_sub(bytes);
+                (&mut self.awaited, 0)
+            }
+            Traffic::Push => (&mut self.pushes, self.reserved),
+        };
+        if !held.messages.is_empty() || !self.room.is_open(planned, rule, now_ms) {
+            held.push(message, bytes, now_ms);
+            return None;
+        }
+        self.note_sent(bytes, now_ms);
+        Some(message)
+    }
+
+    /// Takes the oldest held message of a kind, if there is room for it.
+    pub(super) fn take_held(&mut self, traffic: Traffic, rule: Rule, now_ms: u64) -> Option<M> {
+        let held = match traffic {
+            Traffic::Awaited => &mut self.awaited,
+            Traffic::Push => &mut self.pushes,
+        };
+        if held.messages.is_empty() || !self.room.is_open(0, rule, now_ms) {
+            return None;
+        }
+        let (message, bytes, produced_ms) = held.messages.pop_front()?;
+        held.bytes -= bytes;
+        self.note_sent(bytes, produced_ms);
+        Some(message)
+    }
+
+    pub(super) fn note_sent(&mut self, bytes: usize, produced_ms: u64) {
+        self.room.take(bytes);
+        self.unmarked += bytes;
+        self.produced_ms = self.produced_ms.max(produced_ms);
+    }
+
+    /// Returns whether the messages so far need a mark before the next one.
+    pub(super) fn is_mark_due(&mut self, rule: Rule, now_ms: u64) -> bool {
+        self.unmarked >= rule.least_bytes / 2
+            && self.unmarked >= self.room.limit(rule, now_ms) / MARKS_PER_ROOM
+    }
+
+    /// Returns whether the messages so far need a mark if no other follows.
+    pub(super) const fn is_last_mark_due(&self, rule: Rule) -> bool {
+        self.unmarked > rule.least_bytes / LEAST_MARKED_DIVISOR
+    }
+
+    /// Records that a mark with this number follows the messages so far.
+    pub(super) fn mark(&mut self, number: u64, now_ms: u64) {
+        self.marks.push_back(Mark {
+            number,
+            bytes: std::mem::take(&mut self.unmarked),
+            produced_ms: self.produced_ms,
+            sent_ms: now_ms,
+        });
+    }
+
+    /// Returns the number of the latest mark, unless it has been acknowledged.
+    pub(super) fn awaited_mark(&self) -> Option<u64> {
+        self.marks.back().map(|mark| mark.number)
+    }
+
+    /// Returns when the oldest mark without an acknowledgement was sent.
+    pub(super) fn awaits_since_ms(&self) -> Option<u64> {
+        self.marks.front().map(|mark| mark.sent_ms)
+    }
+
+    /// Frees everything before the mark `number`. Ignores a number that no awaited mark has.
+    pub(super) fn acknowledge(&mut self, number: u64, rule: Rule, now_ms: u64) -> Option<Sample> {
+        let index = self
+            .marks
+            .binary_search_by_key(&number, |mark| mark.number)
+            .ok()?;
+        let delay_ms = now_ms.saturating_sub(self.marks[index].sent_ms);
+        self.delivered_ms = self.marks[index].produced_ms;
+        let bytes = self.marks.drain(..=index).map(|mark| mark.bytes).sum();
+        self.room.acknowledge(bytes, rule, now_ms);
+        if bytes > 0 {
+            self.latest = Some((now_ms, delay_ms));
+        }
+        Some(Sample { delay_ms, bytes })
+    }
+
+    /// Frees the bytes of the marks before `before_ms`, to which no acknowledgement will come.
+    pub(super) fn expire_marks(&mut self, before_ms: u64) {
+        let count = self.marks.partition_point(|mark| mark.sent_ms < before_ms);
+        let bytes = self.marks.drain(..count).map(|mark| mark.bytes).sum();
+        self.room.free(bytes);
+    }
+
+    /// Returns how long an acknowledgement takes at present, or zero if the lane is idle.
+    pub(super) fn delay_ms(&self, rule: Rule, now_ms: u64) -> u64 {
+        let recent = self
+            .latest
+            .filter(|(at_ms, _)| now_ms <= at_ms + rule.span_ms);
+        let waited_ms = self
+            .awaits_since_ms()
+            .map_or(0, |ms| now_ms.saturating_sub(ms));
+        recent.map_or(waited_ms, |(_, delay_ms)| delay_ms.max(waited_ms))
+    }
+
+    /// Returns the time from which the lane's messages may still be on their way, if any are.
+    pub(super) fn in_flight_since_ms(&self) -> Option<u64> {
+        let has_bytes = self.marks.iter().any(|mark| mark.bytes > 0);
+        let held_ms = self.awaited.messages.front().map(|(.., ms)| *ms);
+        held_ms
+            .into_iter()
+            .chain(has_bytes.then_some(self.delivered_ms))
+            .min()
+    }
+
+    pub(super) fn has_held(&self) -> bool {
+        !self.awaited.messages.is_empty() || !self.pushes.messages.is_empty()
+    }
+
+    /// Drops the held messages of each kind whose oldest was produced before `before_ms`.
+    ///
+    /// Dropping only the oldest would leave the peer with many small gaps in its causal context.
+    pub(super) fn drop_held(&mut self, before_ms: u64) {
+        for held in [&mut self.awaited, &mut self.pushes] {
+            if held
+                .messages
+                .front()
+                .is_some_and(|(.., ms)| *ms < before_ms)
+            {
+                *held = Held::default();
+            }
+        }
+    }
+}
+
+impl<M> Held<M> {
+    fn push(&mut self, message: M, bytes: usize, now_ms: u64) {
+        if self.bytes > MOST_HELD_BYTES {
+            *self = Self::default();
+        }
+        self.bytes += bytes;
+        self.messages.push_back((message, bytes, now_ms));
+    }
+}
+
+impl<M> Default for Lane<M> {
+    fn default() -> Self {
+        Self {
+            room: Room::default(),
+            marks: VecDeque::new(),
+            unmarked: 0,
+            produced_ms: 0,
+            delivered_ms: 0,
+            reserved: 0,
+            awaited: Held::default(),
+            pushes: Held::default(),
+            latest: None,
+        }
+    }
+}
+
+impl<M> Default for Held<M> {
+    fn default() -> Self {
+        Self {
+            messages: VecDeque::new(),
+            bytes: 0,
+        }
+    }
+}

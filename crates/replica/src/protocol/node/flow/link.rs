@@ -1,0 +1,253 @@
+//! The two lanes to one peer, and what its acknowledgements show about it.
+
+use super::lane::{Lane, Sample};
+use super::room::{Rule, Size};
+use super::signal::Signal;
+use super::traffic::Traffic;
+use crate::protocol::NodeMessage;
+use crate::protocol::resending::{Delivery, transit_ms};
+
+/// The spans without an acknowledgement after which a node stops asking for one: two timeouts.
+const SILENT_SPANS: u64 = 8;
+
+/// A link is congested if its queue takes this part of a span.
+const CONGESTED_DIVISOR: u64 = 4;
+
+/// Whether a peer acknowledges marks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Peer {
+    /// The peer has sent no signal, and may run version 0.1.4 or earlier. Its lanes always have room.
+    Unproven,
+    Acknowledging,
+    /// The peer has stopped acknowledging. It is down, stalled, or runs an earlier version again.
+    Silent,
+}
+
+#[derive(Debug)]
+pub(super) struct Link<C, W> {
+    peer: Peer,
+    lanes: [Lane<NodeMessage<C, W>>; 2],
+    pub(super) rule: Rule,
+    /// The shortest time in which the peer has committed and acknowledged anything.
+    shortest_ms: u64,
+    next_mark: u64,
+    /// When the peer last acknowledged a mark, or the link began to wait for that.
+    progress_ms: u64,
+    /// When the awaited marks were last repeated, and the peer last told of congestion.
+    probed_ms: u64,
+    warned_ms: u64,
+}
+
+impl<C, W> Link<C, W> {
+    pub(super) fn new(rule: Rule, first_mark: u64) -> Self {
+        Self {
+            peer: Peer::Unproven,
+            lanes: [Lane::default(), Lane::default()],
+            rule,
+            shortest_ms: u64::MAX,
+            next_mark: first_mark,
+            progress_ms: 0,
+            probed_ms: 0,
+            warned_ms: 0,
+        }
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.peer == Peer::Silent
+    }
+
+    /// Returns whether the link has nothing to send, repeat or drop.
+    pub(super) fn is_idle(&self) -> bool {
+        let awaits = !self.is_silent() && self.awaits_acknowledgement();
+        !awaits && !self.lanes.iter().any(Lane::has_held)
+    }
+
+    pub(super) fn has_room(&mut self, size: Size, now_ms: u64) -> bool {
+        self.peer == Peer::Unproven || self.lanes[size as usize].has_room(self.rule, now_ms)
+    }
+
+    pub(super) const fn reserve(&mut self, bytes: usize) {
+        self.lanes[Size::of(bytes) as usize].reserved += bytes;
+    }
+
+    pub(super) fn delay_ms(&self, size: Size, now_ms: u64) -> u64 {
+        self.lanes[size as usize].delay_ms(self.rule, now_ms)
+    }
+
+    /// Returns whether the peer has acknowledged nothing for a whole span, not even a bare mark.
+    pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
+        self.peer != Peer::Unproven
+            && self.awaits_acknowledgement()
+            && now_ms > self.progress_ms + self.rule.span_ms
+    }
+
+    /// Returns whether messages to the peer wait in a long queue.
+    pub(super) fn is_congested(&self, now_ms: u64) -> bool {
+        let usual_ms = self
+            .shortest_ms
+            .saturating_add(self.rule.span_ms / CONGESTED_DIVISOR);
+        let is_late = |size| self.delay_ms(size, now_ms) > usual_ms;
+        self.peer == Peer::Acknowledging && Size::ALL.into_iter().any(is_late)
+    }
+
+    /// Returns the state of the messages that may be on their way, and the time of the first.
+    pub(super) fn unacknowledged(&self, now_ms: u64) -> Option<(u64, Delivery)> {
+        let since_ms = self
+            .lanes
+            .iter()
+            .filter_map(Lane::in_flight_since_ms)
+            .min()?;
+        match self.peer {
+            Peer::Unproven => None,
+            _ if self.is_stalled(now_ms) => Some((since_ms, Delivery::Stalled)),
+            _ => Some((since_ms, Delivery::InFlight)),
+        }
+    }
+
+    /// Sends a new message, or holds it.
+    pub(super) fn pass(
+        &mut self,
+        (message, traffic, bytes): (NodeMessage<C, W>, Traffic, usize),
+        now_ms: u64,
+        send: &mut impl FnMut(NodeMessage<C, W>),
+    ) {
+        let size = Size::of(bytes);
+        let lane = &mut self.lanes[size as usize];
+        let sent = if self.peer == Peer::Unproven {
+            lane.note_sent(bytes, now_ms);
+            Some(message)
+        } else {
+            lane.offer((message, traffic, bytes), self.rule, now_ms)
+        };
+        if let Some(message) = sent {
+            send(message);
+            self.mark_if_due(size, now_ms, send);
+        }
+    }
+
+    /// Sends the held messages of one kind, as far as there is room.
+    pub(super) fn send_held(
+        &mut self,
+        traffic: Traffic,
+        now_ms: u64,
+        send: &mut impl FnMut(NodeMessage<C, W>),
+    ) {
+        for size in Size::ALL {
+            while let Some(held) = self.lanes[size as usize].take_held(traffic, self.rule, now_ms) {
+                send(held);
+                self.mark_if_due(size, now_ms, send);
+            }
+        }
+    }
+
+    /// Ends a run of messages with the marks that it needs.
+    pub(super) fn finish(&mut self, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
+        for size in Size::ALL {
+            let lane = &mut self.lanes[size as usize];
+            lane.reserved = 0;
+            if lane.is_last_mark_due(self.rule) {
+                self.mark(size, now_ms, send);
+            }
+        }
+    }
+
+    /// Sends a mark after the messages so far.
+    pub(super) fn mark(
+        &mut self,
+        size: Size,
+        now_ms: u64,
+        send: &mut impl FnMut(NodeMessage<C, W>),
+    ) {
+        if !self.awaits_acknowledgement() {
+            self.progress_ms = now_ms;
+        }
+        self.next_mark += 1;
+        self.lanes[size as usize].mark(self.next_mark, now_ms);
+        send(Signal::Mark(size, self.next_mark).into_message());
+    }
+
+    /// Records that the peer has sent a signal, and so acknowledges marks.
+    pub(super) const fn note_signal(&mut self) {
+        self.peer = Peer::Acknowledging;
+    }
+
+    /// Frees what the peer has acknowledged. `usual` is the rule for a near peer.
+    pub(super) fn acknowledge(
+        &mut self,
+        (size, number): (Size, u64),
+        usual: Rule,
+        now_ms: u64,
+    ) -> Option<Sample> {
+        let sample = self.lanes[size as usize].acknowledge(number, self.rule, now_ms)?;
+        self.progress_ms = now_ms;
+        if sample.bytes > 0 {
+            // What a slow link explains is no distance.
+            let distance_ms = sample.delay_ms.saturating_sub(transit_ms(sample.bytes));
+            self.shortest_ms = self.shortest_ms.min(distance_ms);
+            self.rule = usual.at_distance(self.shortest_ms);
+        }
+        Some(sample)
+    }
+
+    /// Drops the messages that have waited for a span, and repeats marks that may be lost.
+    pub(super) fn handle_timeout(
+        &mut self,
+        resend_ms: u64,
+        now_ms: u64,
+        send: &mut impl FnMut(NodeMessage<C, W>),
+    ) {
+        let span_ago_ms = now_ms.saturating_sub(self.rule.span_ms);
+        for lane in &mut self.lanes {
+            lane.drop_held(span_ago_ms);
+        }
+        if self.is_congested(now_ms) && now_ms >= self.warned_ms + self.rule.span_ms / 2 {
+            self.warned_ms = now_ms;
+            send(Signal::Congested.into_message());
+        }
+        let silent_ms = now_ms.saturating_sub(self.progress_ms);
+        let is_probe_due =
+            silent_ms >= resend_ms && now_ms >= self.probed_ms + resend_ms.max(silent_ms / 4);
+        match self.peer {
+            _ if !self.awaits_acknowledgement() => {}
+            Peer::Unproven => self
+                .lanes
+                .iter_mut()
+                .for_each(|lane| lane.expire_marks(span_ago_ms)),
+            Peer::Acknowledging if silent_ms > SILENT_SPANS * self.rule.span_ms => {
+                self.peer = Peer::Silent;
+            }
+            Peer::Acknowledging if is_probe_due => self.probe(now_ms, send),
+            Peer::Acknowledging | Peer::Silent => {}
+        }
+    }
+
+    /// Drops all held messages.
+    pub(super) fn drop_held(&mut self) {
+        for lane in &mut self.lanes {
+            lane.drop_held(u64::MAX);
+        }
+    }
+
+    /// Repeats the latest mark of each lane. A small mark also shows whether a peer is alive while
+    /// a large message takes its time.
+    fn probe(&mut self, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
+        self.probed_ms = now_ms;
+        for size in Size::ALL {
+            match self.lanes[size as usize].awaited_mark() {
+                Some(number) => send(Signal::Mark(size, number).into_message()),
+                None if size == Size::Small => self.mark(size, now_ms, send),
+                None => {}
+            }
+        }
+    }
+
+    fn mark_if_due(&mut self, size: Size, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
+        if self.lanes[size as usize].is_mark_due(self.rule, now_ms) {
+            self.mark(size, now_ms, send);
+        }
+    }
+
+    fn awaits_acknowledgement(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.awaited_mark().is_some())
+    }
+}

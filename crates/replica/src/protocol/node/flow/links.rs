@@ -1,0 +1,275 @@
+//! The links to all peers. Every output of a node passes through here.
+
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::lane::Sample;
+use super::link::Link;
+use super::room::{Rule, Size};
+use super::signal::Signal;
+use super::traffic::{self, Traffic};
+use crate::api::{Config, NodeId, Policy};
+use crate::protocol::resending::Unacknowledged;
+use crate::protocol::{MessageOf, NodeOutput};
+
+/// A request does not wait for a replica that is this many times slower than its quorum.
+const SLOWER: u64 = 4;
+
+pub(crate) struct Links<P: Policy> {
+    links: BTreeMap<NodeId, Link<P::Cell, P::Write>>,
+    /// The links that were used or acknowledged since the node last took its outputs.
+    touched: SmallVec<[NodeId; 8]>,
+    /// The links that are not idle, and when their timers run next.
+    active: BTreeSet<NodeId>,
+    due_ms: Option<u64>,
+    /// The peers that have long acknowledged nothing.
+    silent: BTreeSet<NodeId>,
+    /// The signals that follow the next outputs.
+    signals: Vec<(NodeId, Signal)>,
+    pub(crate) rule: Rule,
+    resend_ms: u64,
+    /// Starts at random, so that an acknowledgement from before a restart matches no mark.
+    first_mark: u64,
+}
+
+impl<P: Policy> Links<P> {
+    pub(crate) fn new(config: &Config, random: u64) -> Self {
+        Self {
+            links: BTreeMap::new(),
+            touched: SmallVec::new(),
+            active: BTreeSet::new(),
+            due_ms: None,
+            silent: BTreeSet::new(),
+            signals: Vec::new(),
+            rule: Rule::new(config),
+            resend_ms: config.resend_ms,
+            first_mark: random >> 32,
+        }
+    }
+
+    #[cfg(feature = "sim")]
+    pub(crate) fn set_least_room(&mut self, bytes: usize) {
+        self.rule.least_bytes = bytes;
+        for link in self.links.values_mut() {
+            link.rule.least_bytes = bytes;
+        }
+    }
+
+    pub(crate) const fn due_ms(&self) -> Option<u64> {
+        self.due_ms
+    }
+
+    /// Returns the rule of the most distant of `peers`.
+    pub(crate) fn rule_for(&self, peers: &[NodeId]) -> Rule {
+        let rules = peers
+            .iter()
+            .filter_map(|peer| Some(self.links.get(peer)?.rule));
+        rules.max_by_key(|rule| rule.span_ms).unwrap_or(self.rule)
+    }
+
+    /// Returns how long `peer` takes at present to acknowledge messages of `size`.
+    pub(crate) fn delay_ms(&self, peer: NodeId, size: Size, now_ms: u64) -> u64 {
+        self.links
+            .get(&peer)
+            .map_or(0, |link| link.delay_ms(size, now_ms))
+    }
+
+    pub(crate) fn is_stalled(&self, peer: NodeId, now_ms: u64) -> bool {
+        self.links
+            .get(&peer)
+            .is_some_and(|link| link.is_stalled(now_ms))
+    }
+
+    pub(crate) fn is_congested(&self, peer: NodeId, now_ms: u64) -> bool {
+        self.links
+            .get(&peer)
+            .is_some_and(|link| link.is_congested(now_ms))
+    }
+
+    pub(crate) fn unacknowledged(&self, now_ms: u64) -> Unacknowledged {
+        let mut unacknowledged = Unacknowledged::default();
+        for peer in self.active.union(&self.silent) {
+            if let Some(link) = self.links.get(peer)
+                && let Some((since_ms, delivery)) = link.unacknowledged(now_ms)
+            {
+                unacknowledged.insert(*peer, since_ms, delivery);
+            }
+        }
+        unacknowledged
+    }
+
+    pub(crate) fn has_room(&mut self, peer: NodeId, size: Size, now_ms: u64) -> bool {
+        self.links
+            .get_mut(&peer)
+            .is_none_or(|link| link.has_room(size, now_ms))
+    }
+
+    /// Returns whether a request may start that goes to all `peers`, and waits for `needed` of them.
+    ///
+    /// If room at a quorum were enough, equal replicas would fall far behind under overload. If all
+    /// needed room, one slow replica would stop the cluster. So the request waits for every replica
+    /// that is not much slower than the quorum.
+    pub(crate) fn have_room(
+        &mut self,
+        peers: &[NodeId],
+        needed: usize,
+        size: Size,
+        now_ms: u64,
+    ) -> bool {
+        if needed == 0 || peers.iter().all(|peer| self.has_room(*peer, size, now_ms)) {
+            return true;
+        }
+        let mut open = SmallVec::<[u64; 8]>::new();
+        let mut fastest_full_ms = u64::MAX;
+        for &peer in peers {
+            let delay_ms = self.delay_ms(peer, size, now_ms);
+            if self.has_room(peer, size, now_ms) {
+                open.push(delay_ms);
+            } else {
+                fastest_full_ms = fastest_full_ms.min(delay_ms);
+            }
+        }
+        open.sort_unstable();
+        open.get(needed - 1)
+            .is_some_and(|quorum_ms| fastest_full_ms > SLOWER * quorum_ms)
+    }
+
+    /// Takes room for a request that has started, until its messages are among the outputs.
+    pub(crate) fn reserve(&mut self, peer: NodeId, bytes: usize) {
+        self.touch(peer).reserve(bytes);
+    }
+
+    /// Records that a connection has opened or closed. Either loses the messages in flight.
+    pub(crate) fn reset(&mut self, peer: NodeId) {
+        if self.links.remove(&peer).is_some() {
+            // A late acknowledgement must not match a mark of the next link.
+            self.first_mark =
+                self.first_mark.wrapping_mul(0x9e37_79b9).wrapping_add(1) & 0xffff_ffff;
+        }
+        self.active.remove(&peer);
+        self.silent.remove(&peer);
+    }
+
+    /// Sends a bare mark, whose acknowledgement shows that the peer takes part.
+    pub(crate) fn greet(&mut self, peer: NodeId, now_ms: u64, outputs: &mut Vec<NodeOutput<P>>) {
+        self.touch(peer)
+            .mark(Size::Small, now_ms, &mut sender(peer, outputs));
+    }
+
+    /// Records a message other than a signal. A silent peer that sends one has started afresh.
+    pub(crate) fn note_message(&mut self, from: NodeId) {
+        if self.silent.contains(&from) {
+            self.reset(from);
+        }
+    }
+
+    /// Handles a peer's signal. Returns the measurement, if it acknowledges an awaited mark.
+    pub(crate) fn handle_signal(
+        &mut self,
+        from: NodeId,
+        signal: Signal,
+        now_ms: u64,
+    ) -> Option<Sample> {
+        let rule = self.rule;
+        self.silent.remove(&from);
+        let link = self.touch(from);
+        link.note_signal();
+        match signal {
+            Signal::Acknowledgement(size, number) => link.acknowledge((size, number), rule, now_ms),
+            Signal::Mark(size, number) => {
+                // One acknowledgement covers all earlier marks.
+                self.signals.retain(|(to, earlier)| {
+                    *to != from || !matches!(earlier, Signal::Acknowledgement(of, _) if *of == size)
+                });
+                self.signal(from, Signal::Acknowledgement(size, number));
+                None
+            }
+            Signal::Congested | Signal::Pause(_) => None,
+        }
+    }
+
+    /// Sends `signal` after the next outputs, once.
+    pub(crate) fn signal(&mut self, to: NodeId, signal: Signal) {
+        if !self.signals.contains(&(to, signal)) {
+            self.signals.push((to, signal));
+        }
+    }
+
+    /// Moves the `new` outputs to `outputs` as far as they have room, with the held messages that
+    /// have room by now, and with the signals.
+    pub(crate) fn pass(
+        &mut self,
+        new: &mut Vec<NodeOutput<P>>,
+        now_ms: u64,
+        outputs: &mut Vec<NodeOutput<P>>,
+    ) {
+        for peer in &self.touched {
+            if let Some(link) = self.links.get_mut(peer) {
+                link.send_held(Traffic::Awaited, now_ms, &mut sender(*peer, outputs));
+            }
+        }
+        for output in new.drain(..) {
+            let NodeOutput::Send { to, message } = output else {
+                outputs.push(output);
+                continue;
+            };
+            let send = &mut sender(to, outputs);
+            match traffic::of::<P>(&message) {
+                Some((traffic, bytes)) => {
+                    self.touch(to).pass((message, traffic, bytes), now_ms, send)
+                }
+                None => send(message),
+            }
+        }
+        for peer in self.touched.drain(..) {
+            if let Some(link) = self.links.get_mut(&peer) {
+                let send = &mut sender(peer, outputs);
+                link.send_held(Traffic::Push, now_ms, send);
+                link.finish(now_ms, send);
+                if !link.is_idle() {
+                    self.active.insert(peer);
+                    self.due_ms
+                        .get_or_insert(now_ms + self.resend_ms.div_ceil(2));
+                }
+            }
+        }
+        for (to, signal) in self.signals.drain(..) {
+            sender(to, outputs)(signal.into_message());
+        }
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now_ms: u64, outputs: &mut Vec<NodeOutput<P>>) {
+        if self.due_ms.is_none_or(|due_ms| now_ms < due_ms) {
+            return;
+        }
+        self.active.retain(|peer| {
+            let Some(link) = self.links.get_mut(peer) else {
+                return false;
+            };
+            link.handle_timeout(self.resend_ms, now_ms, &mut sender(*peer, outputs));
+            if link.is_silent() {
+                self.silent.insert(*peer);
+            }
+            !link.is_idle()
+        });
+        self.due_ms = (!self.active.is_empty()).then(|| now_ms + self.resend_ms.div_ceil(2));
+    }
+
+    /// Drops the held messages, because they may depend on a commit that has failed.
+    pub(crate) fn drop_held(&mut self) {
+        self.links.values_mut().for_each(Link::drop_held);
+    }
+
+    fn touch(&mut self, peer: NodeId) -> &mut Link<P::Cell, P::Write> {
+        if !self.touched.contains(&peer) {
+            self.touched.push(peer);
+        }
+        self.links
+            .entry(peer)
+            .or_insert_with(|| Link::new(self.rule, self.first_mark))
+    }
+}
+
+fn sender<P: Policy>(to: NodeId, outputs: &mut Vec<NodeOutput<P>>) -> impl FnMut(MessageOf<P>) {
+    move |message| outputs.push(NodeOutput::Send { to, message })
+}

@@ -1,0 +1,300 @@
+//! The requests that wait for room. None of them has had any effect.
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use hashbrown::{HashMap, HashSet};
+use std::collections::{BTreeMap, VecDeque};
+
+use super::room::Size;
+use crate::api::{Config, NodeId, PartitionId, Request, RequestError, RequestId};
+use crate::protocol::node::Origin;
+
+/// The most bytes of keys and values that wait.
+const MOST_BYTES: usize = 256 << 20;
+
+/// The capacity that an empty queue keeps.
+const KEPT_REQUESTS: usize = 1 << 10;
+
+/// Under overload, a request waits for at most this part of its timeout.
+const OVERLOADED_DIVISOR: u64 = 8;
+
+/// How long a request may wait for room. Only for `replica-runtime`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Patience {
+    /// Nothing was spent on the request, so an overloaded node refuses it early.
+    New,
+    /// A refusal would waste earlier work: a forwarded value, or the call's previous request.
+    Invested,
+}
+
+/// The requests that wait for room in a node. Only for `replica-runtime` and `replicad`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Pressure {
+    /// The number of those requests.
+    pub waiting: usize,
+    /// For how long the oldest has waited.
+    pub longest_wait_ms: u64,
+    /// Whether a request has recently waited in vain, so that the node refuses others early.
+    pub is_overloaded: bool,
+}
+
+/// Names the requests that need the same room, and therefore start in the order of their arrival.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LineId {
+    partition: PartitionId,
+    class: Class,
+    is_write: bool,
+    /// The node that has forwarded a read, and needs room for the reply.
+    reader: Option<NodeId>,
+}
+
+/// The level and the size of requests.
+type Class = (u8, Size);
+
+pub(crate) struct Queued<W> {
+    pub(in crate::protocol::node) origin: Origin,
+    pub(crate) request: Request<W>,
+    pub(crate) patience: Patience,
+    /// The size of the key and the value.
+    pub(crate) bytes: usize,
+    pub(crate) timeout_ms: u64,
+    pub(crate) deadline_ms: u64,
+}
+
+pub(crate) struct Queue<W> {
+    /// No line is empty. Each request has its number in the order of arrival.
+    lines: BTreeMap<LineId, VecDeque<(u64, Queued<W>)>>,
+    /// The line and the number of the waiting requests of each key.
+    keys: HashMap<Bytes, (LineId, usize), FixedState>,
+    clients: HashSet<RequestId, FixedState>,
+    arrivals: u64,
+    len: usize,
+    bytes: usize,
+    /// Until when each class counts as overloaded, because one of its requests has waited in vain.
+    overloaded_until_ms: BTreeMap<Class, u64>,
+    /// When the node next looks for requests that may start or have waited too long.
+    pub(crate) due_ms: Option<u64>,
+}
+
+impl LineId {
+    pub(in crate::protocol::node) fn new<W>(partition: PartitionId, queued: &Queued<W>) -> Self {
+        let is_write = queued.request.command.is_write();
+        Self {
+            partition,
+            class: queued.class(),
+            is_write,
+            reader: match queued.origin {
+                Origin::Peer((node, ..)) if !is_write => Some(node),
+                _ => None,
+            },
+        }
+    }
+
+    pub(crate) const fn partition(self) -> PartitionId {
+        self.partition
+    }
+}
+
+impl<W> Queued<W> {
+    const fn class(&self) -> Class {
+        (self.request.level as u8, Size::of(self.bytes))
+    }
+
+    pub(crate) const fn waited_ms(&self, now_ms: u64) -> u64 {
+        (now_ms + self.timeout_ms).saturating_sub(self.deadline_ms)
+    }
+}
+
+impl<W> Queue<W> {
+    /// Creates an empty queue. Clients choose the keys, so they must not know `hash_seed`.
+    pub(crate) const fn new(hash_seed: u64) -> Self {
+        Self {
+            lines: BTreeMap::new(),
+            keys: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
+            clients: HashSet::with_hasher(FixedState::with_seed(hash_seed)),
+            arrivals: 0,
+            len: 0,
+            bytes: 0,
+            overloaded_until_ms: BTreeMap::new(),
+            due_ms: None,
+        }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(crate) fn contains(&self, id: RequestId) -> bool {
+        self.clients.contains(&id)
+    }
+
+    /// Returns whether a request for `key` must follow one that waits, if it belongs in `line`.
+    pub(crate) fn is_behind(&self, line: LineId, key: &Bytes) -> bool {
+        !self.is_empty() && (self.lines.contains_key(&line) || self.keys.contains_key(key))
+    }
+
+    /// Iterates over the lines, with the number of the first request in each.
+    pub(crate) fn lines(&self) -> impl Iterator<Item = (u64, LineId)> {
+        self.lines
+            .iter()
+            .filter_map(|(id, line)| Some((line.front()?.0, *id)))
+    }
+
+    pub(crate) fn pressure(&self, now_ms: u64) -> Pressure {
+        let firsts = self.lines.values().filter_map(VecDeque::front);
+        Pressure {
+            waiting: self.len,
+            longest_wait_ms: firsts
+                .map(|(_, first)| first.waited_ms(now_ms))
+                .max()
+                .unwrap_or(0),
+            is_overloaded: self
+                .overloaded_until_ms
+                .values()
+                .any(|until_ms| now_ms < *until_ms),
+        }
+    }
+
+    /// Fails a request for which the queue is too full.
+    pub(crate) fn check_capacity(
+        &mut self,
+        queued: &Queued<W>,
+        config: &Config,
+        now_ms: u64,
+    ) -> Result<(), RequestError> {
+        let waiting = self.bytes + queued.bytes;
+        let error = if self.len >= config.max_pending {
+            RequestError::Overloaded {
+                pending: self.len,
+                limit: config.max_pending,
+            }
+        } else if self.len > 0 && waiting > MOST_BYTES {
+            RequestError::TooMuchWaiting {
+                waiting,
+                limit: MOST_BYTES,
+            }
+        } else {
+            return Ok(());
+        };
+        self.note_overload(queued, config, now_ms);
+        Err(error)
+    }
+
+    /// Fails a request that has waited too long to start.
+    ///
+    /// A request may wait for two thirds of its timeout, which outlasts a burst or a stall. Once one
+    /// has waited in vain, the load exceeds the capacity. Each later request would then start just
+    /// too late, so the node refuses them early until it has refused none for half a timeout.
+    pub(crate) fn check_wait(
+        &mut self,
+        queued: &Queued<W>,
+        config: &Config,
+        now_ms: u64,
+    ) -> Result<(), RequestError> {
+        let waited_ms = queued.waited_ms(now_ms);
+        if waited_ms <= queued.timeout_ms / OVERLOADED_DIVISOR {
+            return Ok(());
+        }
+        let until_ms = self.overloaded_until_ms.get(&queued.class());
+        let is_overloaded =
+            until_ms.is_some_and(|ms| now_ms < *ms) && queued.patience == Patience::New;
+        if !is_overloaded && waited_ms <= queued.timeout_ms * 2 / 3 {
+            return Ok(());
+        }
+        // A request with a short timeout of its own starts no overload.
+        if is_overloaded || waited_ms > config.request_timeout_ms / 2 {
+            self.note_overload(queued, config, now_ms);
+        }
+        Err(RequestError::Deadline {
+            answered: 0,
+            needed: 1,
+            may_take_effect: false,
+        })
+    }
+
+    /// Appends a request to `line`, or to the line in which an earlier request for its key waits.
+    pub(crate) fn push(&mut self, line: LineId, queued: Queued<W>) {
+        let key = queued.request.command.key().clone();
+        let (line, count) = self.keys.entry(key).or_insert((line, 0));
+        *count += 1;
+        if let Origin::Client(id) = queued.origin {
+            self.clients.insert(id);
+        }
+        self.arrivals += 1;
+        self.len += 1;
+        self.bytes += queued.bytes;
+        self.lines
+            .entry(*line)
+            .or_default()
+            .push_back((self.arrivals, queued));
+    }
+
+    /// Takes the first request of `line` if `may_start` accepts it. Also returns the number of the
+    /// next request.
+    pub(crate) fn pop_if<T>(
+        &mut self,
+        id: LineId,
+        may_start: impl FnOnce(&Queued<W>) -> Option<T>,
+    ) -> Option<(Queued<W>, T, Option<u64>)> {
+        let line = self.lines.get_mut(&id)?;
+        let verdict = may_start(&line.front()?.1)?;
+        let (_, queued) = line.pop_front()?;
+        let next = line.front().map(|(number, _)| *number);
+        if next.is_none() {
+            self.lines.remove(&id);
+        }
+        self.forget(&queued);
+        Some((queued, verdict, next))
+    }
+
+    /// Removes the requests that have waited too long, and returns their origins and errors.
+    pub(in crate::protocol::node) fn take_late(
+        &mut self,
+        config: &Config,
+        now_ms: u64,
+    ) -> Vec<(Origin, RequestError)> {
+        let mut late = Vec::new();
+        let mut lines = std::mem::take(&mut self.lines);
+        lines.retain(|_, line| {
+            line.retain(
+                |(_, queued)| match self.check_wait(queued, config, now_ms) {
+                    Ok(()) => true,
+                    Err(error) => {
+                        self.forget(queued);
+                        late.push((queued.origin, error));
+                        false
+                    }
+                },
+            );
+            !line.is_empty()
+        });
+        self.lines = lines;
+        late
+    }
+
+    fn note_overload(&mut self, queued: &Queued<W>, config: &Config, now_ms: u64) {
+        self.overloaded_until_ms
+            .insert(queued.class(), now_ms + config.request_timeout_ms / 2);
+    }
+
+    fn forget(&mut self, queued: &Queued<W>) {
+        let key = queued.request.command.key();
+        match self.keys.get_mut(key) {
+            Some((_, count @ 2..)) => *count -= 1,
+            _ => drop(self.keys.remove(key)),
+        }
+        if let Origin::Client(id) = queued.origin {
+            self.clients.remove(&id);
+        }
+        self.len -= 1;
+        self.bytes -= queued.bytes;
+        if self.is_empty() {
+            self.keys.shrink_to(KEPT_REQUESTS);
+            self.clients.shrink_to(KEPT_REQUESTS);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The messages of flow control.
+//!
+//! They travel as a [`NodeMessage::Life`] whose request number no forwarded request has. Every
+//! release ignores such a message, so a node needs no handshake to find out whether a peer takes
+//! part. It sends a mark, and sees whether an acknowledgement comes.
+
+use super::Size;
+use crate::api::PartitionId;
+use crate::protocol::NodeMessage;
+
+/// The request numbers of the signals. Those of forwarded requests start below 2^63.
+const SMALL_MARK: u64 = u64::MAX;
+const LARGE_MARK: u64 = u64::MAX - 1;
+const SMALL_ACKNOWLEDGEMENT: u64 = u64::MAX - 2;
+const LARGE_ACKNOWLEDGEMENT: u64 = u64::MAX - 3;
+const CONGESTED: u64 = u64::MAX - 4;
+const PAUSE: u64 = u64::MAX - 5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Signal {
+    /// Follows the messages of one lane, and asks for an acknowledgement.
+    Mark(Size, u64),
+    /// Reports that everything before this mark has been committed or lost.
+    Acknowledgement(Size, u64),
+    /// Reports that the sender's messages to the receiver wait in a long queue.
+    Congested,
+    /// Asks for no pushed writes of a partition for a while, because the sender is fetching.
+    Pause(PartitionId),
+}
+
+impl Signal {
+    pub(crate) fn of<C, W>(message: &NodeMessage<C, W>) -> Option<Self> {
+        let &NodeMessage::Life { number, life } = message else {
+            return None;
+        };
+        Some(match number {
+            SMALL_MARK => Self::Mark(Size::Small, life),
+            LARGE_MARK => Self::Mark(Size::Large, life),
+            SMALL_ACKNOWLEDGEMENT => Self::Acknowledgement(Size::Small, life),
+            LARGE_ACKNOWLEDGEMENT => Self::Acknowledgement(Size::Large, life),
+            CONGESTED => Self::Congested,
+            PAUSE => Self::Pause(PartitionId(life.try_into().ok()?)),
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn into_message<C, W>(self) -> NodeMessage<C, W> {
+        let (number, life) = match self {
+            Self::Mark(Size::Small, mark) => (SMALL_MARK, mark),
+            Self::Mark(Size::Large, mark) => (LARGE_MARK, mark),
+            Self::Acknowledgement(Size::Small, mark) => (SMALL_ACKNOWLEDGEMENT, mark),
+            Self::Acknowledgement(Size::Large, mark) => (LARGE_ACKNOWLEDGEMENT, mark),
+            Self::Congested => (CONGESTED, 0),
+            Self::Pause(partition) => (PAUSE, partition.0.into()),
+        };
+        NodeMessage::Life { number, life }
+    }
+}
+
+impl<C, W> NodeMessage<C, W> {
+    /// Returns whether this small message must not overtake the large messages before it.
+    ///
+    /// The message measures their progress. A driver with a separate connection for messages of
+    /// 64 KiB or more sends it on that connection. Otherwise the node cannot limit the large
+    /// messages in flight. Safety never depends on this.
+    pub fn follows_large_messages(&self) -> bool {
+        matches!(Signal::of(self), Some(Signal::Mark(Size::Large, _)))
+    }
+}

@@ -1,0 +1,103 @@
+//! Which replica gets a forwarded request, judged by its progress.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::api::{Config, NodeId};
+use crate::protocol::node::flow::{Charge, Rule, Size, Windows};
+
+/// What a forwarding node knows about the replicas.
+#[derive(Default)]
+pub(super) struct Replicas {
+    pub(super) unreachable: BTreeSet<NodeId>,
+    pub(super) suspected: BTreeSet<NodeId>,
+    /// The nodes that have announced their shutdown and are still reachable.
+    pub(super) leaving: BTreeSet<NodeId>,
+    /// How long each replica's latest reply or acknowledgement took.
+    ///
+    /// Time alone does not clear a long delay, because a write that tried the replica again could
+    /// fail and must not be repeated elsewhere.
+    delays_ms: BTreeMap<(NodeId, Size), u64>,
+    /// The replica, the time and the number of each request without a reply.
+    asked: BTreeSet<(NodeId, u64, u64)>,
+    pub(super) windows: Windows,
+}
+
+/// A request's stay at one replica.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stay {
+    pub(super) charge: Charge,
+    pub(super) number: u64,
+    pub(super) since_ms: u64,
+}
+
+impl Replicas {
+    /// Returns the position of the first of `candidates` that is neither avoided nor much slower
+    /// than the fastest. Staying with one replica keeps the writes of a key at one coordinator.
+    pub(super) fn choose(
+        &self,
+        candidates: impl Iterator<Item = NodeId> + Clone,
+        size: Size,
+        config: &Config,
+        now_ms: u64,
+    ) -> Option<usize> {
+        let mut delays_ms = candidates
+            .map(|node| (!self.is_avoided(node)).then(|| self.delay_ms(node, size, now_ms)));
+        let fastest_ms = delays_ms.clone().flatten().min()?;
+        let margin_ms = (3 * fastest_ms)
+            .min(Rule::new(config).span_ms)
+            .max(config.resend_ms);
+        delays_ms.position(|delay_ms| delay_ms.is_some_and(|ms| ms <= fastest_ms + margin_ms))
+    }
+
+    pub(super) fn latest_delay_ms(&self, node: NodeId, size: Size) -> u64 {
+        self.delays_ms.get(&(node, size)).copied().unwrap_or(0)
+    }
+
+    pub(super) fn note_delay(&mut self, node: NodeId, size: Size, delay_ms: u64) {
+        self.delays_ms.insert((node, size), delay_ms);
+    }
+
+    /// Gives a replica a fresh start, after it has reconnected or resumed.
+    pub(super) fn forget_delays(&mut self, node: NodeId) {
+        for size in Size::ALL {
+            self.delays_ms.remove(&(node, size));
+        }
+    }
+
+    pub(super) fn begin(&mut self, stay: Stay) {
+        self.windows.take(stay.charge);
+        self.asked
+            .insert((stay.charge.window.coordinator, stay.since_ms, stay.number));
+    }
+
+    /// Ends a stay with a reply, a timeout or a move to another replica.
+    pub(super) fn end(&mut self, stay: Stay, is_success: bool, config: &Config, now_ms: u64) {
+        let window = stay.charge.window;
+        self.windows.free(stay.charge, is_success, config, now_ms);
+        self.asked
+            .remove(&(window.coordinator, stay.since_ms, stay.number));
+        self.note_delay(
+            window.coordinator,
+            window.size,
+            now_ms.saturating_sub(stay.since_ms),
+        );
+    }
+
+    fn is_avoided(&self, node: NodeId) -> bool {
+        let sets = [&self.unreachable, &self.suspected, &self.leaving];
+        sets.iter().any(|nodes| nodes.contains(&node))
+    }
+
+    /// Returns how long a request of `size` would probably take at `node`.
+    fn delay_ms(&self, node: NodeId, size: Size, now_ms: u64) -> u64 {
+        let oldest = self
+            .asked
+            .range((node, 0, 0)..=(node, u64::MAX, u64::MAX))
+            .next();
+        let waited_ms = oldest.map_or(0, |(_, since_ms, _)| now_ms.saturating_sub(*since_ms));
+        let latest_ms = self
+            .latest_delay_ms(node, Size::Small)
+            .max(self.latest_delay_ms(node, size));
+        waited_ms.max(latest_ms)
+    }
+}
