@@ -398,6 +398,12 @@ impl Handler for Arrivals {
         }
     }
 
+    fn idle(&self, node: NodeId, is_idle: bool) {
+        if let Some(host) = self.0.upgrade() {
+            lock(&host.links).suspects.note_idle(node, is_idle);
+        }
+    }
+
     fn receiving(&self, from: NodeId) {
         // Signals have no limit, and an actor takes none while its disk is stalled.
         if let Some(host) = self.0.upgrade()

@@ -100,6 +100,15 @@ pub trait Handler: Send + Sync + 'static {
         let _ = from;
     }
 
+    /// Reports that the transport has started or stopped postponing its heartbeats to `node`,
+    /// because it has nothing to send there. Meanwhile, silence is no sign that `node` has failed.
+    /// The default does nothing.
+    ///
+    /// A peer is not idle until this call reports it. The calls for one peer must be in order.
+    fn idle(&self, node: NodeId, is_idle: bool) {
+        let _ = (node, is_idle);
+    }
+
     /// Reports that bytes of a still incomplete frame from `from` have just arrived, so that the
     /// node does not repeat a request whose large reply is on its way. The default does nothing.
     ///

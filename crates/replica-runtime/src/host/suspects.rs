@@ -3,11 +3,14 @@
 //! The transport closes and reports a connection only after a long silence. Until then, a failure
 //! detector from `replica` estimates from all received traffic, including heartbeats, how likely
 //! the silence is. Suspicion only routes requests around a peer, so a false suspicion costs a
-//! detour. Idle peers still exchange heartbeats and are not suspected.
+//! detour.
+//!
+//! The detector sees a separate clock for each peer. The clock stands still while this node is
+//! paused, and while the transport postpones its heartbeats to an idle peer.
 
 use replica::NodeId;
 use replica::driver::liveness::{FailureDetector, PhiAccrual};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The interval between checks for silent peers.
@@ -17,15 +20,20 @@ pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// node was paused or starved of CPU, which must not make a peer suspect.
 const MAX_STEP_MS: u64 = 200;
 
+/// The time that counts for a whole idle period, in milliseconds. The detector then has intervals
+/// to learn from, which resemble those of a peer that is never idle.
+const IDLE_PERIOD_MS: u64 = 100;
+
 /// The connected peers, and those among them whose silence is improbably long.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     /// The failure detector. Without one, no peer is suspected.
     detector: Option<PhiAccrual>,
-    connected: BTreeSet<NodeId>,
+    /// The connected peers, each with its clock in milliseconds.
+    connected: BTreeMap<NodeId, u64>,
+    /// The peers that the transport has reported as idle, whether or not they are connected.
+    idle: BTreeSet<NodeId>,
     suspected: BTreeSet<NodeId>,
-    /// How long this node has run, in milliseconds.
-    awake_ms: u64,
     /// The time of the last check, on a clock that also advances while this node is paused.
     looked_ms: Option<u64>,
 }
@@ -49,11 +57,11 @@ impl Suspects {
         if let Some(detector) = &mut self.detector {
             detector.forget(node);
             if is_connected {
-                detector.heard_from(node, self.awake_ms);
+                detector.heard_from(node, 0);
             }
         }
         if is_connected {
-            self.connected.insert(node);
+            self.connected.insert(node, 0);
         } else {
             self.connected.remove(&node);
         }
@@ -62,23 +70,42 @@ impl Suspects {
 
     /// Records traffic from a peer, and returns whether the peer was suspected.
     pub(super) fn note_heard(&mut self, node: NodeId) -> bool {
-        if let Some(detector) = &mut self.detector {
-            detector.heard_from(node, self.awake_ms);
+        if let Some(detector) = &mut self.detector
+            && let Some(clock_ms) = self.connected.get(&node)
+        {
+            detector.heard_from(node, *clock_ms);
         }
         self.suspected.remove(&node)
+    }
+
+    /// Records that the transport has started or stopped postponing its heartbeats to a peer.
+    pub(super) fn note_idle(&mut self, node: NodeId, is_idle: bool) {
+        if is_idle {
+            self.idle.insert(node);
+        } else if self.idle.remove(&node)
+            && let Some(clock_ms) = self.connected.get_mut(&node)
+        {
+            *clock_ms += IDLE_PERIOD_MS;
+        }
     }
 
     /// Checks for silent peers at `now_ms`, and returns the newly suspected ones.
     pub(super) fn look(&mut self, now_ms: u64) -> Vec<NodeId> {
         let looked_ms = self.looked_ms.replace(now_ms).unwrap_or(now_ms);
-        self.awake_ms += now_ms.saturating_sub(looked_ms).min(MAX_STEP_MS);
+        let step_ms = now_ms.saturating_sub(looked_ms).min(MAX_STEP_MS);
         let Some(detector) = &self.detector else {
             return Vec::new();
         };
-        let is_silent = |node: &NodeId| !detector.is_available(*node, self.awake_ms);
-        let trusted = self.connected.difference(&self.suspected).copied();
-        let new: Vec<NodeId> = trusted.filter(is_silent).collect();
-        self.suspected.extend(&new);
+        let mut new = Vec::new();
+        for (&node, clock_ms) in &mut self.connected {
+            if self.idle.contains(&node) {
+                continue;
+            }
+            *clock_ms += step_ms;
+            if !detector.is_available(node, *clock_ms) && self.suspected.insert(node) {
+                new.push(node);
+            }
+        }
         new
     }
 }
@@ -127,6 +154,23 @@ mod tests {
         let mut suspects = suspects();
         suspects.note_connected(PEER, true);
         assert_eq!(pass(&mut suspects, 0, 10_000, false), [PEER]);
+    }
+
+    #[test]
+    fn idle_peer_is_suspected_only_once_it_leaves_new_traffic_without_a_reply() {
+        let mut suspects = suspects();
+        suspects.note_idle(PEER, true);
+        suspects.note_connected(PEER, true);
+        for from_ms in (0..60_000).step_by(6_000) {
+            assert_eq!(pass(&mut suspects, from_ms, from_ms + 6_000, false), []);
+            suspects.note_idle(PEER, false);
+            suspects.note_heard(PEER);
+            suspects.note_idle(PEER, true);
+        }
+        assert_eq!(pass(&mut suspects, 60_000, 65_000, false), []);
+        suspects.note_idle(PEER, false);
+        assert_eq!(pass(&mut suspects, 65_000, 65_500, false), []);
+        assert_eq!(pass(&mut suspects, 65_500, 66_000, false), [PEER]);
     }
 
     #[test]

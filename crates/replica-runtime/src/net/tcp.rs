@@ -27,6 +27,18 @@
 //! becomes unreachable after [`TransportTimeouts::dead`]. Its connections are then closed and
 //! redialled.
 //!
+//! # Large clusters
+//!
+//! A node with more than eight listed peers multiplies the heartbeat interval of its *idle* lanes
+//! by an eighth of their number, rounded up, so that its idle traffic stays level. Data ends a
+//! lane's idleness, and a dead peer is then noticed within [`TransportTimeouts::dead`] of the data.
+//!
+//! The dialling node requests the additional delay in the handshake, and the receiver allows that
+//! much more silence. Release 0.1.4 and earlier ignore the request, and get heartbeats at the
+//! configured interval. A node redials when the delay changes with its list of peers.
+//!
+//! Each peer takes four file descriptors.
+//!
 //! # Handshake
 //!
 //! The first frame in each direction identifies the sender; `handshake.rs` defines the format. A
@@ -54,6 +66,7 @@ mod batch;
 mod counters;
 mod error;
 mod handshake;
+mod heartbeats;
 mod joining;
 mod lane;
 mod options;

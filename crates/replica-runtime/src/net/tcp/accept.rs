@@ -40,6 +40,8 @@ struct Incoming {
     offered: Versions,
     identity: Option<Identity>,
     receiving: Receiving,
+    /// How long the peer may be silent, including the delay of an idle lane's heartbeats.
+    max_silence: Duration,
     /// When this node last sent a heartbeat reply.
     replied: Instant,
 }
@@ -90,8 +92,8 @@ pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
         };
         shared.counters.accepted.fetch_add(1, Relaxed);
         // All peers may connect both lanes at the same time.
-        let listed = shared.peers.iter().filter(|(_, peer)| peer.is_listed());
-        let places = (2 * listed.count()).max(shared.options.limits.max_handshakes);
+        let listed = shared.peers.listed.load(Relaxed);
+        let places = (2 * listed).max(shared.options.limits.max_handshakes);
         let place = handshakes.enter(address.ip(), places);
         let shared = Arc::clone(&shared);
         let current = Arc::clone(&current);
@@ -220,12 +222,14 @@ async fn greet(
         node: options.node,
         cluster: ours,
         nonce: hello.nonce,
+        idle_delay_ms: hello.idle_delay_ms,
     });
     write_frame(&mut stream, &answer.encode(versions)).await?;
     if let (None, Some(theirs)) = (ours, hello.cluster) {
         shared.handler.cluster(hello.node, theirs);
     }
     tracing::debug!(node = hello.node.0, lane = ?hello.lane, process = hello.process, "accepted");
+    let (_, dead) = options.timeouts.of_lane(hello.lane);
     Ok(Some(Incoming {
         stream,
         lane,
@@ -233,6 +237,7 @@ async fn greet(
         offered,
         identity,
         receiving: Receiving::new(buffer, hello.lane, options.limits.max_frame_bytes),
+        max_silence: dead.saturating_add(Duration::from_millis(hello.idle_delay_ms.into())),
         replied: Instant::now(),
     }))
 }
@@ -328,7 +333,8 @@ impl Incoming {
         let shared = &self.lane.shared;
         let from = self.lane.from;
         let (_, dead) = shared.options.timeouts.of_lane(self.lane.lane);
-        let bytes = unless_dead(dead, self.stream.read_buf(self.receiving.room())).await?;
+        let read = self.stream.read_buf(self.receiving.room());
+        let bytes = unless_dead(self.max_silence, read).await?;
         if bytes == 0 {
             return Err(LinkError::Closed);
         }

@@ -7,6 +7,7 @@
 //! and a reader ignores trailing fields that it does not know.
 
 use replica::NodeId;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
@@ -24,6 +25,9 @@ const MAGIC: [u8; 8] = *b"replicad";
 
 /// Precedes the optional address at the end of a [`Hello`].
 const ADDRESS_TAG: [u8; 4] = *b"addr";
+
+/// Precedes the optional idle delay, which is the last field of a [`Hello`] or a [`Welcome`].
+const IDLE_TAG: [u8; 4] = *b"idle";
 
 /// The start of every handshake frame, in all versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +55,10 @@ pub(super) struct Hello {
     /// Where the receiver can dial this node. It is appended after [`ADDRESS_TAG`].
     #[serde(skip)]
     pub(super) address: Option<String>,
+    /// How long the sender asks to postpone each heartbeat while the lane is idle. Unless it is
+    /// zero, it is appended after [`IDLE_TAG`].
+    #[serde(skip)]
+    pub(super) idle_delay_ms: u32,
 }
 
 /// The accepting node's handshake message.
@@ -67,6 +75,10 @@ pub(super) struct Welcome {
     pub(super) node: NodeId,
     pub(super) cluster: Option<ClusterId>,
     pub(super) nonce: u64,
+    /// The accepted [`Hello::idle_delay_ms`], in the same encoding. Release 0.1.4 and earlier omit
+    /// it, and so accept no delay.
+    #[serde(skip)]
+    pub(super) idle_delay_ms: u32,
 }
 
 /// Returns the versions that the sender of a handshake frame offers.
@@ -76,10 +88,11 @@ pub(super) fn offered_versions(frame: &[u8]) -> Result<Versions, LinkError> {
 
 impl Hello {
     pub(super) fn encode(&self, versions: Versions) -> Vec<u8> {
-        match &self.address {
+        let bytes = match &self.address {
             Some(address) => encode(versions, &(self, ADDRESS_TAG, address)),
             None => encode(versions, self),
-        }
+        };
+        with_idle_delay(bytes, self.idle_delay_ms)
     }
 
     /// Returns the sender's address, with `source` in place of an unspecified IP address.
@@ -93,14 +106,17 @@ impl Hello {
         if ours.common(theirs).is_none() {
             return Err(Refusal::of_versions(ours, theirs).into());
         }
-        let (hello, later) = postcard::take_from_bytes(rest)
+        let (hello, mut later) = postcard::take_from_bytes(rest)
             .map_err(|_| LinkError::Malformed("its handshake request cannot be decoded"))?;
-        let address = later
-            .strip_prefix(&ADDRESS_TAG)
-            .and_then(|bytes| postcard::from_bytes::<String>(bytes).ok());
+        let address = take_tagged::<String>(&mut later, ADDRESS_TAG);
+        let idle_delay_ms = take_tagged(&mut later, IDLE_TAG).unwrap_or(0);
         // The address appears in log lines.
         let address = address.filter(|address| address.bytes().all(|byte| byte.is_ascii_graphic()));
-        Ok(Self { address, ..hello })
+        Ok(Self {
+            address,
+            idle_delay_ms,
+            ..hello
+        })
     }
 
     pub(super) fn check_name(&self, ours: &str) -> Result<(), Refusal> {
@@ -116,7 +132,11 @@ impl Hello {
 
 impl Answer {
     pub(super) fn encode(&self, versions: Versions) -> Vec<u8> {
-        encode(versions, self)
+        let bytes = encode(versions, self);
+        match self {
+            Self::Welcome(welcome) => with_idle_delay(bytes, welcome.idle_delay_ms),
+            Self::Refused(_) => bytes,
+        }
     }
 
     pub(super) fn refused(refusal: &Refusal) -> Self {
@@ -127,12 +147,15 @@ impl Answer {
     /// in every version.
     pub(super) fn decode(bytes: &[u8], ours: Versions) -> Result<(Welcome, u16), LinkError> {
         let (theirs, rest) = decode_prefix(bytes)?;
-        let (answer, _later): (Self, _) = postcard::take_from_bytes(rest)
+        let (answer, mut later): (Self, _) = postcard::take_from_bytes(rest)
             .map_err(|_| LinkError::Malformed("its handshake reply cannot be decoded"))?;
         match (answer, ours.common(theirs)) {
             (Self::Refused(reason), _) => Err(LinkError::RefusedByPeer(printable(&reason))),
             (Self::Welcome(_), None) => Err(Refusal::of_versions(ours, theirs).into()),
-            (Self::Welcome(welcome), Some(version)) => Ok((welcome, version)),
+            (Self::Welcome(mut welcome), Some(version)) => {
+                welcome.idle_delay_ms = take_tagged(&mut later, IDLE_TAG).unwrap_or(0);
+                Ok((welcome, version))
+            }
         }
     }
 }
@@ -195,6 +218,21 @@ pub(super) fn decode_prefix(bytes: &[u8]) -> Result<(Versions, &[u8]), LinkError
     }
 }
 
+/// Appends an idle delay to a handshake frame, unless the delay is zero.
+fn with_idle_delay(frame: Vec<u8>, delay_ms: u32) -> Vec<u8> {
+    if delay_ms == 0 {
+        return frame;
+    }
+    postcard::to_extend(&(IDLE_TAG, delay_ms), frame).expect("numbers have an encoding")
+}
+
+/// Takes an optional field from the start of `bytes`, if they start with its `tag`.
+fn take_tagged<T: DeserializeOwned>(bytes: &mut &[u8], tag: [u8; 4]) -> Option<T> {
+    let (field, rest) = postcard::take_from_bytes(bytes.strip_prefix(&tag)?).ok()?;
+    *bytes = rest;
+    Some(field)
+}
+
 /// Truncates a text to [`MAX_REASON_BYTES`].
 fn shortened(text: &str) -> String {
     let fits = |(start, c): &(usize, char)| start + c.len_utf8() <= MAX_REASON_BYTES;
@@ -224,6 +262,7 @@ mod tests {
             nonce: 5,
             process: 300,
             address: None,
+            idle_delay_ms: 0,
             terms: Some(StoreTerms {
                 conflict: ConflictPolicy::Caller,
                 nodes: 3,
@@ -266,10 +305,32 @@ mod tests {
             node: NodeId(1),
             cluster: None,
             nonce: 5,
+            idle_delay_ms: 0,
         });
         assert_eq!(welcome.encode(FOURTH), b"replicad\x04\x04\x00\x01\x00\x05");
         let refused = Answer::Refused("no".into());
         assert_eq!(refused.encode(FOURTH), b"replicad\x04\x04\x01\x02no");
+    }
+
+    #[test]
+    fn idle_delay_follows_all_released_fields() {
+        for address in [None, Some("node:7".to_owned())] {
+            let released = Hello { address, ..hello() };
+            let asking = Hello {
+                idle_delay_ms: 300,
+                ..released.clone()
+            };
+            let bytes = asking.encode(FOURTH);
+            assert_eq!(
+                bytes,
+                [&released.encode(FOURTH), &b"idle\xac\x02"[..]].concat()
+            );
+            assert_eq!(Hello::decode(&bytes, FOURTH).ok(), Some(asking));
+        }
+        let bytes = b"replicad\x04\x04\x00\x01\x00\x05idle\xac\x02";
+        let (welcome, _) = Answer::decode(bytes, FOURTH).expect("a welcome");
+        assert_eq!(welcome.idle_delay_ms, 300);
+        assert_eq!(Answer::Welcome(welcome).encode(FOURTH), bytes);
     }
 
     #[test]

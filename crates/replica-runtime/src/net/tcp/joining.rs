@@ -152,6 +152,7 @@ async fn exchange(tcp: TcpStream, options: &TransportOptions) -> Result<BytesMut
         process: 0,
         terms: None,
         address: None,
+        idle_delay_ms: 0,
     };
     let versions = Versions {
         min: LAYOUT_VERSION,

@@ -5,19 +5,20 @@ use replica::NodeId;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{self, Instant, MissedTickBehavior};
+use tokio::time::{self, Instant};
 
 use super::backoff::Backoff;
 use super::batch::Batch;
 use super::error::LinkError;
 use super::handshake::{self, Answer, Hello};
+use super::heartbeats::{self, Heartbeats};
 use super::peer::Peer;
 use super::protocol::{LAYOUT_VERSION, Lane, Versions};
 use super::shared::{Shared, stopped};
@@ -38,7 +39,7 @@ const REPLY_BYTES: usize = 64;
 enum End {
     /// The transport is stopping, and all queued frames have been written.
     Stopped,
-    /// The cluster ID or the offered versions have changed since the handshake.
+    /// The cluster ID, the offered versions or the idle delay have changed since the handshake.
     HelloChanged,
 }
 
@@ -56,6 +57,10 @@ struct Dialler {
     last_good: Option<(String, SocketAddr)>,
     /// The certificate of the latest TLS connection.
     identity: Option<Identity>,
+    /// The idle delay that this node requested in the latest handshake.
+    requested_delay_ms: u32,
+    /// The idle delay that the peer accepted in the latest handshake.
+    accepted_delay_ms: u32,
 }
 
 /// Keeps a lane connected until the transport stops.
@@ -71,6 +76,8 @@ pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
         lane,
         last_good: None,
         identity: None,
+        requested_delay_ms: 0,
+        accepted_delay_ms: 0,
     };
     let mut before = None;
     loop {
@@ -120,6 +127,12 @@ pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
 impl Dialler {
     fn peer(&self) -> &Peer {
         &self.shared.peers[&self.to]
+    }
+
+    /// Returns the idle delay that suits the current list of peers.
+    fn idle_delay_ms(&self) -> u32 {
+        let peers = self.shared.peers.listed.load(Relaxed);
+        heartbeats::idle_delay_ms(&self.shared.options.timeouts, self.lane, peers)
     }
 
     fn is_up(&self) {
@@ -224,6 +237,7 @@ impl Dialler {
         };
         let versions = *self.versions.borrow_and_update();
         let address = self.shared.own_address.clone();
+        let idle_delay_ms = self.idle_delay_ms();
         let hello = Hello {
             node: options.node,
             to: self.to,
@@ -234,6 +248,7 @@ impl Dialler {
             process: self.shared.process,
             terms: options.terms,
             address: address.filter(|_| versions.min >= LAYOUT_VERSION),
+            idle_delay_ms,
         };
         write_frame(&mut stream, &hello.encode(versions)).await?;
         let mut buffer = BytesMut::new();
@@ -251,6 +266,8 @@ impl Dialler {
             self.shared.handler.cluster(self.to, theirs);
         }
         self.peer().note_version(self.lane, version);
+        self.requested_delay_ms = hello.idle_delay_ms;
+        self.accepted_delay_ms = hello.idle_delay_ms.min(welcome.idle_delay_ms);
         Ok((stream, offered))
     }
 
@@ -262,20 +279,27 @@ impl Dialler {
     ) -> Result<End, LinkError> {
         let shared = Arc::clone(&self.shared);
         let peer = &shared.peers[&self.to];
-        let (heartbeat, dead) = shared.options.timeouts.of_lane(self.lane);
+        let timeouts = &shared.options.timeouts;
+        let now = Instant::now();
         let mut writer = Writer {
             shared: &shared,
             to: self.to,
             peer,
             lane: self.lane,
-            alive: Instant::now(),
+            heartbeats: Heartbeats::new(timeouts, self.lane, self.accepted_delay_ms, now),
+            reported_idle: None,
             batch: Batch::default(),
             frames: Vec::new(),
         };
-        let mut ticks = time::interval(heartbeat);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut timer = pin!(time::sleep_until(now));
         let mut echo = [0; REPLY_BYTES];
         loop {
+            writer.report_idle();
+            // The timer is never postponed, so its checks run even if data carries every heartbeat.
+            let due = writer.heartbeats.due();
+            if due < timer.deadline() {
+                timer.as_mut().reset(due);
+            }
             tokio::select! {
                 biased;
                 read = stream.read(&mut echo) => writer.handle_replies(&echo[..read?])?,
@@ -290,15 +314,18 @@ impl Dialler {
                 cause = Identity::rejected(&mut self.identity) => return Err(LinkError::Tls(cause)),
                 _ = self.cluster.changed() => return Ok(End::HelloChanged),
                 _ = self.versions.changed() => return Ok(End::HelloChanged),
-                _ = ticks.tick() => {
-                    if writer.alive.elapsed() > dead {
-                        return Err(LinkError::Dead(dead));
+                () = &mut timer => {
+                    if writer.heartbeats.is_dead(Instant::now()) {
+                        return Err(LinkError::Dead(writer.heartbeats.dead));
                     }
                     if !shared.wants(peer) {
                         return Err(LinkError::Unlisted);
                     }
-                    writer.batch.push(Frame::default());
+                    if self.idle_delay_ms() != self.requested_delay_ms {
+                        return Ok(End::HelloChanged);
+                    }
                     writer.write_batch(stream).await?;
+                    timer.as_mut().reset(writer.heartbeats.due());
                 }
                 () = peer.queue(self.lane).filled() => {
                     writer.write_some(stream).await?;
@@ -314,13 +341,23 @@ struct Writer<'a> {
     to: NodeId,
     peer: &'a Peer,
     lane: Lane,
-    /// The last time that the peer was seen to accept data.
-    alive: Instant,
+    heartbeats: Heartbeats,
+    /// Whether the lane was last reported as idle on this connection.
+    reported_idle: Option<bool>,
     batch: Batch,
     frames: Vec<Frame>,
 }
 
 impl Writer<'_> {
+    /// Reports that the lane has started or stopped postponing its heartbeats, if it has.
+    fn report_idle(&mut self) {
+        let is_idle = self.heartbeats.is_postponing();
+        if self.reported_idle.replace(is_idle) != Some(is_idle) {
+            let changed = |is_idle| self.shared.handler.idle(self.to, is_idle);
+            self.peer.set_idle(self.lane, is_idle, changed);
+        }
+    }
+
     /// Writes the oldest queued frames. Returns false if there were none.
     async fn write_some(&mut self, stream: &mut Stream) -> Result<bool, LinkError> {
         let queue = self.peer.queue(self.lane);
@@ -332,6 +369,7 @@ impl Writer<'_> {
         for frame in self.frames.drain(..) {
             self.batch.push(frame);
         }
+        self.heartbeats.note_data();
         self.write_batch(stream).await?;
         let counters = self.peer.counters.lane(self.lane);
         queue.written(count, bytes, counters);
@@ -342,14 +380,17 @@ impl Writer<'_> {
         Ok(true)
     }
 
-    /// Writes and flushes the batch. Fails if the peer neither replies nor accepts bytes for too
-    /// long.
+    /// Writes and flushes the batch, and a heartbeat if one is due. Fails if the peer neither
+    /// replies nor accepts bytes for too long.
     async fn write_batch(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
-        let (_, dead) = self.shared.options.timeouts.of_lane(self.lane);
+        if self.heartbeats.take_due(Instant::now()) {
+            self.batch.push(Frame::default());
+        }
+        self.report_idle();
         let mut is_blocked = false;
         self.batch.seal();
         loop {
-            let left = dead.saturating_sub(self.alive.elapsed());
+            let left = self.heartbeats.time_left(Instant::now());
             let write = poll_fn(|context| {
                 let polled = self.poll_write(stream, context, is_blocked);
                 is_blocked = polled.is_pending();
@@ -368,7 +409,9 @@ impl Writer<'_> {
             });
             match time::timeout(left, write).await {
                 Ok(result) => return result,
-                Err(_) if self.alive.elapsed() >= dead => return Err(LinkError::Dead(dead)),
+                Err(_) if self.heartbeats.time_left(Instant::now()).is_zero() => {
+                    return Err(LinkError::Dead(self.heartbeats.dead));
+                }
                 Err(_) => {}
             }
         }
@@ -395,7 +438,7 @@ impl Writer<'_> {
             }
             // Peers up to 0.1.3 do not reply to data, so they give no other sign of life.
             if was_blocked {
-                self.alive = Instant::now();
+                self.heartbeats.note_progress(Instant::now());
             }
             self.batch.advance(written);
         }
@@ -412,7 +455,7 @@ impl Writer<'_> {
                 "it sent data other than heartbeat replies on a one-way connection",
             ));
         }
-        self.alive = Instant::now();
+        self.heartbeats.note_reply(Instant::now());
         self.shared.handler.heard(self.to);
         Ok(())
     }

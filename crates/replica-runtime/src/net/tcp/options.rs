@@ -84,6 +84,8 @@ pub struct TransportTimeouts {
     pub handshake: Duration,
     /// The interval between heartbeats. The lane for large frames sends half as many if `dead` is
     /// at least four times this long, and then allows one more interval of silence.
+    ///
+    /// A node with more than eight peers sends [fewer](super#large-clusters) on idle lanes.
     pub heartbeat: Duration,
     /// How long a peer may be silent before its connection is closed.
     pub dead: Duration,

@@ -47,6 +47,8 @@ struct Link {
     /// The number of incoming connections on each lane. A new one may arrive before the old one
     /// ends.
     incoming: [usize; 2],
+    /// Whether each outgoing lane is idle and postpones its heartbeats.
+    idle: [bool; 2],
     trouble: Option<String>,
     /// The versions that the peer offered in its latest handshake, in either direction.
     offered: Option<Versions>,
@@ -189,6 +191,18 @@ impl Peer {
         let is_new = self.change(set, changed);
         self.queue(lane).close(self.counters.lane(lane));
         is_new
+    }
+
+    /// Records whether an outgoing lane is idle. The peer is idle while both lanes are. If that has
+    /// changed, calls `changed` under the lock, so notifications are in order.
+    pub(super) fn set_idle(&self, lane: Lane, is_idle: bool, changed: impl FnOnce(bool)) {
+        let mut link = lock(&self.link);
+        let before = link.idle == [true; 2];
+        link.idle[lane as usize] = is_idle;
+        let after = link.idle == [true; 2];
+        if after != before {
+            changed(after);
+        }
     }
 
     /// Records a new incoming lane. Calls `changed` if the peer has become reachable.

@@ -61,6 +61,7 @@ impl Shared {
 
     fn list(self: &Arc<Self>, mut listed: BTreeMap<NodeId, Option<String>>) {
         listed.remove(&self.options.node);
+        self.peers.listed.store(listed.len(), Relaxed);
         for (node, address) in &listed {
             if let Some(peer) = self.peer_or_new(*node) {
                 peer.addresses().set_listed(address.clone());

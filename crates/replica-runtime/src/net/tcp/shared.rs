@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Index;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -89,11 +89,14 @@ pub(super) struct Peers {
     later: Vec<OnceLock<Box<Peer>>>,
     /// Whether the list of peers names all members. In a gossip cluster it does not.
     pub(super) is_complete: AtomicBool,
+    /// The number of listed peers.
+    pub(super) listed: AtomicUsize,
 }
 
 impl Peers {
     pub(super) fn new(configured: BTreeMap<NodeId, Peer>) -> Self {
         Self {
+            listed: AtomicUsize::new(configured.len()),
             configured,
             later: (0..MAX_NODES).map(|_| OnceLock::new()).collect(),
             is_complete: AtomicBool::new(false),

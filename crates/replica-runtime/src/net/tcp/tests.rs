@@ -3,6 +3,7 @@
 #[cfg(feature = "certificates")]
 mod certificates;
 mod dns;
+mod idle;
 mod links;
 mod members;
 mod strangers;
@@ -20,6 +21,7 @@ struct Recorder {
     messages: mpsc::SyncSender<(NodeId, Bytes)>,
     reachable: mpsc::Sender<(NodeId, bool)>,
     clusters: mpsc::Sender<(NodeId, ClusterId)>,
+    idle: mpsc::Sender<(NodeId, bool)>,
 }
 
 /// The other ends.
@@ -27,21 +29,25 @@ struct Records {
     messages: mpsc::Receiver<(NodeId, Bytes)>,
     reachable: mpsc::Receiver<(NodeId, bool)>,
     clusters: mpsc::Receiver<(NodeId, ClusterId)>,
+    idle: mpsc::Receiver<(NodeId, bool)>,
 }
 
 fn recorder() -> (Arc<Recorder>, Records) {
     let (messages, messages_out) = mpsc::sync_channel(1 << 20);
     let (reachable, reachable_out) = mpsc::channel();
     let (clusters, clusters_out) = mpsc::channel();
+    let (idle, idle_out) = mpsc::channel();
     let recorder = Recorder {
         messages,
         reachable,
         clusters,
+        idle,
     };
     let records = Records {
         messages: messages_out,
         reachable: reachable_out,
         clusters: clusters_out,
+        idle: idle_out,
     };
     (Arc::new(recorder), records)
 }
@@ -53,6 +59,10 @@ impl Handler for Recorder {
 
     fn reachable(&self, node: NodeId, reachable: bool) {
         let _gone = self.reachable.send((node, reachable));
+    }
+
+    fn idle(&self, node: NodeId, is_idle: bool) {
+        let _gone = self.idle.send((node, is_idle));
     }
 
     fn cluster(&self, from: NodeId, cluster: ClusterId) {

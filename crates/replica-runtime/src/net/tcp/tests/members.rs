@@ -109,6 +109,7 @@ async fn guests_are_limited_and_one_that_disconnects_frees_its_place() {
     one.set_peers(&[(NodeId(500), None)]);
     let connect = async |node| {
         let hello = Hello {
+            idle_delay_ms: 0,
             node: NodeId(node),
             to: ONE,
             lane: Lane::Small,

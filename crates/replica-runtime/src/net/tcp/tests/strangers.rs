@@ -25,9 +25,10 @@ async fn node_one(
     (transport, records, listeners)
 }
 
-fn hello() -> Hello {
+pub(super) fn hello() -> Hello {
     Hello {
         address: None,
+        idle_delay_ms: 0,
         node: NodeId(2),
         to: NodeId(1),
         lane: Lane::Small,
@@ -40,7 +41,11 @@ fn hello() -> Hello {
 }
 
 /// Says hello to a node. Its connection, or why not.
-async fn greet(to: &TcpTransport, hello: &Hello, versions: Versions) -> Result<TcpStream, String> {
+pub(super) async fn greet(
+    to: &TcpTransport,
+    hello: &Hello,
+    versions: Versions,
+) -> Result<TcpStream, String> {
     let mut stream = TcpStream::connect(to.address()).await.expect("it listens");
     let bytes = hello.encode(versions);
     write_frame(&mut stream, &bytes).await.expect("it reads");
@@ -53,7 +58,7 @@ async fn greet(to: &TcpTransport, hello: &Hello, versions: Versions) -> Result<T
 }
 
 /// Completes when the other side has closed.
-async fn is_closed(stream: &mut TcpStream) {
+pub(super) async fn is_closed(stream: &mut TcpStream) {
     let mut rest = [0; 1024];
     let closed = async { while !matches!(stream.read(&mut rest).await, Ok(0) | Err(_)) {} };
     time::timeout(LIMIT, closed).await.expect("it closes");
@@ -364,8 +369,8 @@ async fn a_later_connection_takes_the_place_of_an_earlier() {
     assert_eq!(next(&records.messages).await.1, b"2"[..]);
 }
 
-/// Accepts what node 1 dials, and shakes hands as node 2.
-async fn play_node_two(listener: &TcpListener) -> (TcpStream, Hello) {
+/// Accepts what node 1 dials, and shakes hands as node 2 of release 0.1.4.
+pub(super) async fn play_node_two(listener: &TcpListener) -> (TcpStream, Hello) {
     let (mut stream, _) = listener.accept().await.expect("it dials");
     let mut buffer = BytesMut::new();
     let frame = read_frame(&mut stream, &mut buffer, 1024)
@@ -376,6 +381,7 @@ async fn play_node_two(listener: &TcpListener) -> (TcpStream, Hello) {
         node: NodeId(2),
         cluster: None,
         nonce: hello.nonce,
+        idle_delay_ms: 0,
     };
     let answer = Answer::Welcome(welcome).encode(VERSIONS);
     write_frame(&mut stream, &answer).await.expect("it reads");
