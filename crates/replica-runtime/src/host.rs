@@ -349,8 +349,12 @@ impl Host {
     }
 
     fn broadcast(&self, standing: ClusterStanding) {
+        self.send_standing(standing, &self.current_peers());
+    }
+
+    fn send_standing(&self, standing: ClusterStanding, peers: &[NodeId]) {
         let frame = self.service.encode_standing(standing);
-        for peer in self.current_peers().iter() {
+        for peer in peers {
             self.send(*peer, frame.clone());
         }
     }
@@ -386,7 +390,7 @@ impl Handler for Arrivals {
         if let Some(host) = self.0.upgrade() {
             lock(&host.links).set_reachable(node, reachable);
             if reachable {
-                let _full = host.events.try_send(Event::Connected);
+                let _full = host.events.try_send(Event::Connected(node));
                 host.service.connected(node);
             }
         }

@@ -10,14 +10,17 @@ use super::{BeginError, Home, Host, NodeState, Signal};
 use crate::cluster::{ClusterId, ClusterStanding, Formation, Step};
 use crate::system::blocking;
 
-/// How often a node without a cluster sends its bootstrap state to its peers.
+/// How often a node without a cluster repeats its bootstrap state, in case a frame was lost.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most peers that get each repetition. The peers of a larger cluster take turns.
+const REPEAT_PEERS: usize = 8;
 
 /// An event at a node that has no cluster yet.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A peer has become reachable.
-    Connected,
+    Connected(NodeId),
     /// A peer has reported its bootstrap state.
     Standing(NodeId, ClusterStanding),
     /// The node is asked to propose a new cluster. The channel gets the ID once the node runs.
@@ -118,6 +121,7 @@ impl Host {
             Step::Wait
         };
         let mut interval = time::interval(REPEAT_INTERVAL);
+        let mut groups = self.peers.chunks(REPEAT_PEERS).cycle();
         loop {
             match step {
                 Step::Wait => {}
@@ -135,12 +139,17 @@ impl Host {
                 }
             }
             let event = tokio::select! {
-                _ = interval.tick() => Event::Connected,
+                _ = interval.tick() => {
+                    self.send_standing(formation.standing(), groups.next().unwrap_or_default());
+                    continue;
+                }
                 Some(event) = events.recv() => event,
             };
             step = match event {
-                Event::Connected => {
-                    self.broadcast(formation.standing());
+                Event::Connected(peer) => {
+                    if self.peers.contains(&peer) {
+                        self.send_standing(formation.standing(), &[peer]);
+                    }
                     Step::Wait
                 }
                 Event::Standing(from, standing) => formation.note(from, standing),
