@@ -6,6 +6,9 @@
 //! The bytes that are read before a large frame's length is known must be moved to that buffer. The
 //! large lane reserves only 4 KiB for such a read, so normally at most 4 KiB is moved. It can be
 //! more if the buffer has grown, for a split length prefix or for a frame below 64 KiB.
+//!
+//! The small lane also starts with 4 KiB, because most connections of a large cluster carry little.
+//! It reserves 64 KiB after a read has filled those 4 KiB.
 
 use bytes::{Bytes, BytesMut};
 use std::io;
@@ -38,6 +41,7 @@ pub(super) struct Receiving {
     codec: LengthDelimitedCodec,
     /// Whether the next frame's length prefix has been consumed.
     is_inside: bool,
+    lane: Lane,
     /// The read size between frames.
     read_bytes: usize,
     /// When a read first left the current frame incomplete.
@@ -55,10 +59,8 @@ impl Receiving {
             is_inside: false,
             incomplete_since: None,
             reported: None,
-            read_bytes: match lane {
-                Lane::Small => READ_BYTES,
-                Lane::Large => CARRIED_BYTES,
-            },
+            lane,
+            read_bytes: CARRIED_BYTES,
         }
     }
 
@@ -77,6 +79,9 @@ impl Receiving {
     /// # Errors
     /// Fails if the frame exceeds the size limit.
     pub(super) fn next(&mut self) -> io::Result<Option<Bytes>> {
+        if self.lane == Lane::Small && self.buffer.len() >= CARRIED_BYTES {
+            self.read_bytes = READ_BYTES;
+        }
         let later = match self.large_ahead() {
             Some(length) => self.begin_own(length),
             None => BytesMut::new(),
@@ -262,6 +267,18 @@ mod tests {
         assert!(reports_ms(&[6; 100]).is_empty());
         assert_eq!(reports_ms(&[100]), [20, 70, 120]);
         assert_eq!(reports_ms(&[24, 50]), [20, 70]);
+    }
+
+    #[test]
+    fn small_lane_reserves_a_large_buffer_only_once_it_is_busy() {
+        let mut receiving = Receiving::new(BytesMut::new(), Lane::Small, MAX_FRAME);
+        for _ in 0..1_000 {
+            assert!(receiving.room().capacity() <= 16 * 1024);
+            receiving.room().extend_from_slice(&stream(&[100, 0]));
+            while receiving.next().expect("a valid length").is_some() {}
+        }
+        let reads = receive(Lane::Small, &stream(&[96; 10_000]), 10 << 20, |_| ());
+        assert!(reads <= 20, "{reads} reads of 1 MB");
     }
 
     #[test]
