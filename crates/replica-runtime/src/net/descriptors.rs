@@ -2,6 +2,8 @@
 //!
 //! Only for the other crates of this project. Any release may change it.
 
+use std::io;
+
 /// The descriptors of one node for its store, its metrics port, its log, and refused clients.
 pub const OF_A_NODE: usize = 64;
 
@@ -10,6 +12,27 @@ pub const OF_A_NODE: usize = 64;
 pub fn room_for(clients: usize, others: usize) -> usize {
     let others = others + OF_A_NODE;
     raise_to(clients + others).map_or(clients, |allowed| clients_within(allowed, clients, others))
+}
+
+/// Returns the text of a socket's error, with the remedy if the descriptors have run out.
+pub(super) fn explain(error: &io::Error) -> String {
+    if !is_exhausted(error) {
+        return error.to_string();
+    }
+    format!(
+        "{error}: this node has run out of file descriptors, of which it needs four for each peer; \
+         raise the open-file limit (`ulimit -n`, or LimitNOFILE in systemd)"
+    )
+}
+
+#[cfg(unix)]
+fn is_exhausted(error: &io::Error) -> bool {
+    rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::MFILE)
+}
+
+#[cfg(not(unix))]
+fn is_exhausted(_: &io::Error) -> bool {
+    false
 }
 
 /// Returns how many clients fit beside `others`. Clients get at least half of the descriptors.

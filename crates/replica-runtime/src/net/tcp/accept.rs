@@ -22,6 +22,7 @@ use super::receiving::Receiving;
 use super::shared::{Shared, stopped};
 use super::stream::{Stream, read_frame, unless_dead, write_frame, write_heartbeat};
 use crate::cluster::ClusterId;
+use crate::net::descriptors;
 use crate::net::tls::Identity;
 use crate::system::lock;
 
@@ -85,6 +86,7 @@ pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
         let (tcp, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
+                let error = descriptors::explain(&error);
                 tracing::warn!(%error, "cannot accept a connection of a peer");
                 time::sleep(ACCEPT_PAUSE).await;
                 continue;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::protocol::{MAX_GUESTS, VERSIONS, Versions};
 use crate::cluster::{ClusterId, TermsDifference};
+use crate::net::descriptors;
 
 /// An error from starting a transport.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +60,7 @@ pub(super) enum LinkError {
     Dns { address: String, cause: String },
     #[error("{dns}; the last good address failed too: {cause}")]
     Fallback { dns: Box<Self>, cause: Box<Self> },
-    #[error("cannot connect to {address}: {cause}")]
+    #[error("cannot connect to {address}: {}", descriptors::explain(cause))]
     Connect { address: String, cause: io::Error },
     #[error("connecting to {address} timed out after {after:?}")]
     ConnectTimeout { address: String, after: Duration },
@@ -145,5 +146,22 @@ impl Refusal {
         } else {
             Self::Version { ours, theirs }
         }
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+    use rustix::io::Errno;
+
+    #[test]
+    fn connection_that_fails_for_lack_of_descriptors_names_the_remedy() {
+        let text = |errno: Errno| {
+            let address = "peer:7".to_owned();
+            let cause = errno.into();
+            LinkError::Connect { address, cause }.to_string()
+        };
+        assert!(text(Errno::MFILE).contains("raise the open-file limit"));
+        assert!(!text(Errno::CONNREFUSED).contains("open-file limit"));
     }
 }
