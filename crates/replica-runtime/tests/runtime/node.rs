@@ -5,6 +5,7 @@ mod backends;
 mod expiry;
 mod gossip;
 mod joining;
+mod large_cluster;
 mod lattices;
 mod layouts;
 mod overload;
