@@ -178,13 +178,7 @@ async fn greet(
     tcp.set_nodelay(true)?;
     let local = tcp.local_addr()?.ip();
     let options = &shared.options;
-    let (mut stream, identity): (Stream, _) = match &options.tls {
-        Some(tls) => {
-            let (stream, identity) = tls.accept(tcp).await.map_err(LinkError::Tls)?;
-            (Box::new(stream), Some(identity))
-        }
-        None => (Box::new(tcp), None),
-    };
+    let (mut stream, identity) = accept_tls(tcp, shared).await?;
     let mut buffer = BytesMut::new();
     let frame = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
     let versions = *shared.versions.borrow();
@@ -242,6 +236,18 @@ async fn greet(
         max_silence: dead.saturating_add(Duration::from_millis(hello.idle_delay_ms.into())),
         replied: Instant::now(),
     }))
+}
+
+/// Performs the TLS handshake if this node uses TLS. Returns the stream and the peer's certificate.
+async fn accept_tls(
+    tcp: TcpStream,
+    shared: &Shared,
+) -> Result<(Stream, Option<Identity>), LinkError> {
+    let Some(tls) = &shared.options.tls else {
+        return Ok((Box::new(tcp), None));
+    };
+    let (stream, identity) = tls.accept(tcp).await.map_err(LinkError::Tls)?;
+    Ok((Box::new(stream), Some(identity)))
 }
 
 /// Checks the sender of `hello`, and records the address that it announces.
