@@ -28,6 +28,7 @@ mod mailbox;
 mod plans;
 mod saving;
 mod startup;
+mod stopping;
 mod suspects;
 mod watch;
 mod watchdog;
@@ -37,10 +38,10 @@ use bytes::Bytes;
 use replica::NodeId;
 use replica::driver::liveness::PhiAccrual;
 use std::fmt;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 use tokio_util::sync::CancellationToken;
@@ -63,7 +64,7 @@ use crate::net::tcp::Versions;
 use crate::net::{Frame, Handler, Transport};
 use crate::system::{lock, milliseconds};
 use links::Links;
-use startup::{Event, Startup};
+use startup::{Event, SharedHome, Startup};
 use wire::InvalidMessage;
 
 /// The most bootstrap events that are queued. Further events are dropped, and peers repeat them.
@@ -134,12 +135,19 @@ pub struct Host {
     service: Arc<dyn Service>,
     transport: OnceLock<Arc<dyn Transport>>,
     links: Mutex<Links>,
-    /// Locked while the node starts or stops. `None` once it has stopped.
-    startup: Arc<tokio::sync::Mutex<Option<Startup>>>,
+    /// `None` once the node closes its store.
+    home: Mutex<Option<SharedHome>>,
+    home_dropped: CancellationToken,
     events: mpsc::Sender<Event>,
     running: OnceLock<(ClusterId, Control)>,
     store: Mutex<Option<StoreReader>>,
+    /// Counts the store's reads and writes. Unlike `store`, it does not keep the store open.
+    store_operations: OnceLock<Arc<AtomicU64>>,
     stopping: CancellationToken,
+    /// Locked while the node stops.
+    stop_turn: tokio::sync::Mutex<()>,
+    /// Whether the node has stopped, even if its actor still hangs.
+    has_stopped: AtomicBool,
     invalid_messages: AtomicU64,
 }
 
@@ -153,6 +161,7 @@ impl Host {
         service: Arc<dyn Service>,
     ) -> Arc<Self> {
         let (sender, events) = mpsc::channel(MAX_EVENTS);
+        let home_dropped = CancellationToken::new();
         Arc::new(Self {
             node,
             links: Mutex::new(Links::new(peers.as_slice().into(), detector)),
@@ -162,11 +171,15 @@ impl Host {
             invited_at: home.invitation().map_or(0, |it| it.layout_version),
             service,
             transport: OnceLock::new(),
-            startup: Arc::new(Some(Startup { home, events }).into()),
+            home: Mutex::new(Some(Startup::shared(home, events, &home_dropped))),
+            home_dropped,
             events: sender,
             running: OnceLock::new(),
             store: Mutex::default(),
+            store_operations: OnceLock::new(),
             stopping: CancellationToken::new(),
+            stop_turn: tokio::sync::Mutex::default(),
+            has_stopped: AtomicBool::new(false),
             invalid_messages: AtomicU64::new(0),
         })
     }
@@ -223,6 +236,7 @@ impl Host {
     /// Returns the node's lifecycle state.
     pub fn state(&self) -> NodeState {
         match self.control().map(Control::state) {
+            _ if self.has_stopped.load(Relaxed) => NodeState::Stopped,
             Some(NodeState::Up | NodeState::Recovering) if self.is_joining() => NodeState::Starting,
             Some(state) => state,
             None if self.stopping.is_cancelled() => NodeState::Stopped,
@@ -318,32 +332,17 @@ impl Host {
         cluster
     }
 
-    /// Shuts the node down. Its storage ([`Home`]) has been dropped when this returns, which
-    /// unlocks the node's data directory if it has one.
-    ///
-    /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to
-    /// it. It then processes its queued inputs, closes its store and stops its transport.
-    pub async fn stop(&self, timeout: Duration) {
-        self.stopping.cancel();
-        let mut startup = self.startup.lock().await;
-        *lock(&self.store) = None;
-        if let Some(control) = self.control() {
-            if time::timeout(timeout, control.leave()).await.is_err() {
-                tracing::warn!("the outcome of some requests forwarded by other nodes is unknown");
-            }
-            control.send(Signal::Stop);
-            control.ended().await;
-        }
-        *startup = None;
-        if let Some(transport) = self.transport.get() {
-            transport.stop().await;
-        }
-    }
-
     fn run(self: &Arc<Self>, cluster: ClusterId, control: Control, store: Option<StoreReader>) {
+        if let Some(store) = &store {
+            self.store_operations.get_or_init(|| store.operations());
+        }
         *lock(&self.store) = store;
         lock(&self.links).attach(control.clone());
         self.running.get_or_init(|| (cluster, control.clone()));
+        if self.home().is_none() {
+            // The node was stopped before it had an actor to tell.
+            return self.let_go();
+        }
         self.follow_layouts(control);
         self.broadcast(ClusterStanding::Member(cluster));
     }

@@ -18,6 +18,7 @@ mod service;
 mod snapshot;
 mod status;
 mod steps;
+mod stopper;
 mod storage;
 mod subscription;
 pub(crate) mod updates;
@@ -61,6 +62,10 @@ use crate::system::unix_ms;
 ///
 /// Call [`shutdown`](Self::shutdown) to stop the node. Dropping the last handle stops it in the
 /// background.
+///
+/// The node also stops when its tokio runtime ends, even if handles remain. Dropping the runtime
+/// then releases the data directory. On a multi-threaded runtime, a store with a
+/// [sync interval](crate::disk::SyncPolicy::Interval) loses its unsynced writes as in a crash.
 pub struct Node<V: Value = Raw<Lww>> {
     pub(crate) engine: Arc<Engine<V::Policy>>,
     value: PhantomData<fn() -> V>,
@@ -202,9 +207,16 @@ impl<V: Value> Node<V> {
     ///
     /// The node replies to the requests that its peers have forwarded, syncs and closes its store, and
     /// releases its directory and its port. Its own requests that still wait for peers fail.
+    ///
+    /// The call waits for the disk and for running [snapshots](Self::snapshot) as long as they make
+    /// progress. If no disk operation completes for 5 s, or for the request timeout if that is
+    /// longer, it logs an error, releases the port and returns. The hung thread could still write,
+    /// so **the directory stays locked** until that thread has finished and closed the store. A
+    /// process that exits before then has the effect of a crash.
+    ///
+    /// The call works on any runtime, also after the node's own runtime has ended.
     pub async fn shutdown(&self) {
-        // The task finishes even if this future is dropped.
-        let _runtime_stopped = self.engine.spawn_stop().await;
+        self.engine.stopper.stop().await;
     }
 
     /// Returns a handle that takes the commands of the value type's policy.

@@ -34,8 +34,14 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Runs blocking work. On a multi-threaded runtime, the thread's other tasks move elsewhere first.
 pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
+    if may_block() {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
     }
+}
+
+/// Returns whether the current runtime can move its other tasks away from a thread that blocks.
+pub(crate) fn may_block() -> bool {
+    Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }

@@ -4,7 +4,7 @@ use redb::{BackendError, StorageBackend};
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::error::is_unreadable;
 use super::hold::Hold;
@@ -19,6 +19,13 @@ pub(super) struct SwitchedBackend {
     pub(super) syncs: Arc<AtomicBool>,
     pub(super) hold: Arc<Hold>,
     pub(super) reserve: Arc<Reserve>,
+    pub(super) operations: Arc<AtomicU64>,
+}
+
+impl SwitchedBackend {
+    fn count_operation(&self) {
+        self.operations.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 impl StorageBackend for SwitchedBackend {
@@ -31,6 +38,7 @@ impl StorageBackend for SwitchedBackend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.count_operation();
         let read = if self.hold.is_holding() {
             self.hold.read(&*self.medium, offset, out)
         } else {
@@ -59,6 +67,7 @@ impl StorageBackend for SwitchedBackend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.count_operation();
         if self.hold.is_holding() {
             self.hold.sync();
         } else if self.syncs.load(Ordering::Relaxed) {
@@ -68,6 +77,7 @@ impl StorageBackend for SwitchedBackend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.count_operation();
         if self.hold.is_holding() {
             self.hold.write(offset, data)
         } else {

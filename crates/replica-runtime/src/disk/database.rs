@@ -7,7 +7,7 @@ use redb::{ReadTransaction, ReadableDatabase as _, StorageBackend, WriteTransact
 use replica::storage::StorageError;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use super::backend::SwitchedBackend;
@@ -34,6 +34,8 @@ pub(super) struct Database {
     redb: redb::Database,
     medium: Arc<dyn StorageBackend>,
     syncs: Arc<AtomicBool>,
+    /// Grows with each read, write and sync, and so tells slow work from a disk that hangs.
+    pub(super) operations: Arc<AtomicU64>,
     writing: Mutex<()>,
     damage: OnceLock<String>,
     path: PathBuf,
@@ -71,11 +73,13 @@ impl Database {
         let version = other_version(&*medium);
         let syncs = Arc::new(AtomicBool::new(true));
         let hold = Arc::new(Hold::new(length));
+        let operations = Arc::default();
         let backend = SwitchedBackend {
             medium: Arc::clone(&medium),
             syncs: Arc::clone(&syncs),
             hold: Arc::clone(&hold),
             reserve: Arc::clone(reserve),
+            operations: Arc::clone(&operations),
         };
         // After an unclean shutdown, redb checks every page while it opens the file.
         let was_checked = Arc::new(AtomicBool::new(false));
@@ -106,6 +110,7 @@ impl Database {
             redb,
             medium,
             syncs,
+            operations,
             writing: Mutex::default(),
             damage: OnceLock::new(),
             path: path.to_owned(),

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use super::create;
 use super::engine::Engine;
@@ -33,6 +34,11 @@ impl StoreReader {
     /// Returns the counts of the store's commits.
     pub fn metrics(&self) -> StoreMetrics {
         self.engine.metrics().clone()
+    }
+
+    /// Returns a counter that grows while the store, or a snapshot of it, makes progress.
+    pub(crate) fn operations(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.engine.database.operations)
     }
 
     /// Counts partitions that were lost from a corrupt predecessor of this store.

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use twox_hash::XxHash3_128;
 
 use super::create::{
@@ -155,9 +157,12 @@ impl Engine {
             .create(directory)
             .map_err(|e| failed(&e))?;
         let store = directory.join(STORE);
-        let entries = self.read(|from| copy(from, &store, self.options.owner, |e| failed(&e)))?;
+        let operations = &*self.database.operations;
+        let owner = self.options.owner;
+        let entries = self.read(|from| copy(from, &store, owner, operations, |e| failed(&e)))?;
         let manifest = || -> io::Result<SnapshotManifest> {
-            let (bytes, checksum) = copy_bytes(&mut File::open(&store)?, &mut io::sink())?;
+            let (bytes, checksum) =
+                copy_bytes(&mut File::open(&store)?, &mut CountingSink(operations))?;
             let manifest = SnapshotManifest {
                 format: SNAPSHOT_FORMAT,
                 owner: self.options.owner,
@@ -190,6 +195,7 @@ fn copy(
     from: &View,
     to: &Path,
     owner: StoreOwner,
+    operations: &AtomicU64,
     failed: impl Fn(redb::Error) -> StorageError,
 ) -> Result<u64, ReadError> {
     let target = |error| ReadError::Visitor(failed(error));
@@ -206,12 +212,27 @@ fn copy(
         let mut table = TableWriter::open(&transaction, &name).map_err(target)?;
         from.scan(&name, &mut |key, value| {
             entries += 1;
+            operations.fetch_add(1, Relaxed);
             table.put(key, Some(value)).map_err(&failed)
         })?;
     }
     transaction.commit().map_err(|e| target(e.into()))?;
     note_life(&database, owner, Life::Snapshot).map_err(target)?;
     Ok(entries)
+}
+
+/// Discards bytes, and counts each write as an operation of the store.
+struct CountingSink<'c>(&'c AtomicU64);
+
+impl io::Write for CountingSink<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.fetch_add(1, Relaxed);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Copies all bytes, and returns their number and checksum.

@@ -11,6 +11,7 @@ use replica::layout::ApplyError;
 use replica::protocol::Now;
 use replica::storage::StorageError;
 use replica::{NodeId, RequestError};
+use std::any::Any;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,7 +33,7 @@ use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
 };
-use crate::system::{blocking, milliseconds, now};
+use crate::system::{blocking, may_block, milliseconds, now};
 
 /// The capacity of the output buffer that is kept between batches.
 const KEPT_OUTPUTS: usize = 1 << 12;
@@ -53,6 +54,8 @@ pub struct Actor<M: Machine> {
     node: NodeId,
     /// Declared before the channels, so that it is dropped before [`Control::ended`] completes.
     disk: Box<dyn Disk>,
+    /// Declared after `disk`, which these values must outlive.
+    kept: Vec<Arc<dyn Any + Send + Sync>>,
     shared: Arc<Shared<M>>,
     health: Arc<Health>,
     router: Router<M::Message>,
@@ -129,6 +132,7 @@ impl<M: Machine> Actor<M> {
             watch: Watch::new(node),
             watchdog: Watchdog::new(&shared, &health),
             disk,
+            kept: Vec::new(),
             shared,
             health,
             router,
@@ -164,12 +168,13 @@ impl<M: Machine> Actor<M> {
     /// As a task, the event loop receives requests without a thread switch, and handles everything
     /// that the other tasks have queued in one batch. But whenever it blocks on the disk, tokio
     /// must move the worker thread's other tasks to another thread (`block_in_place`). If every
-    /// commit blocks, those moves cost more than the avoided thread switches.
+    /// commit blocks, those moves cost more than the avoided thread switches. A current-thread
+    /// runtime cannot move its tasks, so a store with a sync interval gets its own thread there too.
     ///
     /// # Errors
     /// Fails if the operating system cannot start a thread.
     pub fn spawn(self) -> io::Result<()> {
-        if self.disk.waits() {
+        if self.disk.waits() || (self.disk.interval().is_some() && !may_block()) {
             return self.spawn_thread().map(drop);
         }
         self.watchdog.spawn()?;
@@ -183,6 +188,7 @@ impl<M: Machine> Actor<M> {
     /// Fails if the operating system cannot start a thread.
     pub fn spawn_thread(self) -> io::Result<thread::JoinHandle<()>> {
         self.watchdog.spawn()?;
+        self.health.has_own_thread.store(true, Relaxed);
         let thread = thread::Builder::new().name(format!("node-{}", self.node.0));
         thread.spawn(move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => runtime.block_on(self.run()),
@@ -308,6 +314,7 @@ impl<M: Machine> Actor<M> {
                     let _cancelled = reply.send(Err(LayoutError::NotRunning));
                 }
                 Command::Apply(plan, reply) => self.plans.start(&mut *machine, *plan, reply, now),
+                Command::Keep(value) => self.kept.push(value),
                 Command::Status(_) if self.has_failed => {}
                 Command::Status(reply) => {
                     let status = leader(&*machine).layout_status(now);

@@ -5,8 +5,9 @@ use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
 use replica::protocol::State;
 use replica::storage::StorageError;
 use replica::{NodeId, RequestError};
+use std::any::Any;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -75,6 +76,8 @@ pub(super) enum Command {
     Signal(Signal, Option<oneshot::Sender<()>>),
     Apply(Box<Plan>, LayoutReply<u32>),
     Status(LayoutReply<LayoutStatus>),
+    /// A value that must outlive the store.
+    Keep(Arc<dyn Any + Send + Sync>),
 }
 
 /// A handle that sends [`Signal`]s to a node's [event loop](super::Actor), and reads the node's
@@ -92,6 +95,8 @@ pub struct Control {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     keys: AtomicUsize,
+    pub(super) has_own_thread: AtomicBool,
+    pub(super) disk_operations: AtomicU64,
     pub(super) is_up: AtomicBool,
     has_failed: AtomicBool,
     pub(super) storage_failure: OnceLock<StorageError>,
@@ -221,6 +226,19 @@ impl Control {
         let sent = self.signals.send(Command::Apply(Box::new(plan), reply));
         sent.map_err(|_| LayoutError::NotRunning)?;
         version.await.map_err(|_| LayoutError::Interrupted)?
+    }
+
+    /// Makes the actor keep `value` until it has dropped its store, even if it never runs again.
+    pub(super) fn keep(&self, value: Arc<dyn Any + Send + Sync>) {
+        let _stopped = self.signals.send(Command::Keep(value));
+    }
+
+    pub(super) fn has_own_thread(&self) -> bool {
+        self.health.has_own_thread.load(Relaxed)
+    }
+
+    pub(super) fn disk_operations(&self) -> u64 {
+        self.health.disk_operations.load(Relaxed)
     }
 
     pub(super) fn is_upgraded(&self) -> bool {

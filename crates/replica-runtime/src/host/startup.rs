@@ -3,8 +3,9 @@
 use replica::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 use tokio::time;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{BeginError, Home, Host, NodeState, Signal};
 use crate::cluster::{ClusterId, ClusterStanding, Formation, Step};
@@ -27,10 +28,31 @@ pub(super) enum Event {
     Bootstrap(oneshot::Sender<ClusterId>),
 }
 
-/// The state that only [`Host::start`] uses. The host keeps it so that stopping releases the home.
-pub(super) struct Startup {
-    pub(super) home: Box<dyn Home>,
-    pub(super) events: mpsc::Receiver<Event>,
+/// The node's home, and the events that only [`Host::start`] uses.
+pub(crate) struct Startup {
+    home: Box<dyn Home>,
+    events: mpsc::Receiver<Event>,
+    /// Declared last, so that it reports a home that is already dropped.
+    _dropped: DropGuard,
+}
+
+/// A share of the node's home, which keeps the data directory locked. The mutex is held while the
+/// node starts.
+pub(super) type SharedHome = Arc<Mutex<Startup>>;
+
+impl Startup {
+    /// Returns the first share of `home`. Dropping the last share cancels `dropped`.
+    pub(super) fn shared(
+        home: Box<dyn Home>,
+        events: mpsc::Receiver<Event>,
+        dropped: &CancellationToken,
+    ) -> SharedHome {
+        Arc::new(Mutex::new(Self {
+            home,
+            events,
+            _dropped: dropped.clone().drop_guard(),
+        }))
+    }
 }
 
 impl Host {
@@ -45,13 +67,12 @@ impl Host {
     /// Fails if the node's stored state cannot be used, or the host is stopped first.
     pub async fn start(self: Arc<Self>, proposes: bool) -> Result<(), BeginError> {
         let stopped = || BeginError::Interrupted("the node was stopped".into());
-        let mut guard = Arc::clone(&self.startup).lock_owned().await;
-        let startup = guard.as_mut().ok_or_else(stopped)?;
+        let mut startup = self.home().ok_or_else(stopped)?.lock_owned().await;
         let mut waiting = Vec::new();
         let cluster = match startup.home.cluster() {
             Some(cluster) => cluster,
             None => tokio::select! {
-                formed = self.form(startup, proposes, &mut waiting) => formed?,
+                formed = self.form(&mut startup, proposes, &mut waiting) => formed?,
                 () = self.stopping.cancelled() => return Err(stopped()),
             },
         };
@@ -59,8 +80,10 @@ impl Host {
         // The thread keeps the lock even if this future is dropped. `stop` therefore waits for the
         // actor to start, and the store gets closed cleanly.
         let open = move || {
-            let startup = guard.as_mut().ok_or_else(stopped)?;
             let (control, store) = self.service.start(&self, cluster, &mut *startup.home)?;
+            control.keep(Arc::<Mutex<Startup>>::clone(OwnedMutexGuard::mutex(
+                &startup,
+            )));
             self.run(cluster, control, store);
             Ok::<(), BeginError>(())
         };
@@ -85,7 +108,7 @@ impl Host {
             && let Some(control) = self.control().cloned()
             && control.state() != NodeState::Stopped
             // The peer tries again if the lock is taken.
-            && let Ok(mut startup) = Arc::clone(&self.startup).try_lock_owned()
+            && let Some(Ok(mut startup)) = self.home().map(Mutex::try_lock_owned)
         {
             tracing::error!(
                 node = self.node.0,
@@ -97,9 +120,7 @@ impl Host {
             control.send(Signal::Stop);
             // `stop` waits for the lock, so the record is durable before the process ends.
             std::thread::spawn(move || {
-                if let Some(startup) = startup.as_mut()
-                    && let Err(error) = startup.home.note_second_cluster()
-                {
+                if let Err(error) = startup.home.note_second_cluster() {
                     tracing::error!(%error, "cannot record that the node must not start again");
                 }
             });
@@ -109,7 +130,7 @@ impl Host {
     /// Runs the bootstrap protocol until the node has joined a cluster.
     async fn form(
         &self,
-        Startup { home, events }: &mut Startup,
+        Startup { home, events, .. }: &mut Startup,
         proposes: bool,
         waiting: &mut Vec<oneshot::Sender<ClusterId>>,
     ) -> Result<ClusterId, BeginError> {

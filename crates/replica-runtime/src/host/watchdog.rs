@@ -93,6 +93,7 @@ impl<M: Machine> Watchdog<M> {
         swap(Some(Instant::now()));
         let result = operation();
         swap(None);
+        self.health.disk_operations.fetch_add(1, Relaxed);
         if self.health.is_disk_stalled.swap(false, Relaxed) {
             tracing::info!(node = %self.node, "the disk responds again");
         }

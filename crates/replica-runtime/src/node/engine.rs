@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::{self, Instant};
 
 use super::Error;
 use super::machine::Single;
 use super::service::NodeService;
+use super::stopper::Stopper;
 use super::writers::Writers;
 use crate::host::{Control, Host, Mailbox, NodeState, Stage, timed_out};
 use crate::system::{milliseconds, unix_ms};
@@ -19,9 +19,6 @@ use crate::system::{milliseconds, unix_ms};
 /// The first and the longest pause before a request that found too few nodes is tried again.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-
-/// How long a node that shuts down waits to reply to forwarded requests.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node. Dropping it stops the node.
 pub(crate) struct Engine<P: Policy> {
@@ -34,6 +31,7 @@ pub(crate) struct Engine<P: Policy> {
     pub(crate) writers: Writers,
     pub(super) host: Arc<Host>,
     pub(super) service: Arc<NodeService<P>>,
+    pub(super) stopper: Stopper,
     /// Locked while a snapshot is written. Two with one path would remove each other's files.
     pub(super) snapshots: Arc<tokio::sync::Mutex<()>>,
     /// Why the node could not start after it joined its cluster.
@@ -215,25 +213,6 @@ impl<P: Policy> Engine<P> {
             None => placement.owners(partition),
         };
         owners.contains(&self.config.node)
-    }
-
-    pub(super) fn spawn_stop(&self) -> JoinHandle<()> {
-        let host = Arc::clone(&self.host);
-        let changes = Arc::clone(&self.service.changes);
-        let snapshots = Arc::clone(&self.snapshots);
-        self.runtime.spawn(async move {
-            // A running snapshot keeps the store open.
-            let _turn = snapshots.lock().await;
-            host.stop(LEAVE_TIMEOUT).await;
-            changes.local.close();
-            changes.cluster.close();
-        })
-    }
-}
-
-impl<P: Policy> Drop for Engine<P> {
-    fn drop(&mut self) {
-        drop(self.spawn_stop());
     }
 }
 

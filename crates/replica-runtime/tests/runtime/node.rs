@@ -20,6 +20,7 @@ mod sharing;
 mod sizes;
 mod slow_links;
 mod starting;
+mod stopping;
 mod stores;
 mod subscriptions;
 mod tables;

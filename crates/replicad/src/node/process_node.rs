@@ -188,6 +188,12 @@ impl<S: StringPolicy> ProcessNode<S> {
         }
     }
 
+    /// Returns whether the node's event loop has started, and has not closed the store yet.
+    pub(crate) fn has_open_store(&self) -> bool {
+        let control = self.network.host.control();
+        control.is_some_and(|it| it.state() != replica_runtime::NodeState::Stopped)
+    }
+
     /// Returns whether this node reaches enough nodes for quorum reads and writes.
     pub fn reaches_quorum(&self) -> bool {
         self.network.host.reaches_quorum()
@@ -226,7 +232,8 @@ impl<S: StringPolicy> ProcessNode<S> {
 
     /// Stops the node gracefully. The node completes the requests that peers have forwarded, saves
     /// its state, closes its store, and sends its queued messages to the peers that still read
-    /// them.
+    /// them. If the disk hangs, this returns without closing the store, as
+    /// [`Host::stop`](replica_runtime::host::Host::stop) describes.
     pub async fn stop(&self) {
         let timeout = self
             .network

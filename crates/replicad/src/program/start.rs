@@ -84,7 +84,7 @@ pub enum StartNodeError {
     /// The node cannot load its store or join its cluster.
     #[error(transparent)]
     Begin(#[from] BeginError),
-    /// The node has stopped unexpectedly.
+    /// The node has stopped unexpectedly, or without closing its store.
     #[error("the node stopped unexpectedly; see the preceding log messages for the cause")]
     Ended,
     /// A thread or a signal handler cannot be created.
@@ -218,8 +218,8 @@ async fn run(
         failed = failure(begins, &node, exits_on_failure) => Err(failed),
     };
     let drain = result.as_ref().map_or(Duration::ZERO, |()| drain);
-    shut_down(&node, drain, &stop, served).await;
-    result
+    let stopped = shut_down(&node, drain, &stop, served).await;
+    result.and(stopped)
 }
 
 /// Reports the node as not ready for `drain`, and then stops its server and the node.
@@ -228,7 +228,7 @@ async fn shut_down(
     drain: Duration,
     stop: &watch::Sender<bool>,
     served: JoinHandle<()>,
-) {
+) -> Result<(), StartNodeError> {
     node.drain();
     tell("stopping: finishing what has been started");
     if !drain.is_zero() {
@@ -241,7 +241,11 @@ async fn shut_down(
         tracing::error!("the task that serves client connections panicked");
     }
     node.stop().await;
+    if node.has_open_store() {
+        return Err(StartNodeError::Ended);
+    }
     tell("stopped");
+    Ok(())
 }
 
 /// Creates a cluster of one node, unless a node of an existing cluster connects within `delay`.

@@ -19,6 +19,7 @@ use crate::net::{Handler, listen};
 use crate::node::identity::{Identity, without_paths};
 use crate::node::place::{Opened, Place};
 use crate::node::service::NodeService;
+use crate::node::stopper::Stopper;
 use crate::node::writers::Writers;
 use crate::node::{Engine, Node, StartError, Value, horizon};
 
@@ -72,9 +73,12 @@ impl Builder {
             .map_err(|_| JoinError::InvalidId(self.node))?;
         let is_timestamped = config.clock == ClockKind::Caller;
         let tombstone_age = self.tombstone_age.filter(|_| is_timestamped);
+        let host = Host::new(self.node, peers, detector, home, service.clone());
+        let timeout = Duration::from_millis(config.request_timeout_ms);
         let engine = Engine {
             clock: SharedHybridClock::new(clock),
-            host: Host::new(self.node, peers, detector, home, service.clone()),
+            stopper: Stopper::spawn(Arc::clone(&host), Arc::clone(&service.changes), timeout),
+            host,
             writers: Writers::new(config.placement()),
             drops_unknown_fields: self.drops_unknown_fields,
             runtime: Handle::current(),
