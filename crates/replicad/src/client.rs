@@ -318,7 +318,7 @@ impl Client {
     }
 
     /// Takes a whole reply off the input, if there is one.
-    fn decode(&mut self) -> Result<Option<Value>, ClientError> {
+    pub(crate) fn decode(&mut self) -> Result<Option<Value>, ClientError> {
         if self.input.is_empty() {
             return Ok(None);
         }

@@ -12,8 +12,9 @@ use bytes::Bytes;
 use clap::Args;
 use indicatif::ProgressBar;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use super::patience::{Patience, STALL_SECONDS};
 use super::table::escaped;
 use super::{CliError, Target, info, limit, optional_info, say, styled};
 use entry::{Found, Limits, Reader};
@@ -26,9 +27,6 @@ const BATCH_KEYS: usize = 256;
 
 /// The most memory that the keys of one batch take in the source, unless the batch has one key.
 const BATCH_BYTES: u64 = 16 << 20;
-
-/// How often a batch is tried while the cluster is briefly unavailable.
-const ATTEMPTS: u32 = 5;
 
 /// The most bytes of a key that are printed.
 const SHOWN_KEY_BYTES: usize = 256;
@@ -147,13 +145,17 @@ impl Import {
 
     /// Copies a batch and counts the outcomes. Returns the keys that need a batch of their own.
     async fn copy_with_retries(&mut self, keys: &[Bytes]) -> Result<Vec<Bytes>, ServerError> {
-        let mut attempt = 1;
+        // The limit starts at the first failure, because one attempt at a large key can exceed it.
+        let mut patience = None;
         let outcomes = loop {
-            match self.copy(keys).await {
-                Err(error) if error.is_transient() && attempt < ATTEMPTS => attempt += 1,
+            let error = match self.copy(keys).await {
+                Err(error) if error.is_transient() => error,
                 result => break result?,
+            };
+            let patience = patience.get_or_insert_with(|| Patience::new(STALL_SECONDS));
+            if !patience.wait().await {
+                return Err(error);
             }
-            tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(attempt)).await;
         };
         let mut large = Vec::new();
         for (key, outcome) in keys.iter().zip(outcomes) {

@@ -1,41 +1,43 @@
 //! `replicad load`: writes the rows of a file, many at a time.
 
+mod command;
+mod effect;
+mod retries;
 pub(super) mod shaping;
+mod stragglers;
+mod turns;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use std::collections::VecDeque;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TryRecvError};
+use tokio::time;
 
+use super::patience::{Failure, Patience, STALL_SECONDS};
 use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words, memory_of};
-use super::{CliError, Target, cannot, info, limit, say, styled};
+use super::{CliError, Target, cannot, info, limit, optional_info, say, styled};
 use crate::backpressure::share::{Bound, Share};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
 use crate::model::unix_time;
 use crate::telemetry::logs::shown;
+use command::key_note;
+use retries::{Route, Step, Verdict, Window};
 use shaping::{HeldDeadlines, pieces};
 
-/// Rows that are sent and not answered. Enough to fill the nodes' group commits.
-const WINDOW_ROWS: usize = 512;
-/// Arguments that are sent and not answered. More pieces of large collections than this would wait
-/// in the node until their requests time out.
-const WINDOW_ARGUMENTS: usize = 16 * 1024;
 /// Bytes that are queued and not sent.
-const WINDOW_BYTES: usize = 8 * 1024 * 1024;
+const UNSENT_BYTES: usize = 8 * 1024 * 1024;
 /// Rows read ahead of those that are sent.
 const ROWS_AHEAD: usize = 64;
 /// The memory of those rows, unless there is only one.
 const BYTES_AHEAD: usize = 16 * 1024 * 1024;
-/// Rows that were not loaded and are named; the others are counted.
-const REPORTS: u64 = 20;
 
 #[derive(Debug, Args)]
 pub(super) struct LoadOptions {
@@ -50,6 +52,11 @@ pub(super) struct LoadOptions {
     /// timestamps (store.conflict = "caller").
     #[arg(long)]
     timestamp: Option<u64>,
+    /// Stop if the cluster completes no command for this long. Until then, commands that fail
+    /// because the cluster is unavailable are retried.
+    #[arg(long, value_name = "SECONDS", default_value_t = STALL_SECONDS)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    stall_timeout_seconds: u64,
     #[command(flatten)]
     target: Target,
 }
@@ -61,7 +68,7 @@ pub(super) struct Summary {
     pub(super) loaded: u64,
     /// Rows that could not be read.
     pub(super) bad: u64,
-    /// Rows that the cluster refused.
+    /// Rows that the cluster refused or did not confirm.
     pub(super) refused: u64,
     /// Bytes of the keys and values that were acknowledged.
     pub(super) bytes: u64,
@@ -150,25 +157,34 @@ async fn load_rows(
     let mut client = options.target.connect().await?;
     let conflict = info(&mut client, "conflict").await?;
     let max_value_bytes = limit(&mut client, "max_value_bytes").await?;
+    let route = match optional_info(&mut client, "stores_all_keys")
+        .await?
+        .as_deref()
+    {
+        Some("1") => Route::Direct,
+        _ if conflict == ConflictPolicy::Siblings.as_str() => Route::ForwardedToSiblings,
+        _ => Route::Forwarded,
+    };
     let mut loading = Loading {
         client,
         max_value_bytes,
         held: HeldDeadlines::default(),
-        refusal: None,
         times: Times {
             are_taken: conflict == ConflictPolicy::Caller.as_str(),
             of_others: options.timestamp.map(|timestamp| timestamp.to_string()),
         },
         report,
         summary: Summary::default(),
-        in_flight: VecDeque::new(),
-        arguments_in_flight: 0,
+        window: Window::new(route),
+        patience: Patience::new(options.stall_timeout_seconds),
+        setback: None,
+        last_line: 0,
     };
     let (sender, receiver) = mpsc::channel(ROWS_AHEAD);
     // If reading fails, the rows in flight are still awaited, so that the summary counts them.
     let reading = async { Ok(read_rows(rows, counter_check, Some(sender), options).await) };
     let result = tokio::try_join!(reading, loading.run(receiver)).and_then(|(read, ())| read);
-    loading.report.finish();
+    loading.report.bar.finish_and_clear();
     match result {
         Ok(decoded) => loading.summary.decoded = decoded,
         Err(error) => return Ok((loading.summary, Err(error))),
@@ -205,7 +221,7 @@ async fn read_rows(
     let mut batch = Vec::new();
     while receiver.recv_many(&mut batch, ROWS_AHEAD).await > 0 {
         if let Some(client) = &mut counter_check {
-            refuse_existing_counters(client, &batch).await?;
+            refuse_existing_counters(client, &batch, options.stall_timeout_seconds).await?;
         }
         for row in batch.drain(..) {
             if let Some(output) = &output {
@@ -221,29 +237,53 @@ async fn read_rows(
 async fn refuse_existing_counters(
     client: &mut Client,
     rows: &[(Row, Share)],
+    stall_seconds: u64,
 ) -> Result<(), CliError> {
     let mut keys = Vec::new();
     for (row, _) in rows {
         if let Content::Counter(words) = &row.content {
-            client.queue(&[b"EXISTS", &words[1]]);
             keys.push(&words[1]);
         }
     }
-    for key in keys {
-        let key = shown(key);
-        let reason = match client.receive().await? {
-            Value::Integer(0) => continue,
-            Value::Integer(_) => "already exists in the cluster".to_owned(),
-            Value::Error(message) => format!("cannot be looked up ({message})"),
-            other => return Err(other.unexpected("EXISTS").into()),
-        };
-        return Err(format!(
-            "the dump's counter '{key}' {reason}, and loading a dump twice doubles its counters; \
-             load into an empty cluster, or pass --add-to-counters to add the counts"
-        )
-        .into());
+    let mut patience = Patience::new(stall_seconds);
+    while !keys.is_empty() {
+        keys.iter().for_each(|key| client.queue(&[b"EXISTS", key]));
+        let mut failure = None;
+        for key in std::mem::take(&mut keys) {
+            let reply = time::timeout(patience.limit(), client.receive()).await;
+            match reply.map_err(|_| lookup_error(key, "no reply"))?? {
+                Value::Integer(0) => patience.note_progress(),
+                Value::Integer(_) => {
+                    return Err(counter_error(key, "already exists in the cluster"));
+                }
+                Value::Error(message) if Failure::of(&message) == Failure::Transient => {
+                    keys.push(key);
+                    failure = Some(lookup_error(key, &message).to_string());
+                }
+                Value::Error(message) => return Err(lookup_error(key, &message)),
+                other => return Err(other.unexpected("EXISTS").into()),
+            }
+        }
+        if let Some(failure) = failure
+            && !patience.wait().await
+        {
+            return Err(failure.into());
+        }
     }
     Ok(())
+}
+
+fn lookup_error(key: &[u8], cause: &str) -> CliError {
+    counter_error(key, &format!("cannot be looked up ({cause})"))
+}
+
+fn counter_error(key: &[u8], reason: &str) -> CliError {
+    let key = shown(key);
+    format!(
+        "the dump's counter '{key}' {reason}, and loading a dump twice doubles its counters; load \
+         into an empty cluster, or pass --add-to-counters to add the counts"
+    )
+    .into()
 }
 
 /// The timestamps of strings.
@@ -256,25 +296,28 @@ struct Times {
 
 impl Times {
     /// A command as the store takes it: it may come from one with another conflict policy.
-    fn fit<'a>(&'a self, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
-        match (words, &self.of_others) {
-            ([b"SET", key, value], Some(timestamp)) if self.are_taken => {
-                vec![b"R.PUT", key, value, b"TIMESTAMP", timestamp.as_bytes()]
+    fn fit(&self, mut words: Words) -> Words {
+        match (&words[..], &self.of_others) {
+            ([name, _, _], Some(timestamp)) if self.are_taken && name == b"SET" => {
+                words[0] = b"R.PUT".into();
+                words.extend([b"TIMESTAMP".into(), timestamp.as_bytes().into()]);
             }
-            ([b"R.PUT", key, value, b"TIMESTAMP", _], _) if !self.are_taken => {
-                vec![b"SET", key, value]
+            ([name, _, _, option, _], _)
+                if !self.are_taken && name == b"R.PUT" && option == b"TIMESTAMP" =>
+            {
+                words[0] = b"SET".into();
+                words.truncate(3);
             }
-            _ => words.to_vec(),
+            _ => {}
         }
+        words
     }
 }
 
-/// A command that is sent and not answered.
-struct Sent {
-    line: u64,
-    arguments: usize,
-    /// The size of the row, if this is the row's last piece.
-    row_bytes: Option<u64>,
+/// A failure that may pass. Nothing is sent until the next attempt.
+struct Setback {
+    message: String,
+    next_attempt: time::Instant,
 }
 
 struct Loading {
@@ -285,36 +328,95 @@ struct Loading {
     held: HeldDeadlines,
     report: Report,
     summary: Summary,
-    in_flight: VecDeque<Sent>,
-    arguments_in_flight: usize,
-    /// The first refusal of a piece of the row that is being answered.
-    refusal: Option<String>,
+    window: Window,
+    patience: Patience,
+    setback: Option<Setback>,
+    /// The line of the latest row that was taken from the input.
+    last_line: u64,
 }
 
 impl Loading {
+    /// Writes all rows. After an error, it names the rows that are not loaded.
     async fn run(&mut self, mut rows: mpsc::Receiver<(Row, Share)>) -> Result<(), CliError> {
+        let Err(error) = self.write(&mut rows).await else {
+            return Ok(());
+        };
+        let deadlines = self.held.release();
+        self.queue(deadlines);
+        self.window.abandon();
+        self.count_verdicts();
+        let line = self.last_line;
+        let rest = match rows.try_recv() {
+            Err(TryRecvError::Disconnected) => return Err(error),
+            Ok((
+                Row {
+                    line: next,
+                    content: Content::Command(words),
+                },
+                _,
+            )) if next == line => {
+                format!(
+                    ", nor was that line from its next row on{}",
+                    key_note(&words)
+                )
+            }
+            _ => String::new(),
+        };
+        Err(format!("{error}\nthe rows after line {line} were not loaded{rest}").into())
+    }
+
+    async fn write(&mut self, rows: &mut mpsc::Receiver<(Row, Share)>) -> Result<(), CliError> {
         let mut more = true;
-        while more || !self.in_flight.is_empty() {
-            let room = self.in_flight.len() < WINDOW_ROWS
-                && self.arguments_in_flight < WINDOW_ARGUMENTS
-                && self.client.unsent_bytes() < WINDOW_BYTES;
+        let mut alarm = pin!(time::sleep_until(self.patience.end()));
+        while more || !self.window.is_empty() {
+            let has_room = self.window.has_room() && self.client.unsent_bytes() < UNSENT_BYTES;
+            let awaits_reply = self.window.awaits_reply();
+            let next_attempt = self.setback.as_ref().map(|it| it.next_attempt);
+            let pause = async {
+                time::sleep_until(next_attempt?).await;
+                Some(())
+            };
             tokio::select! {
                 biased;
-                row = rows.recv(), if more && room => match row {
-                    Some((row, _memory)) => self.send(row),
+                row = rows.recv(), if more && has_room => match row {
+                    Some((row, _memory)) => self.take(row),
                     None => more = false,
                 },
-                reply = self.client.receive(), if !self.in_flight.is_empty() => self.answer(reply?),
+                reply = self.client.receive(), if awaits_reply => self.handle_replies(reply?)?,
+                Some(()) = pause, if !awaits_reply => self.setback = None,
+                () = &mut alarm, if !self.window.is_empty() => {
+                    self.check_progress()?;
+                    alarm.as_mut().reset(self.patience.end());
+                }
             }
-            if self.in_flight.is_empty() {
+            if self.window.is_empty() {
                 let deadlines = self.held.release();
                 self.queue(deadlines);
+            }
+            while self.setback.is_none()
+                && let Some(words) = self.window.poll_command()
+            {
+                self.client.queue(&borrowed(words));
             }
         }
         Ok(())
     }
 
-    fn send(&mut self, row: Row) {
+    fn check_progress(&self) -> Result<(), CliError> {
+        if time::Instant::now() < self.patience.end() {
+            return Ok(());
+        }
+        let seconds = self.patience.limit().as_secs();
+        let cause = self.setback.as_ref().map_or("no reply", |it| &it.message);
+        Err(format!(
+            "the load made no progress for {seconds} s ({cause}); check the cluster with \
+             `replicad status`, or raise --stall-timeout-seconds"
+        )
+        .into())
+    }
+
+    fn take(&mut self, row: Row) {
+        self.last_line = row.line;
         match row.content {
             Content::Command(words) | Content::Counter(words) => {
                 self.note_deadline(row.line, &words);
@@ -323,7 +425,7 @@ impl Loading {
             }
             Content::Bad(reason) => {
                 self.summary.bad += 1;
-                self.report.row(row.line, reason);
+                self.report.print(row.line, reason);
             }
             Content::Note(note) => self.report.print(row.line, format_args!("note: {note}")),
         }
@@ -343,42 +445,69 @@ impl Loading {
 
     fn queue(&mut self, commands: Vec<(u64, Words)>) {
         for (line, words) in commands {
-            let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-            let size: usize = words.iter().skip(1).map(|word| word.len()).sum();
-            let pieces = pieces(self.times.fit(&words), self.max_value_bytes);
-            for (number, piece) in (1..).zip(&pieces) {
-                self.client.queue(piece);
-                self.arguments_in_flight += piece.len();
-                self.in_flight.push_back(Sent {
-                    line,
-                    arguments: piece.len(),
-                    row_bytes: (number == pieces.len()).then_some(size as u64),
-                });
+            let size: usize = words.iter().skip(1).map(Vec::len).sum();
+            let words = self.times.fit(words);
+            let owned = |piece: &Vec<&[u8]>| piece.iter().map(|word| word.to_vec()).collect();
+            let split = pieces(borrowed(&words), self.max_value_bytes);
+            let pieces = match split.len() {
+                1 => vec![words],
+                _ => split.iter().map(owned).collect(),
+            };
+            // Waiting for the input does not count as a stall.
+            if self.window.is_empty() && self.setback.is_none() {
+                self.patience.note_progress();
             }
+            self.window.add(line, size as u64, pieces);
         }
     }
 
-    fn answer(&mut self, reply: Value) {
-        let Some(sent) = self.in_flight.pop_front() else {
-            return;
-        };
-        self.arguments_in_flight -= sent.arguments;
-        if let Value::Error(message) = reply {
-            self.refusal.get_or_insert(message);
+    /// Handles `first` and the other replies that have arrived. The commands that waited for them
+    /// are then sent together, because a node overlaps only consecutive deadline changes.
+    fn handle_replies(&mut self, first: Value) -> Result<(), CliError> {
+        self.handle_reply(&first);
+        while self.window.awaits_reply()
+            && let Some(reply) = self.client.decode()?
+        {
+            self.handle_reply(&reply);
         }
-        let Some(size) = sent.row_bytes else { return };
-        match self.refusal.take() {
-            Some(message) => {
-                self.summary.refused += 1;
-                self.report
-                    .row(sent.line, format_args!("refused: {message}"));
+        self.count_verdicts();
+        Ok(())
+    }
+
+    fn handle_reply(&mut self, reply: &Value) {
+        let result = match reply {
+            Value::Error(message) => Err(message.as_str()),
+            _ => Ok(()),
+        };
+        match (self.window.handle_reply(result), result) {
+            (Step::Setback, Err(message)) => {
+                self.setback.get_or_insert_with(|| Setback {
+                    message: message.to_owned(),
+                    next_attempt: self.patience.next_attempt(),
+                });
             }
-            None => {
-                self.summary.loaded += 1;
-                self.summary.bytes += size;
+            _ => self.patience.note_progress(),
+        }
+    }
+
+    fn count_verdicts(&mut self) {
+        for Verdict { line, result } in self.window.take_verdicts() {
+            match result {
+                Ok(size) => {
+                    self.summary.loaded += 1;
+                    self.summary.bytes += size;
+                }
+                Err(reason) => {
+                    self.summary.refused += 1;
+                    self.report.print(line, reason);
+                }
             }
         }
     }
+}
+
+fn borrowed(words: &Words) -> Vec<&[u8]> {
+    words.iter().map(Vec::as_slice).collect()
 }
 
 /// Returns the Unix time at which a command makes its key expire, if the command names one.
@@ -438,7 +567,6 @@ impl Summary {
 struct Report {
     path: String,
     bar: ProgressBar,
-    rows: u64,
 }
 
 impl Report {
@@ -453,14 +581,6 @@ impl Report {
         Self {
             path: path.display().to_string(),
             bar: styled(bar, template),
-            rows: 0,
-        }
-    }
-
-    fn row(&mut self, line: u64, reason: impl Display) {
-        self.rows += 1;
-        if self.rows <= REPORTS {
-            self.print(line, reason);
         }
     }
 
@@ -468,17 +588,5 @@ impl Report {
     fn print(&self, line: u64, text: impl Display) {
         let path = &self.path;
         self.bar.suspend(|| eprintln!("{path}:{line}: {text}"));
-    }
-
-    #[expect(clippy::print_stderr, reason = "bad rows are reported to the user")]
-    fn finish(&self) {
-        self.bar.finish_and_clear();
-        if self.rows > REPORTS {
-            eprintln!(
-                "{}: {} more rows were not loaded",
-                self.path,
-                self.rows - REPORTS
-            );
-        }
     }
 }

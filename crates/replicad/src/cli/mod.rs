@@ -18,6 +18,7 @@ mod manual;
 mod markers;
 mod node;
 mod password;
+mod patience;
 mod rows;
 mod snapshot;
 mod start;

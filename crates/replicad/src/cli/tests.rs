@@ -24,6 +24,8 @@ use tokio::sync::watch;
 mod dumping;
 #[path = "load_tests.rs"]
 mod loading;
+#[path = "outage_tests.rs"]
+mod outages;
 
 pub(super) struct Served {
     pub(super) fake: Arc<Fake>,
@@ -61,12 +63,7 @@ impl Served {
 
     /// Parses the arguments of a `load` into this server.
     fn load_options(&self, arguments: &[&str]) -> LoadOptions {
-        let port = self.port.to_string();
-        let line = [&["replicad", "load", "--port", &port], arguments].concat();
-        match Cli::try_parse_from(line).expect("valid").command {
-            Some(Command::Load(options)) => options,
-            other => panic!("{other:?}"),
-        }
+        load_options(self.port, arguments)
     }
 
     async fn load(&self, format: &str, text: Vec<u8>) -> Summary {
@@ -89,6 +86,15 @@ impl Served {
         let left_out =
             dump::dump_rows(&Target::local(self.port), keys, format, &mut output).await?;
         Ok((output, left_out))
+    }
+}
+
+fn load_options(port: u16, arguments: &[&str]) -> LoadOptions {
+    let port = port.to_string();
+    let line = [&["replicad", "load", "--port", &port], arguments].concat();
+    match Cli::try_parse_from(line).expect("valid").command {
+        Some(Command::Load(options)) => options,
+        other => panic!("{other:?}"),
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) use options::context_text;
 pub(crate) use pipeline::start_together;
 pub(crate) use session::{Session, Shared};
 pub(crate) use started::Started;
-pub(crate) use table::watch;
+pub(crate) use table::{Reach, reach, watch};
 use table::{Removal, Spec};
 
 /// Starts a command: its name and arguments.

@@ -139,6 +139,7 @@ fn sections(session: &Session, mut section: impl FnMut(&str, &[(&str, &dyn Displ
         ("nodes", &info.nodes),
         ("write_quorum", &info.write_quorum),
         ("read_quorum", &info.read_quorum),
+        ("stores_all_keys", &u8::from(backend.owns_everything())),
         ("conflict", &backend.conflict().as_str()),
         ("max_key_bytes", &limits.max_key_bytes),
         ("max_value_bytes", &limits.max_value_bytes),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use replica::Level;
+use smallvec::SmallVec;
 use std::sync::{Arc, LazyLock};
 
 use super::plan::{Plan, plain};
@@ -360,6 +361,28 @@ pub(crate) fn watch(name: &[u8]) -> Watch {
     match position(name) {
         Some(position) => Watch::begin(position + 1, INDEX[position].1.name),
         None => Watch::begin(0, "UNKNOWN"),
+    }
+}
+
+/// What a command can change.
+pub(crate) enum Reach<'a> {
+    /// The command only reads, or is unknown.
+    Nothing,
+    Keys(SmallVec<[&'a [u8]; 1]>),
+    /// The command changes all keys, or the meaning of later commands.
+    Everything,
+}
+
+/// Returns what a command can change, given its name and arguments.
+pub(crate) fn reach(words: &[Vec<u8>]) -> Reach<'_> {
+    match words.first().and_then(|name| find(name)) {
+        None => Reach::Nothing,
+        Some(spec) if spec.flags.contains(&"readonly") => Reach::Nothing,
+        Some(spec) if spec.keys == Keys::NONE => Reach::Everything,
+        Some(spec) => {
+            let keys = (0..words.len()).filter(|index| spec.is_key(*index));
+            Reach::Keys(keys.map(|index| &words[index][..]).collect())
+        }
     }
 }
 

@@ -4,13 +4,11 @@ use std::time::Duration;
 use tokio::time;
 
 use super::BATCH_KEYS;
+use crate::cli::patience::Failure;
 use crate::client::{Client, ClientError, Value};
 
 /// How long a server may take for one reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The errors with which a server asks a client to try again.
-const TRANSIENT: [&str; 5] = ["DEADLINE", "LOADING", "NOREPLICAS", "TRYAGAIN", "UNCERTAIN"];
 
 /// A failure that stops the import.
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +20,7 @@ pub(super) struct ServerError {
 
 impl ServerError {
     pub(super) fn is_transient(&self) -> bool {
-        TRANSIENT.iter().any(|code| self.cause.starts_with(code))
+        Failure::of(&self.cause) != Failure::Permanent
     }
 }
 

@@ -133,3 +133,21 @@ fn load_from_standard_input_reports_its_decisions_and_fails_on_an_incomplete_dum
         complaint(&cut)
     );
 }
+
+#[test]
+fn load_names_every_row_that_it_does_not_load() {
+    let directory = crate::process::temporary();
+    let process = Process::start(&directory.path().join("data"));
+    let path = directory.path().join("script.commands");
+    let rows: String = (1..=50).map(|n| format!("INCRBY k{n} x\n")).collect();
+    fs::write(&path, rows).expect("written");
+    let loaded = run(&["load", utf8(&path), "--port", &process.port.to_string()]);
+    assert_eq!(loaded.status.code(), Some(1));
+    let report = complaint(&loaded);
+    for n in 1..=50 {
+        let place = format!(":{n}: refused: ");
+        let line = report.lines().find(|line| line.contains(&place));
+        let key = format!("(key 'k{n}')");
+        assert!(line.is_some_and(|line| line.ends_with(&key)), "{report}");
+    }
+}
