@@ -30,7 +30,7 @@ use crate::model::unix_time;
 use crate::telemetry::logs::shown;
 use command::key_note;
 use retries::{Route, Step, Verdict, Window};
-use shaping::{HeldDeadlines, pieces};
+use shaping::{HELD_DEADLINES, HeldDeadlines, pieces};
 
 /// Bytes that are queued and not sent.
 const UNSENT_BYTES: usize = 8 * 1024 * 1024;
@@ -421,7 +421,12 @@ impl Loading {
             Content::Command(words) | Content::Counter(words) => {
                 self.note_deadline(row.line, &words);
                 let commands = self.held.pass(row.line, words);
+                let is_batch = commands.len() == HELD_DEADLINES;
                 self.queue(commands);
+                if is_batch {
+                    // A node overlaps only consecutive deadline changes, so no row may get between.
+                    self.window.close_gate();
+                }
             }
             Content::Bad(reason) => {
                 self.summary.bad += 1;
@@ -462,7 +467,7 @@ impl Loading {
     }
 
     /// Handles `first` and the other replies that have arrived. The commands that waited for them
-    /// are then sent together, because a node overlaps only consecutive deadline changes.
+    /// are then sent together.
     fn handle_replies(&mut self, first: Value) -> Result<(), CliError> {
         self.handle_reply(&first);
         while self.window.awaits_reply()

@@ -86,6 +86,8 @@ pub(super) struct Window {
     in_flight: VecDeque<Number>,
     stragglers: Stragglers,
     verdicts: Vec<Verdict>,
+    /// The command that must have its turn before the window takes another row.
+    gate: Option<Number>,
     next: Number,
     arguments: usize,
     bytes: usize,
@@ -103,6 +105,7 @@ impl Window {
             in_flight: VecDeque::new(),
             stragglers: Stragglers::default(),
             verdicts: Vec::new(),
+            gate: None,
             next: 0,
             arguments: 0,
             bytes: 0,
@@ -114,7 +117,9 @@ impl Window {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.pending.len() < WINDOW_COMMANDS
+        let gate = self.gate.and_then(|number| self.pending.get(&number));
+        gate.is_none_or(|it| it.waits == 0)
+            && self.pending.len() < WINDOW_COMMANDS
             && self.arguments < WINDOW_ARGUMENTS
             && self.bytes < WINDOW_BYTES
     }
@@ -155,6 +160,11 @@ impl Window {
             self.bytes += pending.bytes;
             self.pending.insert(number, pending);
         }
+    }
+
+    /// Takes no more rows until the latest command has its turn.
+    pub(super) const fn close_gate(&mut self) {
+        self.gate = self.next.checked_sub(1);
     }
 
     /// Returns the next command to send, which then counts as in flight.

@@ -6,7 +6,7 @@ use crate::cli::rows::{Words, memory_of};
 const PIECE_ARGUMENTS: usize = 4096;
 
 /// The number of deadlines that are held back at most.
-const HELD_DEADLINES: usize = 256;
+pub(super) const HELD_DEADLINES: usize = 256;
 
 /// The most memory of a deadline command that is held back.
 const HELD_COMMAND_BYTES: usize = 64 * 1024;
