@@ -85,7 +85,7 @@ const LONG: &[(&str, fn())] = tests![
     kills_among_five,
     networks,
     processes,
-    stores,
+    damaged_stores,
     disks,
     delays,
     disks_among_five,
@@ -185,9 +185,9 @@ fn processes() {
 }
 
 /// C2, among all else that is judged.
-fn stores() {
+fn damaged_stores() {
     const FAULTS: &[Fault] = &[Fault::Flip, Fault::Tear, Fault::Wipe];
-    play("stores", Plan::default(), Work::ByTime, FAULTS, 3);
+    play("damaged_stores", Plan::default(), Work::ByTime, FAULTS, 3);
 }
 
 fn disks() {
