@@ -11,6 +11,8 @@
 //! again, up to twenty times, and then the test fails.
 //!
 //! `porcupine-rs` checks the registers a second time, together with the counts that `DEL` returns.
+//!
+//! The nodes are `replicad` servers, except in [`mod@stores`], which tests the stores of `replica-runtime`.
 
 /// Lists functions with their names.
 macro_rules! tests {
@@ -41,6 +43,7 @@ mod relay;
 mod rounds;
 mod scenarios;
 mod siblings;
+mod stores;
 mod talk;
 mod world;
 
@@ -57,6 +60,11 @@ use races::set_nx_never_has_two_winners;
 use replica::{ClockKind, Config};
 use rounds::play;
 use scenarios::{play_on_processes, play_with};
+use stores::{
+    empty_node_catches_up_under_writes, overload_completes_work_and_ends_with_its_cause,
+    pipelining_client_outlasts_a_stall, rolling_upgrade_of_stores_loses_nothing,
+    slow_node_fails_no_request_through_the_others, stores,
+};
 use system_tests::scenario::config;
 use system_tests::scenarios as data;
 
@@ -102,6 +110,12 @@ const LONG: &[(&str, fn())] = tests![
     scenarios_of_system_d,
     c3_the_last_writer_wins_whatever_the_clocks_say,
     random_commands_through_all_nodes_agree_with_redis,
+    stores,
+    overload_completes_work_and_ends_with_its_cause,
+    slow_node_fails_no_request_through_the_others,
+    empty_node_catches_up_under_writes,
+    pipelining_client_outlasts_a_stall,
+    rolling_upgrade_of_stores_loses_nothing,
 ];
 
 /// These tests set the clocks of nodes.
@@ -117,7 +131,8 @@ fn main() {
         })
     };
     let long = LONG.iter().map(|test| trial(test).with_ignored_flag(true));
-    let of_model = porcupine::tests::ALL.iter().map(|&(name, test)| {
+    let models = [porcupine::tests::ALL, stores::model::tests::ALL];
+    let of_model = models.into_iter().flatten().map(|&(name, test)| {
         needs::trial(name, move || {
             test();
             Ok(())
