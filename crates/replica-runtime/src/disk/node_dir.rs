@@ -81,7 +81,7 @@ pub struct NodeDir {
     /// The value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join) records.
     pub(crate) value_type: Option<String>,
     offer: Option<Offer>,
-    _lock: File,
+    _lock: Lock,
 }
 
 impl NodeDir {
@@ -447,7 +447,18 @@ fn holds_nothing(path: &Path) -> Result<bool, NodeDirError> {
     holds_only(path, &passing).map_err(|e| io_error(path, e))
 }
 
-pub(super) fn lock(directory: &Path) -> Result<File, NodeDirError> {
+/// The lock on a data directory.
+#[derive(Debug)]
+pub(super) struct Lock(File);
+
+impl Drop for Lock {
+    /// Closing the file is not enough. A child process that another thread is starting shares it.
+    fn drop(&mut self) {
+        let _closed_anyway = self.0.unlock();
+    }
+}
+
+pub(super) fn lock(directory: &Path) -> Result<Lock, NodeDirError> {
     let path = directory.join(LOCK);
     let file = private_file()
         .create(true)
@@ -455,7 +466,7 @@ pub(super) fn lock(directory: &Path) -> Result<File, NodeDirError> {
         .open(&path)
         .map_err(|e| io_error(&path, e))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => Err(NodeDirError::InUse {
             path: directory.to_owned(),
         }),

@@ -183,3 +183,12 @@ fn reads_ask_fewer_nodes_only_after_writes_have_gone_to_more() {
     start(2, 2).expect("the same");
     start(3, 1).expect_err("it has served since");
 }
+
+#[test]
+fn lock_ends_although_a_child_process_shares_its_file() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let first = lock(directory.path()).expect("it is free");
+    let _inherited = first.0.try_clone().expect("a descriptor");
+    drop(first);
+    lock(directory.path()).expect("it is free again");
+}
