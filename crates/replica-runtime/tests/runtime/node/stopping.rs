@@ -108,7 +108,13 @@ fn end_of_the_runtime_stops_the_node_and_unlocks_its_directory() -> TestResult {
             assert_eq!(kept.status().state, NodeState::Stopped, "{policy:?}");
             runtime(false).block_on(async {
                 let next = start(builder()).await;
-                assert_eq!(next.get("k").await?, Some(text("v")));
+                // Such a store runs on the runtime's threads, and may not have synced the write yet.
+                let may_be_lost = is_threaded && policy == interval;
+                let value = next.get("k").await?;
+                assert!(
+                    value == Some(text("v")) || (may_be_lost && value.is_none()),
+                    "{policy:?}"
+                );
                 assert!(timeout(LIMIT, changes.recv()).await?.is_none());
                 timeout(LIMIT, kept.shutdown()).await?;
                 next.shutdown().await;
