@@ -66,6 +66,7 @@ fn tcp_modules_import_only_from_lower_modules() {
         "protocol",
         "error",
         "options",
+        "heartbeats",
         "counters",
         "addresses",
         "backoff",
