@@ -201,18 +201,26 @@ fn copy(
     let target = |error| ReadError::Visitor(failed(error));
     let create = || -> Result<_, redb::Error> {
         let file = private_file().create_new(true).open(to)?;
-        Ok(Database::builder()
+        let database = Database::builder()
             .set_cache_size(COPY_CACHE_BYTES)
-            .create_file(file)?)
+            .create_file(file.try_clone()?)?;
+        Ok((file, database))
     };
-    let database = create().map_err(target)?;
+    let (file, database) = create().map_err(target)?;
     let transaction = database.begin_write().map_err(|e| target(e.into()))?;
     let mut entries = 0;
+    let mut unsynced_bytes = 0;
     for name in from.tables()? {
         let mut table = TableWriter::open(&transaction, &name).map_err(target)?;
         from.scan(&name, &mut |key, value| {
             entries += 1;
             operations.fetch_add(1, Relaxed);
+            // One sync of a large copy would take so long that a shutdown took the disk for hung.
+            unsynced_bytes += key.len() + value.len();
+            if unsynced_bytes >= COPY_CACHE_BYTES {
+                unsynced_bytes = 0;
+                file.sync_data().map_err(|e| failed(e.into()))?;
+            }
             table.put(key, Some(value)).map_err(&failed)
         })?;
     }
