@@ -90,7 +90,11 @@ impl Host {
         }
     }
 
-    fn is_closed(&self) -> bool {
+    /// Returns whether the node has closed its store and dropped its storage.
+    ///
+    /// Only for `replicad`. Any release may remove it.
+    #[doc(hidden)]
+    pub fn is_closed(&self) -> bool {
         let has_ended = |control: &Control| control.state() == NodeState::Stopped;
         self.home_dropped.is_cancelled() && self.control().is_none_or(has_ended)
     }

@@ -188,10 +188,9 @@ impl<S: StringPolicy> ProcessNode<S> {
         }
     }
 
-    /// Returns whether the node's event loop has started, and has not closed the store yet.
+    /// Returns whether the node still loads or uses its store.
     pub(crate) fn has_open_store(&self) -> bool {
-        let control = self.network.host.control();
-        control.is_some_and(|it| it.state() != replica_runtime::NodeState::Stopped)
+        !self.network.host.is_closed()
     }
 
     /// Returns whether this node reaches enough nodes for quorum reads and writes.
