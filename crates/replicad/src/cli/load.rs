@@ -430,10 +430,17 @@ impl Loading {
             }
             Content::Bad(reason) => {
                 self.summary.bad += 1;
-                self.report.print(row.line, reason);
+                self.print(row.line, reason);
             }
-            Content::Note(note) => self.report.print(row.line, format_args!("note: {note}")),
+            Content::Note(note) => self.print(row.line, format_args!("note: {note}")),
         }
+    }
+
+    /// Reports on a row. Waiting for a pager that reads the report does not count as a stall.
+    fn print(&mut self, line: u64, text: impl Display) {
+        let start = time::Instant::now();
+        self.report.print(line, text);
+        self.patience.excuse(start);
     }
 
     /// Counts a command whose deadline has passed, and reports the first one.
@@ -443,7 +450,7 @@ impl Loading {
             if self.summary.expired == 1 {
                 let note = "note: the deadline has passed, so the row deletes its key; `pxat`, \
                             PXAT and PEXPIREAT take milliseconds since 1970, not seconds";
-                self.report.print(line, note);
+                self.print(line, note);
             }
         }
     }
@@ -504,7 +511,7 @@ impl Loading {
                 }
                 Err(reason) => {
                     self.summary.refused += 1;
-                    self.report.print(line, reason);
+                    self.print(line, reason);
                 }
             }
         }

@@ -23,6 +23,12 @@ pub(super) enum Failure {
 impl Failure {
     pub(super) fn of(message: &str) -> Self {
         match message.split(' ').next() {
+            // Version 0.1.0 has no code `UNCERTAIN`.
+            Some("DEADLINE" | "NOREPLICAS" | "TRYAGAIN")
+                if message.contains("may still take effect") =>
+            {
+                Self::Uncertain
+            }
             Some("DEADLINE" | "LOADING" | "NOREPLICAS" | "TRYAGAIN") => Self::Transient,
             Some("UNCERTAIN") => Self::Uncertain,
             _ => Self::Permanent,
@@ -58,6 +64,11 @@ impl Patience {
     pub(super) fn note_progress(&mut self) {
         self.progressed = Instant::now();
         self.pause = FIRST_PAUSE;
+    }
+
+    /// Takes the time since `start` out of the time without progress.
+    pub(super) fn excuse(&mut self, start: Instant) {
+        self.progressed += start.elapsed();
     }
 
     /// Returns when to make the next attempt.

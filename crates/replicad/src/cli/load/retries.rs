@@ -176,8 +176,8 @@ impl Window {
     }
 
     /// Returns the verdicts on the rows that were finished since the last call.
-    pub(super) fn take_verdicts(&mut self) -> impl Iterator<Item = Verdict> {
-        self.verdicts.drain(..)
+    pub(super) fn take_verdicts(&mut self) -> Vec<Verdict> {
+        std::mem::take(&mut self.verdicts)
     }
 
     /// Handles the reply to the oldest command in flight.
@@ -196,6 +196,10 @@ impl Window {
         if is_retried {
             self.ready.insert(number);
             self.failed.insert(number);
+        } else if failure == Failure::Permanent && self.row_of(number).may_have_effect {
+            let flaw =
+                format!("refused: {message}; an earlier attempt or part may have taken effect");
+            self.finish(number, Some(flaw));
         } else {
             self.finish(number, Some(format!("refused: {message}")));
         }
