@@ -58,6 +58,13 @@ impl Job {
         }
     }
 
+    pub(super) const fn has_own_timeout(&self) -> bool {
+        match self {
+            Self::Operation(request, _) => request.timeout_ms.is_some(),
+            Self::Steps(request) => request.timeout_ms.is_some(),
+        }
+    }
+
     /// Returns the connection and the key of a write.
     pub(super) fn writer(&self) -> Option<(usize, Bytes)> {
         let (is_write, allowance, key) = match self {

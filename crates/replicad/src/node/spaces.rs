@@ -189,7 +189,7 @@ impl<S: StringPolicy> Spaces<S> {
             while let Some(Waiting { id, job, since_ms }) = self.lines.next(connection, |id| {
                 self.strings.is_queued(id) || self.types.is_queued(id)
             }) {
-                let waited_ms = if is_overloaded {
+                let waited_ms = if is_overloaded || job.has_own_timeout() {
                     now.elapsed_ms - since_ms
                 } else {
                     0
