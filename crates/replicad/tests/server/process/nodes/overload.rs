@@ -43,6 +43,11 @@ fn connect(port: u16, results: Arc<Results>) -> mpsc::Sender<String> {
     sender
 }
 
+fn set_command(number: usize, value: &str) -> String {
+    let bytes = value.len();
+    format!("*3\r\n$3\r\nSET\r\n$16\r\n{number:016}\r\n${bytes}\r\n{value}\r\n")
+}
+
 /// Returns a load of `SET` commands through `ports`.
 fn load(ports: &[u16], value_bytes: usize) -> Load<impl FnMut(usize)> {
     let results = Arc::<Results>::default();
@@ -52,10 +57,8 @@ fn load(ports: &[u16], value_bytes: usize) -> Load<impl FnMut(usize)> {
         .collect();
     let value = "v".repeat(value_bytes);
     Load::new(results, move |number| {
-        let command =
-            format!("*3\r\n$3\r\nSET\r\n$16\r\n{number:016}\r\n${value_bytes}\r\n{value}\r\n");
         connections[number % CONNECTIONS]
-            .send(command)
+            .send(set_command(number, &value))
             .expect("the connection is open");
     })
 }
@@ -67,6 +70,32 @@ fn overloaded_node_answers_every_command_and_recovers() {
     let cluster = cluster_with_link(2, &link, "[timeouts]\nrequest_ms = 3000\n").begin();
     link.limit(600_000);
     load(&[cluster.port(0)], 1_000).assert_recovers(600, Duration::from_secs(1));
+}
+
+/// The link needs over three timeouts for each pipeline.
+#[test]
+fn pipelining_client_is_slowed_down_and_not_refused() {
+    for (count, value_bytes) in [(200, 100_000), (2_000, 10_000)] {
+        let link = Link::default();
+        let cluster = cluster_with_link(2, &link, "[timeouts]\nrequest_ms = 3000\n").begin();
+        link.limit(2_000_000);
+        let stream = TcpStream::connect(("127.0.0.1", cluster.port(0))).expect("the node listens");
+        let value = "v".repeat(value_bytes);
+        let replies: Vec<_> = thread::scope(|scope| {
+            scope.spawn(|| {
+                for number in 0..count {
+                    let command = set_command(number, &value);
+                    (&stream)
+                        .write_all(command.as_bytes())
+                        .expect("the node reads");
+                }
+            });
+            let lines = BufReader::new(&stream).lines().take(count);
+            lines.map(|line| line.expect("a reply")).collect()
+        });
+        assert_eq!(replies.len(), count);
+        assert_eq!(replies.iter().find(|reply| *reply != "+OK"), None);
+    }
 }
 
 #[test]
