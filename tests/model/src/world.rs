@@ -1,6 +1,6 @@
 //! Replicas, the network between them, and what a script does to them.
 
-use crdt::causal::{Dot, DotStore as _, Knows as _};
+use crdt::causal::{CausalContext, Dot, DotStore as _, Knows as _};
 use crdt::clock::LamportClock;
 use crdt::store::{
     Budget, Cut, Delta, Knowledge, Listing, MapReplica, OwnerView, Promise, Promises,
@@ -383,7 +383,27 @@ impl<K: Kind> World<K> {
         let missing = replica.knowledge().base().difference(asked.base());
         let all_named = missing.dots().all(|dot| replica.log().key(dot).is_some());
         let weigh = |_: &Key, cell: &K::Cell| 1 + cell.dots().count();
-        let Ok(delta) = replica.delta_since(asked, budget, weigh) else {
+        // Nodes send the second kind of reply, and under load the third, which leaves events out.
+        let (delta, queued) = match missing.event_count() % 3 {
+            0 => (
+                replica.delta_since(asked, budget, weigh),
+                CausalContext::default(),
+            ),
+            kind => {
+                let is_loaded = kind == 2 && budget != UNLIMITED && all_named;
+                let queued = missing
+                    .dots()
+                    .skip(1)
+                    .step_by(2)
+                    .filter(|_| is_loaded)
+                    .collect();
+                (
+                    replica.delta_apart_from(asked, &queued, budget, weigh),
+                    queued,
+                )
+            }
+        };
+        let Ok(mut delta) = delta else {
             self.probes.truncated += 1;
             return if all_named {
                 Err("I4: truncated, though the log names all that is missing".into())
@@ -391,6 +411,7 @@ impl<K: Kind> World<K> {
                 Ok(None)
             };
         };
+        delta.complete &= queued.is_empty();
         if delta.complete && !all_named {
             return Err("I4: complete, though the log does not name all that is missing".into());
         }

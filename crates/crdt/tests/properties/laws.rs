@@ -351,6 +351,21 @@ fn any_order_converges<K: Kind>(
     prop_assert_eq!(&once, &deliver(start, &reached, &again));
     let backwards: Vec<usize> = shuffled.iter().rev().copied().collect();
     prop_assert_eq!(&once, &deliver(start, &reached, &backwards));
+
+    // A run of joins that is tidied once gives the same map.
+    let [tidy, deferred] = [false, true].map(|is_deferred| {
+        let mut replica = MapReplica::new(ReplicaId(u64::MAX));
+        replica.defer_tidying(is_deferred);
+        for i in order {
+            let listing = &reached.listings[i % reached.listings.len()];
+            replica
+                .join(listing)
+                .expect("no listing names this replica");
+        }
+        replica.defer_tidying(false);
+        replica
+    });
+    prop_assert_eq!(tidy.map(), deferred.map());
     Ok(())
 }
 
