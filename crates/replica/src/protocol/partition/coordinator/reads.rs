@@ -364,7 +364,11 @@ fn is_at_write_quorum<P: Policy>(cx: &Context<P>, pending: &PendingRead<P>) -> b
 /// Sends the local state of the key to each replica whose reply differs from it. Large values are
 /// left to anti-entropy, which sends only their changes.
 fn repair<P: Policy>(cx: &mut Context<P>, pending: &mut PendingRead<P>) {
-    if pending.known.is_some() {
+    // A late reply that equals the others lacks only later writes, which are on their way.
+    let mut digests = pending.replies.values();
+    let is_late = pending.purpose.is_none() && digests.len() > 1;
+    let first = digests.next();
+    if pending.known.is_some() || (is_late && digests.all(|digest| Some(digest) == first)) {
         return;
     }
     let live = cx.local.live_digest(&pending.key);
