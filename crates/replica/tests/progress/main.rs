@@ -91,7 +91,16 @@ fn overloaded_stores_keep_working_and_recover() {
 
 #[test]
 fn overload_of_forwarded_large_reads_does_not_flood_the_way_back() {
-    assert_all_pass([Plan::new(Store::Causal, 20, 1 << 20, Trouble::Reads(15))]);
+    assert_all_pass([Plan::new(Store::Causal, 50, 1 << 20, Trouble::Reads(15))]);
+}
+
+#[test]
+fn forwarded_write_that_waits_at_its_replica_is_not_sent_to_another() {
+    assert_all_pass([Plan {
+        latency_ms: 10,
+        commit_ms: 2,
+        ..Plan::new(Store::Timestamped, 2, 16_000, Trouble::Writes(30))
+    }]);
 }
 
 /// C4.

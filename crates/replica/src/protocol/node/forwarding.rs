@@ -201,6 +201,11 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
+    /// Records that the link to or from `node` has a long queue, at least until `until_ms`.
+    pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
+        self.replicas.congested_until_ms.insert(node, until_ms);
+    }
+
     /// Forwards a request to the [chosen](Self::choose) owner.
     pub(super) fn start(
         &mut self,
@@ -441,12 +446,15 @@ impl<P: Policy> Pending<P> {
     }
 
     /// Returns whether a retransmission is due. It is not while the replica takes this long for
-    /// other requests too.
+    /// other requests too, nor while its links are congested: the request then waits there for room.
     fn take_due(&mut self, replicas: &Replicas, now_ms: u64) -> bool {
         if now_ms >= self.resending.due_ms {
             let window = self.stay.charge.window;
             let usual_ms = replicas.latest_delay_ms(window.coordinator, window.size);
             self.resending.postpone(self.stay.since_ms + 2 * usual_ms);
+            if let Some(until_ms) = replicas.congested_until_ms.get(&window.coordinator) {
+                self.resending.due_ms = self.resending.due_ms.max(*until_ms);
+            }
         }
         self.resending.take_due(now_ms)
     }

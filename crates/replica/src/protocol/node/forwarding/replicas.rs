@@ -17,6 +17,8 @@ pub(super) struct Replicas {
     /// Time alone does not clear a long delay, because a write that tried the replica again could
     /// fail and must not be repeated elsewhere.
     delays_ms: BTreeMap<(NodeId, Size), u64>,
+    /// Until when the link to or from each replica counts as congested.
+    pub(super) congested_until_ms: BTreeMap<NodeId, u64>,
     /// The replica, the time and the number of each request without a reply.
     asked: BTreeSet<(NodeId, u64, u64)>,
     pub(super) windows: Windows,
