@@ -8,6 +8,10 @@ use crdt::causal::CausalContext;
 use crate::api::Policy;
 use crate::protocol::partition::context::Context;
 
+/// In one of so many periods, replies leave nothing out. Purging and layout changes need complete
+/// replies, and must not wait for the end of a congestion.
+const COMPLETE_PERIODS: u64 = 16;
+
 /// Tells the events that this replica has had for a while from the recent ones.
 #[derive(Debug, Default)]
 pub(crate) struct Recent {
@@ -16,6 +20,7 @@ pub(crate) struct Recent {
     older: CausalContext,
     newer: CausalContext,
     next_ms: u64,
+    periods: u64,
     /// Until when a peer has reported congestion on its link to this node.
     pub(crate) congested_until_ms: u64,
     /// Whether the link to the sender of the current request is congested.
@@ -27,13 +32,15 @@ impl Recent {
         // Only a node reports congestion.
         if cx.fetcher.has_window && cx.now.elapsed_ms >= self.next_ms {
             self.next_ms = cx.now.elapsed_ms + cx.config.request_timeout_ms / 2;
+            self.periods += 1;
             self.older = std::mem::replace(&mut self.newer, cx.local.knowledge().base().clone());
         }
     }
 
     /// Returns the events that the reply to the current request leaves out.
     pub(crate) fn omitted<P: Policy>(&self, cx: &Context<P>) -> CausalContext {
-        if self.is_link_congested || cx.now.elapsed_ms < self.congested_until_ms {
+        let is_congested = self.is_link_congested || cx.now.elapsed_ms < self.congested_until_ms;
+        if is_congested && !self.periods.is_multiple_of(COMPLETE_PERIODS) {
             let recent = cx.local.knowledge().base().difference(&self.older);
             recent.difference(&cx.local.replica().closed().lost_of(&recent))
         } else {
