@@ -155,8 +155,8 @@ impl<'a, T: 'a> Call<'a, T> {
 
     /// Sets the timeout. The default is [`request_timeout_ms`](replica::Config::request_timeout_ms).
     ///
-    /// A longer timeout only extends the wait for enough nodes to be up, and for room on the links. Once the request has started,
-    /// `request_timeout_ms` still limits it.
+    /// A longer timeout only extends the wait for enough nodes to be up, and for room on the links.
+    /// Once the request has started, `request_timeout_ms` still limits it.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout.min(MAX_TIMEOUT);
         self

@@ -419,8 +419,7 @@ pub enum Extent {
     /// The reply contains the first part of the missing data. Another request fetches more.
     Part,
     /// The requester needs a full state transfer. The sender's event log no longer covers all the
-    /// missing writes, or they would exceed
-    /// [`Config::max_exceptions`](crate::Config::max_exceptions).
+    /// missing writes.
     Truncated,
     /// The reply contains no entries, because the request asked only for the causal context.
     KnowledgeOnly,

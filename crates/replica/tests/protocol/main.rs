@@ -3,6 +3,7 @@
 
 mod busy_links;
 mod collections;
+mod flow;
 mod forwarding;
 mod growing;
 mod histories;

@@ -7,7 +7,7 @@ use std::collections::BinaryHeap;
 use super::flow::{Charge, HEADER_BYTES, LineId, Patience, Pressure, Queue, Queued, Signal, Size};
 use super::{Node, Origin};
 use crate::api::panics::caught;
-use crate::api::{Command, Level, NodeId, PartitionId, Policy, Request, RequestId};
+use crate::api::{Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::protocol::{Now, Partition, State};
 
 /// While requests wait, a node reviews them after this part of the retransmission timeout.
@@ -110,13 +110,17 @@ impl<P: Policy> Node<P> {
         // A request that starts adds none to the queue.
         let mut queue = std::mem::replace(&mut self.queue, Queue::new(0));
         let mut lines: BinaryHeap<_> = queue.lines().map(Reverse).collect();
-        while let Some(Reverse((_, line))) = lines.pop() {
+        while let Some(Reverse((number, line))) = lines.pop() {
+            if queue.first_of(line) != Some(number) {
+                continue;
+            }
             let partition = line.partition();
             let may_start = |queued: &_| self.demand(partition, queued, now.elapsed_ms);
-            let Some((queued, demand, next)) = queue.pop_if(line, may_start) else {
+            let Some((queued, demand, joined)) = queue.pop_if(line, may_start) else {
                 continue;
             };
-            lines.extend(next.map(|number| Reverse((number, line))));
+            let changed = joined.filter(|it| *it != line).into_iter().chain([line]);
+            lines.extend(changed.filter_map(|it| Some(Reverse((queue.first_of(it)?, it)))));
             match queue.check_wait(&queued, &self.config, now.elapsed_ms) {
                 Ok(()) => self.start_admitted(partition, queued, &demand, now),
                 Err(error) => self.reply_to(queued.origin, Err(error)),
@@ -174,6 +178,16 @@ impl<P: Policy> Node<P> {
         demand: &Demand,
         now: Now,
     ) {
+        // The partition would report a storage failure, which leaves the outcome of a write
+        // unknown. This request has not started, so another replica can take it.
+        if matches!(queued.origin, Origin::Peer(_))
+            && self.partition(partition).map(Partition::state) == Some(State::StorageFailed)
+        {
+            return self.reply_to(
+                queued.origin,
+                Err(RequestError::NodeFailed(self.config.node)),
+            );
+        }
         for &(peer, bytes) in &demand.messages {
             self.links.reserve(peer, bytes);
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Answer, Node, NodeMessage, Origin, Patience};
 use crate::api::{MAX_NODES, NodeId, Policy, Request, RequestError};
-use crate::protocol::{Now, Partition, State};
+use crate::protocol::{Now, Partition};
 
 /// Identifies a forwarded request: the forwarding node, its boot ID, and the request number.
 pub(super) type Asked = (NodeId, u64, u64);
@@ -86,16 +86,12 @@ impl<P: Policy> Node<P> {
         } else if !self.serving.serve_read(asked) {
             return;
         }
-        // The partition would report a storage failure, which leaves the outcome of a write
-        // unknown. This request has not started, so another replica can take it.
-        let has_failed = own == Some(State::StorageFailed);
-        let failure = has_failed.then_some(RequestError::NodeFailed(self.config.node));
         let patience = if request.command.is_write() {
             Patience::Invested
         } else {
             Patience::New
         };
-        match failure.or_else(|| refusal.filter(|_| request.command.is_write())) {
+        match refusal.filter(|_| request.command.is_write()) {
             Some(refusal) => self.answer_peer(asked, Err(refusal)),
             None => self.admit(Origin::Peer(asked), request, (0, patience), now),
         }

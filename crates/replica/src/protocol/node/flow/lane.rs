@@ -32,6 +32,9 @@ pub(super) struct Lane<M> {
     pushes: Held<M>,
     /// The time and the delay of the latest acknowledgement of any bytes.
     latest: Option<(u64, u64)>,
+    /// When the lane last got an acknowledgement or began to wait for one, and last repeated a mark.
+    progress_ms: u64,
+    repeated_ms: u64,
 }
 
 #[derive(Debug)]
@@ -120,6 +123,9 @@ impl<M> Lane<M> {
 
     /// Records that a mark with this number follows the messages so far.
     pub(super) fn mark(&mut self, number: u64, now_ms: u64) {
+        if self.marks.is_empty() {
+            self.progress_ms = now_ms;
+        }
         self.marks.push_back(Mark {
             number,
             bytes: std::mem::take(&mut self.unmarked),
@@ -128,14 +134,20 @@ impl<M> Lane<M> {
         });
     }
 
-    /// Returns the number of the latest mark, unless it has been acknowledged.
-    pub(super) fn awaited_mark(&self) -> Option<u64> {
-        self.marks.back().map(|mark| mark.number)
+    pub(super) fn awaits_acknowledgement(&self) -> bool {
+        !self.marks.is_empty()
     }
 
-    /// Returns when the oldest mark without an acknowledgement was sent.
-    pub(super) fn awaits_since_ms(&self) -> Option<u64> {
-        self.marks.front().map(|mark| mark.sent_ms)
+    /// Returns the number of the latest mark if it is time to send it again, because it or its
+    /// acknowledgement may be lost. The pauses grow with the silence.
+    pub(super) fn take_repetition(&mut self, resend_ms: u64, now_ms: u64) -> Option<u64> {
+        let number = self.marks.back()?.number;
+        let silent_ms = now_ms.saturating_sub(self.progress_ms);
+        if silent_ms < resend_ms || now_ms < self.repeated_ms + resend_ms.max(silent_ms / 4) {
+            return None;
+        }
+        self.repeated_ms = now_ms;
+        Some(number)
     }
 
     /// Frees everything before the mark `number`. Ignores a number that no awaited mark has.
@@ -146,6 +158,7 @@ impl<M> Lane<M> {
             .ok()?;
         let delay_ms = now_ms.saturating_sub(self.marks[index].sent_ms);
         self.delivered_ms = self.marks[index].produced_ms;
+        self.progress_ms = now_ms;
         let bytes = self.marks.drain(..=index).map(|mark| mark.bytes).sum();
         self.room.acknowledge(bytes, rule, now_ms);
         if bytes > 0 {
@@ -166,9 +179,8 @@ impl<M> Lane<M> {
         let recent = self
             .latest
             .filter(|(at_ms, _)| now_ms <= at_ms + rule.span_ms);
-        let waited_ms = self
-            .awaits_since_ms()
-            .map_or(0, |ms| now_ms.saturating_sub(ms));
+        let oldest = self.marks.front();
+        let waited_ms = oldest.map_or(0, |mark| now_ms.saturating_sub(mark.sent_ms));
         recent.map_or(waited_ms, |(_, delay_ms)| delay_ms.max(waited_ms))
     }
 
@@ -224,6 +236,8 @@ impl<M> Default for Lane<M> {
             awaited: Held::default(),
             pushes: Held::default(),
             latest: None,
+            progress_ms: 0,
+            repeated_ms: 0,
         }
     }
 }

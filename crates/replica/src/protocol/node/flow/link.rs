@@ -10,6 +10,9 @@ use crate::protocol::resending::{Delivery, transit_ms};
 /// The spans without an acknowledgement after which a node stops asking for one: two timeouts.
 const SILENT_SPANS: u64 = 8;
 
+/// The spans for which messages to a silent peer keep their room: one timeout.
+const LOST_SPANS: u64 = 4;
+
 /// A link is congested if its queue takes this part of a span.
 const CONGESTED_DIVISOR: u64 = 4;
 
@@ -19,7 +22,8 @@ enum Peer {
     /// The peer has sent no signal, and may run version 0.1.4 or earlier. Its lanes always have room.
     Unproven,
     Acknowledging,
-    /// The peer has stopped acknowledging. It is down, stalled, or runs an earlier version again.
+    /// The peer has stopped acknowledging. It is down, stalled, or runs an earlier version again. A few
+    /// messages per timeout still go out, and any reply ends this state.
     Silent,
 }
 
@@ -33,8 +37,7 @@ pub(super) struct Link<C, W> {
     next_mark: u64,
     /// When the peer last acknowledged a mark, or the link began to wait for that.
     progress_ms: u64,
-    /// When the awaited marks were last repeated, and the peer last told of congestion.
-    probed_ms: u64,
+    /// When the peer was last told of congestion.
     warned_ms: u64,
 }
 
@@ -47,7 +50,6 @@ impl<C, W> Link<C, W> {
             shortest_ms: u64::MAX,
             next_mark: first_mark,
             progress_ms: 0,
-            probed_ms: 0,
             warned_ms: 0,
         }
     }
@@ -58,8 +60,7 @@ impl<C, W> Link<C, W> {
 
     /// Returns whether the link has nothing to send, repeat or drop.
     pub(super) fn is_idle(&self) -> bool {
-        let awaits = !self.is_silent() && self.awaits_acknowledgement();
-        !awaits && !self.lanes.iter().any(Lane::has_held)
+        !self.awaits_acknowledgement() && !self.lanes.iter().any(Lane::has_held)
     }
 
     pub(super) fn has_room(&mut self, size: Size, now_ms: u64) -> bool {
@@ -71,14 +72,22 @@ impl<C, W> Link<C, W> {
     }
 
     pub(super) fn delay_ms(&self, size: Size, now_ms: u64) -> u64 {
-        self.lanes[size as usize].delay_ms(self.rule, now_ms)
+        match self.peer {
+            Peer::Unproven => 0,
+            Peer::Acknowledging => self.lanes[size as usize].delay_ms(self.rule, now_ms),
+            Peer::Silent => now_ms.saturating_sub(self.progress_ms),
+        }
     }
 
     /// Returns whether the peer has acknowledged nothing for a whole span, not even a bare mark.
     pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
-        self.peer != Peer::Unproven
-            && self.awaits_acknowledgement()
-            && now_ms > self.progress_ms + self.rule.span_ms
+        match self.peer {
+            Peer::Unproven => false,
+            Peer::Acknowledging => {
+                self.awaits_acknowledgement() && now_ms > self.progress_ms + self.rule.span_ms
+            }
+            Peer::Silent => true,
+        }
     }
 
     /// Returns whether messages to the peer wait in a long queue.
@@ -158,7 +167,7 @@ impl<C, W> Link<C, W> {
         now_ms: u64,
         send: &mut impl FnMut(NodeMessage<C, W>),
     ) {
-        if !self.awaits_acknowledgement() {
+        if !self.awaits_acknowledgement() && !self.is_silent() {
             self.progress_ms = now_ms;
         }
         self.next_mark += 1;
@@ -167,7 +176,10 @@ impl<C, W> Link<C, W> {
     }
 
     /// Records that the peer has sent a signal, and so acknowledges marks.
-    pub(super) const fn note_signal(&mut self) {
+    pub(super) fn note_signal(&mut self, now_ms: u64) {
+        if self.peer != Peer::Acknowledging {
+            self.progress_ms = now_ms;
+        }
         self.peer = Peer::Acknowledging;
     }
 
@@ -205,19 +217,16 @@ impl<C, W> Link<C, W> {
             send(Signal::Congested.into_message());
         }
         let silent_ms = now_ms.saturating_sub(self.progress_ms);
-        let is_probe_due =
-            silent_ms >= resend_ms && now_ms >= self.probed_ms + resend_ms.max(silent_ms / 4);
         match self.peer {
             _ if !self.awaits_acknowledgement() => {}
-            Peer::Unproven => self
-                .lanes
-                .iter_mut()
-                .for_each(|lane| lane.expire_marks(span_ago_ms)),
+            Peer::Unproven => self.expire_marks(span_ago_ms),
             Peer::Acknowledging if silent_ms > SILENT_SPANS * self.rule.span_ms => {
                 self.peer = Peer::Silent;
             }
-            Peer::Acknowledging if is_probe_due => self.probe(now_ms, send),
-            Peer::Acknowledging | Peer::Silent => {}
+            Peer::Acknowledging => self.probe(resend_ms, now_ms, send),
+            Peer::Silent => {
+                self.expire_marks(now_ms.saturating_sub(LOST_SPANS * self.rule.span_ms))
+            }
         }
     }
 
@@ -228,16 +237,23 @@ impl<C, W> Link<C, W> {
         }
     }
 
-    /// Repeats the latest mark of each lane. A small mark also shows whether a peer is alive while
-    /// a large message takes its time.
-    fn probe(&mut self, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
-        self.probed_ms = now_ms;
+    /// Repeats the marks that may be lost. A small mark also shows whether a peer is alive while a
+    /// large message takes its time.
+    fn probe(&mut self, resend_ms: u64, now_ms: u64, send: &mut impl FnMut(NodeMessage<C, W>)) {
         for size in Size::ALL {
-            match self.lanes[size as usize].awaited_mark() {
-                Some(number) => send(Signal::Mark(size, number).into_message()),
-                None if size == Size::Small => self.mark(size, now_ms, send),
-                None => {}
+            if let Some(number) = self.lanes[size as usize].take_repetition(resend_ms, now_ms) {
+                send(Signal::Mark(size, number).into_message());
             }
+        }
+        let awaits_small = self.lanes[Size::Small as usize].awaits_acknowledgement();
+        if !awaits_small && now_ms >= self.progress_ms + resend_ms {
+            self.mark(Size::Small, now_ms, send);
+        }
+    }
+
+    fn expire_marks(&mut self, before_ms: u64) {
+        for lane in &mut self.lanes {
+            lane.expire_marks(before_ms);
         }
     }
 
@@ -248,6 +264,6 @@ impl<C, W> Link<C, W> {
     }
 
     fn awaits_acknowledgement(&self) -> bool {
-        self.lanes.iter().any(|lane| lane.awaited_mark().is_some())
+        self.lanes.iter().any(Lane::awaits_acknowledgement)
     }
 }

@@ -88,7 +88,7 @@ impl<P: Policy> Links<P> {
 
     pub(crate) fn unacknowledged(&self, now_ms: u64) -> Unacknowledged {
         let mut unacknowledged = Unacknowledged::default();
-        for peer in self.active.union(&self.silent) {
+        for peer in &self.active {
             if let Some(link) = self.links.get(peer)
                 && let Some((since_ms, delivery)) = link.unacknowledged(now_ms)
             {
@@ -173,7 +173,7 @@ impl<P: Policy> Links<P> {
         let rule = self.rule;
         self.silent.remove(&from);
         let link = self.touch(from);
-        link.note_signal();
+        link.note_signal(now_ms);
         match signal {
             Signal::Acknowledgement(size, number) => link.acknowledge((size, number), rule, now_ms),
             Signal::Mark(size, number) => {

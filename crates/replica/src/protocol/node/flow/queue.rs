@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -66,10 +67,11 @@ pub(crate) struct Queued<W> {
 }
 
 pub(crate) struct Queue<W> {
-    /// No line is empty. Each request has its number in the order of arrival.
+    /// The first waiting request of each key, by its number in the order of arrival. No line is
+    /// empty.
     lines: BTreeMap<LineId, VecDeque<(u64, Queued<W>)>>,
-    /// The line and the number of the waiting requests of each key.
-    keys: HashMap<Bytes, (LineId, usize), FixedState>,
+    /// The further requests of each key that has one in a line.
+    keys: HashMap<Bytes, VecDeque<Follower<W>>, FixedState>,
     clients: HashSet<RequestId, FixedState>,
     arrivals: u64,
     len: usize,
@@ -78,6 +80,13 @@ pub(crate) struct Queue<W> {
     overloaded_until_ms: BTreeMap<Class, u64>,
     /// When the node next looks for requests that may start or have waited too long.
     pub(crate) due_ms: Option<u64>,
+}
+
+/// A request that joins its line once the earlier requests for its key have left.
+struct Follower<W> {
+    line: LineId,
+    number: u64,
+    queued: Queued<W>,
 }
 
 impl LineId {
@@ -216,39 +225,52 @@ impl<W> Queue<W> {
         })
     }
 
-    /// Appends a request to `line`, or to the line in which an earlier request for its key waits.
+    /// Appends a request to `line`, or to the earlier requests for its key.
     pub(crate) fn push(&mut self, line: LineId, queued: Queued<W>) {
-        let key = queued.request.command.key().clone();
-        let (line, count) = self.keys.entry(key).or_insert((line, 0));
-        *count += 1;
         if let Origin::Client(id) = queued.origin {
             self.clients.insert(id);
         }
         self.arrivals += 1;
         self.len += 1;
         self.bytes += queued.bytes;
-        self.lines
-            .entry(*line)
-            .or_default()
-            .push_back((self.arrivals, queued));
+        let number = self.arrivals;
+        match self.keys.entry(queued.request.command.key().clone()) {
+            Entry::Occupied(followers) => followers.into_mut().push_back(Follower {
+                line,
+                number,
+                queued,
+            }),
+            Entry::Vacant(followers) => {
+                followers.insert(VecDeque::new());
+                self.lines
+                    .entry(line)
+                    .or_default()
+                    .push_back((number, queued));
+            }
+        }
     }
 
-    /// Takes the first request of `line` if `may_start` accepts it. Also returns the number of the
-    /// next request.
+    /// Returns the number of the first request in a line.
+    pub(crate) fn first_of(&self, line: LineId) -> Option<u64> {
+        Some(self.lines.get(&line)?.front()?.0)
+    }
+
+    /// Takes the first request of a line if `may_start` accepts it. Also returns the line that the
+    /// next request for its key has joined.
     pub(crate) fn pop_if<T>(
         &mut self,
         id: LineId,
         may_start: impl FnOnce(&Queued<W>) -> Option<T>,
-    ) -> Option<(Queued<W>, T, Option<u64>)> {
+    ) -> Option<(Queued<W>, T, Option<LineId>)> {
         let line = self.lines.get_mut(&id)?;
         let verdict = may_start(&line.front()?.1)?;
         let (_, queued) = line.pop_front()?;
-        let next = line.front().map(|(number, _)| *number);
-        if next.is_none() {
+        if line.is_empty() {
             self.lines.remove(&id);
         }
+        let joined = self.advance(queued.request.command.key());
         self.forget(&queued);
-        Some((queued, verdict, next))
+        Some((queued, verdict, joined))
     }
 
     /// Removes the requests that have waited too long, and returns their origins and errors.
@@ -257,23 +279,58 @@ impl<W> Queue<W> {
         config: &Config,
         now_ms: u64,
     ) -> Vec<(Origin, RequestError)> {
-        let mut late = Vec::new();
         let mut lines = std::mem::take(&mut self.lines);
-        lines.retain(|_, line| {
-            line.retain(
-                |(_, queued)| match self.check_wait(queued, config, now_ms) {
-                    Ok(()) => true,
-                    Err(error) => {
-                        self.forget(queued);
-                        late.push((queued.origin, error));
-                        false
-                    }
-                },
-            );
-            !line.is_empty()
-        });
+        let mut keys = std::mem::take(&mut self.keys);
+        let mut late = Vec::new();
+        let mut keep = |number: u64, queued: &Queued<W>| {
+            let Err(error) = self.check_wait(queued, config, now_ms) else {
+                return true;
+            };
+            self.forget(queued);
+            late.push((number, queued.origin, error));
+            false
+        };
+        let mut vacated = Vec::new();
+        for line in lines.values_mut() {
+            line.retain(|(number, queued)| {
+                let is_kept = keep(*number, queued);
+                if !is_kept {
+                    vacated.push(queued.request.command.key().clone());
+                }
+                is_kept
+            });
+        }
+        lines.retain(|_, line| !line.is_empty());
+        // The hash order must not show in the results.
+        let mut followed: Vec<_> = keys.values_mut().filter(|it| !it.is_empty()).collect();
+        followed.sort_unstable_by_key(|followers| followers[0].number);
+        for followers in followed {
+            followers.retain(|follower| keep(follower.number, &follower.queued));
+        }
         self.lines = lines;
-        late
+        self.keys = keys;
+        for key in vacated {
+            self.advance(&key);
+        }
+        late.sort_unstable_by_key(|(number, ..)| *number);
+        late.into_iter()
+            .map(|(_, origin, error)| (origin, error))
+            .collect()
+    }
+
+    /// Moves the next request for `key` into its line, and returns that line.
+    fn advance(&mut self, key: &Bytes) -> Option<LineId> {
+        let Some(next) = self.keys.get_mut(key).and_then(VecDeque::pop_front) else {
+            self.keys.remove(key);
+            if self.keys.is_empty() {
+                self.keys.shrink_to(KEPT_REQUESTS);
+            }
+            return None;
+        };
+        let line = self.lines.entry(next.line).or_default();
+        let position = line.partition_point(|(number, _)| *number < next.number);
+        line.insert(position, (next.number, next.queued));
+        Some(next.line)
     }
 
     fn note_overload(&mut self, queued: &Queued<W>, config: &Config, now_ms: u64) {
@@ -282,18 +339,12 @@ impl<W> Queue<W> {
     }
 
     fn forget(&mut self, queued: &Queued<W>) {
-        let key = queued.request.command.key();
-        match self.keys.get_mut(key) {
-            Some((_, count @ 2..)) => *count -= 1,
-            _ => drop(self.keys.remove(key)),
-        }
         if let Origin::Client(id) = queued.origin {
             self.clients.remove(&id);
         }
         self.len -= 1;
         self.bytes -= queued.bytes;
         if self.is_empty() {
-            self.keys.shrink_to(KEPT_REQUESTS);
             self.clients.shrink_to(KEPT_REQUESTS);
         }
     }

@@ -67,3 +67,36 @@ impl<C, W> NodeMessage<C, W> {
         matches!(Signal::of(self), Some(Signal::Mark(Size::Large, _)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Later releases must give these numbers the same meaning.
+    #[test]
+    fn signals_keep_their_numbers() {
+        let rows = [
+            (Signal::Mark(Size::Small, 7), 0xffff_ffff_ffff_ffff, 7),
+            (Signal::Mark(Size::Large, 7), 0xffff_ffff_ffff_fffe, 7),
+            (
+                Signal::Acknowledgement(Size::Small, 7),
+                0xffff_ffff_ffff_fffd,
+                7,
+            ),
+            (
+                Signal::Acknowledgement(Size::Large, 7),
+                0xffff_ffff_ffff_fffc,
+                7,
+            ),
+            (Signal::Congested, 0xffff_ffff_ffff_fffb, 0),
+            (Signal::Pause(PartitionId(7)), 0xffff_ffff_ffff_fffa, 7),
+        ];
+        for (signal, number, life) in rows {
+            assert_eq!(
+                Signal::of::<(), ()>(&NodeMessage::Life { number, life }),
+                Some(signal)
+            );
+            assert_eq!(Signal::of::<(), ()>(&signal.into_message()), Some(signal));
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Flow control between three nodes whose messages the test can lose or hold back.
+//!
+//! The tests of `progress` measure what it achieves on full links.
+
+use bytes::Bytes;
+use replica::api::{PartitionId, RequestId};
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now};
+use replica::storage::StorageError;
+use replica::{Command, Config, Level, Lww, NodeId, Request, RequestError};
+use std::collections::BTreeMap;
+
+const TIMEOUT_MS: u64 = 5_000;
+const STEP_MS: u64 = 10;
+
+struct Flight {
+    from: NodeId,
+    to: NodeId,
+    message: MessageOf<Lww>,
+}
+
+impl Flight {
+    /// Nothing is forwarded here, so each `Life` belongs to flow control.
+    const fn is_signal(&self) -> bool {
+        matches!(self.message, NodeMessage::Life { .. })
+    }
+
+    fn replication(&self) -> Option<&Message<<Lww as replica::Policy>::Cell>> {
+        self.message.envelope().map(|(_, it)| &it.message)
+    }
+
+    fn is_write(&self) -> bool {
+        matches!(self.replication(), Some(Message::Write { .. }))
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Fate {
+    Arrives,
+    Waits,
+    IsLost,
+}
+
+/// Three replicas of all keys. The first takes the requests.
+struct Trio {
+    nodes: Vec<Node<Lww>>,
+    now: Now,
+    flights: Vec<Flight>,
+    requests: u64,
+    results: BTreeMap<u64, Result<(), RequestError>>,
+}
+
+impl Trio {
+    /// Connects the nodes over a network that gives each message its `fate`.
+    fn new(fate: impl FnMut(&Flight) -> Fate) -> Self {
+        let now = Now::default();
+        let open = |id| {
+            let mut config = Config::new(NodeId(id), 3);
+            // Only pushed writes arrive during a test.
+            config.sync_interval_ms = 600_000;
+            let mut node = Node::bootstrap(config, id.into(), now).expect("a valid node");
+            node.handle_upgraded();
+            for peer in (1..=3).filter(|peer| *peer != id) {
+                node.handle_reachable(NodeId(peer), true, now);
+            }
+            node
+        };
+        let mut trio = Self {
+            nodes: (1..=3).map(open).collect(),
+            now,
+            flights: Vec::new(),
+            requests: 0,
+            results: BTreeMap::new(),
+        };
+        trio.run(100, fate);
+        trio
+    }
+
+    fn put(&mut self, key: u64, bytes: usize, level: Level) {
+        let put = Command::put(key.to_string().into(), vec![0; bytes].into());
+        let id = RequestId(self.requests);
+        self.requests += 1;
+        self.nodes[0].handle_request(id, Request::new(put, level), self.now);
+    }
+
+    fn run(&mut self, ms: u64, mut fate: impl FnMut(&Flight) -> Fate) {
+        for _ in 0..ms / STEP_MS {
+            self.now.elapsed_ms += STEP_MS;
+            for flight in std::mem::take(&mut self.flights) {
+                match fate(&flight) {
+                    Fate::Arrives => {
+                        let node = &mut self.nodes[flight.to.0 as usize - 1];
+                        node.handle_message(flight.from, flight.message, self.now);
+                    }
+                    Fate::Waits => self.flights.push(flight),
+                    Fate::IsLost => {}
+                }
+            }
+            self.take_outputs();
+        }
+    }
+
+    fn take_outputs(&mut self) {
+        for node in &mut self.nodes {
+            if node.deadline().is_some_and(|ms| ms <= self.now.elapsed_ms) {
+                node.handle_timeout(self.now);
+            }
+            let from = node.config().node;
+            for output in node.take_ready().outputs {
+                match output {
+                    NodeOutput::Send { to, message } => {
+                        self.flights.push(Flight { from, to, message });
+                    }
+                    NodeOutput::Reply { request, result } => {
+                        let earlier = self.results.insert(request.0, result.map(drop));
+                        assert_eq!(earlier, None, "{request} has two replies");
+                    }
+                }
+            }
+        }
+    }
+
+    fn value(&self, node: usize, key: u64) -> Option<&Bytes> {
+        let key = Bytes::from(key.to_string());
+        let map = self.nodes[node].partition_for(&key)?.replica().map();
+        map.get(&key)?.value()
+    }
+
+    fn assert_all_succeeded(&self) {
+        let expected = (0..self.requests).map(|id| (id, Ok(())));
+        assert_eq!(self.results, expected.collect());
+    }
+}
+
+const fn arrives(_: &Flight) -> Fate {
+    Fate::Arrives
+}
+
+/// Releases up to 0.1.4 ignore signals, and send none.
+const fn without_signals(flight: &Flight) -> Fate {
+    if flight.is_signal() {
+        Fate::IsLost
+    } else {
+        Fate::Arrives
+    }
+}
+
+#[test]
+fn released_peers_get_every_write_of_a_burst() {
+    for level in [Level::One, Level::Quorum, Level::All] {
+        let mut trio = Trio::new(without_signals);
+        (0..200).for_each(|key| trio.put(key, 16_000, level));
+        trio.run(1_000, without_signals);
+        trio.assert_all_succeeded();
+        assert!((0..200).all(|key| trio.value(1, key).is_some() && trio.value(2, key).is_some()));
+    }
+}
+
+#[test]
+fn writes_succeed_after_the_peers_return_to_an_earlier_release() {
+    let mut trio = Trio::new(arrives);
+    for peer in [2, 3].map(NodeId) {
+        trio.nodes[0].handle_reachable(peer, false, trio.now);
+        trio.nodes[0].handle_reachable(peer, true, trio.now);
+    }
+    (0..200).for_each(|key| trio.put(key, 16_000, Level::Quorum));
+    trio.run(1_000, without_signals);
+    trio.assert_all_succeeded();
+}
+
+#[test]
+fn lost_signals_fail_no_write() {
+    for (bytes, period) in [(4_000, 3), (16_000, 5), (100_000, 7)] {
+        let mut trio = Trio::new(arrives);
+        (0..50).for_each(|key| trio.put(key, bytes, Level::All));
+        let mut signals = 0;
+        trio.run(TIMEOUT_MS, |flight| {
+            signals += u32::from(flight.is_signal());
+            if flight.is_signal() && signals % period == 1 {
+                Fate::IsLost
+            } else {
+                Fate::Arrives
+            }
+        });
+        trio.assert_all_succeeded();
+    }
+}
+
+#[test]
+fn stalled_peers_get_few_bytes_and_refused_writes_have_no_effect() {
+    for bytes in [1_000, 16_000, 100_000] {
+        let mut trio = Trio::new(arrives);
+        (0..500).for_each(|key| trio.put(key, bytes, Level::Quorum));
+        trio.run(2 * TIMEOUT_MS, |_| Fate::Waits);
+        let writes = trio.flights.iter().filter(|flight| flight.is_write());
+        assert!(writes.count() * bytes <= 500_000);
+
+        trio.run(TIMEOUT_MS, arrives);
+        assert_eq!(trio.results.len(), 500);
+        let is_refused = |key: &u64| {
+            let result = trio.results[key].as_ref();
+            result.is_err_and(|error| !error.may_take_effect())
+        };
+        let refused: Vec<_> = (0..500).filter(is_refused).collect();
+        assert!(refused.len() > 400, "{} are refused", refused.len());
+        for key in refused {
+            assert!((0..3).all(|node| trio.value(node, key).is_none()));
+        }
+    }
+}
+
+#[test]
+fn small_write_overtakes_large_ones_except_for_their_keys() {
+    let mut trio = Trio::new(arrives);
+    (0..10).for_each(|key| trio.put(key, 100_000, Level::Quorum));
+    trio.put(9, 1, Level::One);
+    trio.put(10, 1, Level::Quorum);
+    assert!(trio.value(0, 9).is_none() && trio.value(0, 10).is_some());
+
+    trio.run(1_000, arrives);
+    trio.assert_all_succeeded();
+    assert!((0..3).all(|node| trio.value(node, 9).map(Bytes::len) == Some(1)));
+}
+
+#[test]
+fn held_writes_stay_in_a_node_whose_commit_has_failed() {
+    let mut trio = Trio::new(arrives);
+    (0..10).for_each(|key| trio.put(key, 16_000, Level::One));
+    trio.take_outputs();
+    // The earlier writes have filled the links.
+    trio.put(10, 16_000, Level::One);
+    let dropped = trio.nodes[0].take_ready().outputs;
+    let error = StorageError::new("commit", "the disk has failed");
+    trio.nodes[0].handle_storage_failure(PartitionId(0), &error, dropped);
+
+    trio.run(TIMEOUT_MS, arrives);
+    assert!(trio.value(1, 0).is_some());
+    assert!(trio.value(1, 10).is_none() && trio.value(2, 10).is_none());
+}
+
+#[test]
+fn late_reply_to_a_query_does_not_repeat_the_write() {
+    let mut trio = Trio::new(arrives);
+    trio.put(0, 1_000, Level::Linearizable);
+    trio.run(100, |flight| match flight.from {
+        NodeId(3) => Fate::Waits,
+        _ => Fate::Arrives,
+    });
+    trio.assert_all_succeeded();
+    trio.run(100, |flight| {
+        assert!(!matches!(
+            flight.replication(),
+            Some(Message::Repair { .. })
+        ));
+        Fate::Arrives
+    });
+    assert!(trio.value(2, 0).is_some());
+}
+
+#[test]
+fn large_writes_resume_after_lost_signals_while_small_ones_continue() {
+    let mut trio = Trio::new(arrives);
+    trio.put(0, 1_000_000, Level::All);
+    trio.run(50, without_signals);
+    trio.assert_all_succeeded();
+    for key in 1..200 {
+        let bytes = if key % 50 == 0 { 1_000_000 } else { 8_000 };
+        trio.put(key, bytes, Level::All);
+        trio.run(50, arrives);
+    }
+    trio.run(1_000, arrives);
+    trio.assert_all_succeeded();
+}
+
+#[test]
+fn released_peer_makes_a_quorum_while_a_new_one_stalls() {
+    let is_released = |flight: &Flight| [flight.from, flight.to].contains(&NodeId(2));
+    let fate = |flight: &Flight, of_others| {
+        if is_released(flight) {
+            without_signals(flight)
+        } else {
+            of_others
+        }
+    };
+    let mut trio = Trio::new(|flight| fate(flight, Fate::Arrives));
+    for key in 0..300 {
+        trio.put(key, 16_000, Level::Quorum);
+        let of_others = if key < 100 {
+            Fate::Arrives
+        } else {
+            Fate::Waits
+        };
+        trio.run(30, |flight| fate(flight, of_others));
+        assert!(
+            trio.requests - (trio.results.len() as u64) < 10,
+            "writes wait at {key}"
+        );
+    }
+    trio.run(1_000, |flight| fate(flight, Fate::Waits));
+    trio.assert_all_succeeded();
+}
+
+/// The driver reports no disconnection, and the peers have no reason to write to the node.
+#[test]
+fn writes_succeed_after_a_long_silence() {
+    let healed: [fn(&Flight) -> Fate; 2] = [arrives, without_signals];
+    for (timeouts, fate) in [3, 10].into_iter().zip(healed) {
+        let mut trio = Trio::new(arrives);
+        (0..10).for_each(|key| trio.put(key, 16_000, Level::Quorum));
+        trio.run(timeouts * TIMEOUT_MS, |_| Fate::IsLost);
+        trio.run(TIMEOUT_MS, fate);
+        (10..20).for_each(|key| trio.put(key, 16_000, Level::Quorum));
+        trio.run(TIMEOUT_MS, fate);
+        assert!(
+            (10..20).all(|id| trio.results[&id].is_ok()),
+            "{:?}",
+            trio.results
+        );
+    }
+}
+
+#[test]
+fn key_does_not_stay_behind_the_requests_that_need_a_stalled_replica() {
+    let fate = |flight: &Flight| match flight.to {
+        NodeId(3) => Fate::Waits,
+        _ => Fate::Arrives,
+    };
+    let mut trio = Trio::new(arrives);
+    (1..10).for_each(|key| trio.put(key, 16_000, Level::All));
+    trio.put(0, 16_000, Level::All);
+    for key in 10..200 {
+        trio.put(key, 16_000, Level::All);
+        trio.put(0, 1, Level::Quorum);
+        trio.run(50, fate);
+    }
+    assert_eq!(trio.results.get(&(trio.requests - 1)), Some(&Ok(())));
+}
