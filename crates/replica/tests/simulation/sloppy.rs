@@ -167,10 +167,14 @@ fn stand_in_without_a_hint_does_not_hide_the_value_of_a_replica() {
 fn full_stand_ins_do_not_acknowledge() {
     let mut w = World::with(|config| config.max_pending = 1);
     w.isolate(&[w.b, w.c]);
-    w.ask(w.a, put("v", 1, Level::Sloppy))
-        .expect("acknowledged");
-    let other = Command::put("other".into(), "v".into()).at(Timestamp(1));
-    let refused = w.ask(w.a, Request::new(other, Level::Sloppy));
+    let mut write = |key: &'static str| {
+        let put = Command::put(key.into(), "v".into()).at(Timestamp(1));
+        w.ask(w.a, Request::new(put, Level::Sloppy))
+    };
+    // Each of the two stand-ins has room for one key.
+    write("first").expect("acknowledged");
+    write("second").expect("acknowledged");
+    let refused = write("third");
     assert!(
         matches!(refused, Err(RequestError::Deadline { .. })),
         "{refused:?}"
