@@ -8,14 +8,11 @@ use replica::{Level, NodeId};
 use std::ops::Range;
 
 use crate::clients::Run;
-use crate::plan::{MBIT, Plan, TIMEOUT_MS, Trouble};
+use crate::plan::{CHUNK_BYTES, MBIT, Plan, TIMEOUT_MS, Trouble};
 use crate::policies::Stores;
 
 /// How long the transport keeps the connections of a silent peer.
 const DEAD_MS: u64 = 1_500;
-
-/// The size of a chunk. Fetching one or two of them again is no waste worth reporting.
-const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The figures of a run that has passed, or the check that has failed.
 pub(crate) type Verdict = Result<String, String>;
@@ -170,7 +167,7 @@ impl<P: Stores> Run<P> {
     fn catch_up_under_writes(&mut self) -> Verdict {
         let behind = self.remove_caller();
         let share = self.plan.share_of(behind);
-        let rate = self.plan.mbit * MBIT;
+        let rate = self.plan.fetch_rate();
         let values = (rate * self.rng.random_range(4_000..16_000) / self.plan.wire_bytes()).max(8);
         if self.plan.trouble == Trouble::Absence {
             self.world.set_connected(behind, false);
@@ -183,7 +180,8 @@ impl<P: Stores> Run<P> {
 
         let before = self.world.machine(behind).link.carried;
         let start_ms = self.world.now_ms;
-        let load = (self.plan.values_per_second() / share).min(self.plan.write_capacity()) / 3.0;
+        let fetched_per_second = (1_000 * rate) as f64 / self.plan.wire_bytes() as f64;
+        let load = (fetched_per_second / share).min(self.plan.write_capacity()) / 3.0;
         let new = self.rng.random_range(0.0..2.0_f64).min(1.0);
         let limit_ms = 4 * values * self.plan.wire_bytes() / rate + 4 * TIMEOUT_MS;
         let mut most_contexts = 0;
@@ -209,7 +207,8 @@ impl<P: Stores> Run<P> {
             sent as f64 / needed as f64,
             self.world.now_ms - start_ms
         );
-        // Each join visits those contexts, so a growing number of them means quadratic time.
+        // Fetching one or two chunks again is no waste worth reporting. Each join visits the contexts,
+        // so a growing number of them means quadratic time.
         if sent > needed * 3 / 2 + 2 * CHUNK_BYTES.min(needed / 4) || most_contexts > 1_000 {
             return Err(figures);
         }

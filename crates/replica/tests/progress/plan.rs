@@ -18,8 +18,14 @@ const OVERHEAD_BYTES: u64 = 128;
 /// An allowance for one writer in a causal context.
 const WRITER_BYTES: u64 = 16;
 
-/// A seed accepts a plan with more requests than this only with a proportionally lower chance.
-const USUAL_REQUESTS: f64 = 5_000.0;
+/// A seed accepts a plan that costs more than this only with a proportionally lower chance.
+const USUAL_COST: f64 = 10_000.0;
+
+/// The bytes of a value that cost as much to simulate as one message.
+const MESSAGE_COST_BYTES: f64 = 50_000.0;
+
+/// The size of a chunk, of which a partition fetches one per round trip.
+pub(crate) const CHUNK_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Store {
@@ -116,7 +122,7 @@ impl Plan {
                 seed,
                 ..Self::draw_any(store, rng)
             };
-            let chance = (USUAL_REQUESTS / plan.request_count()).min(1.0);
+            let chance = (USUAL_COST / plan.cost()).min(1.0);
             if plan.is_feasible() && rng.random_bool(chance) {
                 return plan;
             }
@@ -228,6 +234,13 @@ impl Plan {
         (self.mbit * MBIT * 1_000) as f64 / self.wire_bytes() as f64
     }
 
+    /// Returns the bytes per millisecond that a node can fetch. Both ends of a round trip may wait
+    /// for a commit.
+    pub(crate) fn fetch_rate(&self) -> u64 {
+        let round_trip_ms = 2 * (self.latency_ms + self.commit_ms);
+        (self.mbit * MBIT).min(CHUNK_BYTES / round_trip_ms / 2)
+    }
+
     /// Returns the share of the keys that `node` replicates.
     pub(crate) fn share_of(&self, node: NodeId) -> f64 {
         let placement = self.config().placement();
@@ -262,12 +275,15 @@ impl Plan {
         }
     }
 
-    fn request_count(&self) -> f64 {
+    /// Estimates the cost of the simulation, in small messages.
+    fn cost(&self) -> f64 {
         let seconds_of_capacity = match self.trouble {
             Trouble::Writes(seconds) => 5 * seconds,
             Trouble::Reads(seconds) => 5 * seconds * u64::from(self.nodes),
             _ => 10,
         };
-        self.write_capacity() * seconds_of_capacity as f64
+        let messages = f64::from(self.config().replication_factor);
+        let size = 1.0 + self.value_bytes as f64 / MESSAGE_COST_BYTES;
+        self.write_capacity() * seconds_of_capacity as f64 * messages * size
     }
 }
