@@ -103,6 +103,18 @@ fn forwarded_write_that_waits_at_its_replica_is_not_sent_to_another() {
     }]);
 }
 
+#[test]
+fn replica_with_half_the_rate_fails_no_quorum_write() {
+    assert_all_pass([Plan {
+        seed: 84,
+        values: Values::Table,
+        level: Level::Quorum,
+        nodes: 4,
+        commit_ms: 20,
+        ..Plan::new(Store::Sibling, 2, 100_000, Trouble::SlowLink)
+    }]);
+}
+
 /// C4.
 #[test]
 fn requests_avoid_a_slow_replica() {

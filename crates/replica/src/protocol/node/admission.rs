@@ -13,6 +13,9 @@ use crate::protocol::{Now, Partition, State};
 /// While requests wait, a node reviews them after this part of the retransmission timeout.
 const REVIEW_DIVISOR: u64 = 10;
 
+/// A request that has waited for this part of its timeout needs room only at a quorum.
+const URGENT_DIVISOR: u64 = 3;
+
 /// The room that a request takes when it starts.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
@@ -104,6 +107,7 @@ impl<P: Policy> Node<P> {
 
     /// Starts the queued requests that have room by now, the oldest first.
     pub(super) fn start_queued(&mut self, now: Now) {
+        self.links.forget_wishes();
         if self.queue.is_empty() {
             return;
         }
@@ -156,9 +160,13 @@ impl<P: Policy> Node<P> {
                 if let Some(sample) = sample.filter(|sample| sample.bytes > 0) {
                     self.forwards.note_delay(from, size, sample.delay_ms);
                 }
+                if self.links.is_congested(from, now.elapsed_ms) {
+                    self.forwards.note_congestion(from, until_ms);
+                }
                 self.start_queued(now);
             }
             Signal::Congested => {
+                self.forwards.note_congestion(from, until_ms);
                 for partition in self.partitions.values_mut() {
                     partition.note_congestion(until_ms);
                 }
@@ -209,7 +217,7 @@ impl<P: Policy> Node<P> {
         match (self.partition(id), queued.origin) {
             (Some(partition), _) if partition.state() == State::Up => {
                 let needs = Needs::of(partition, queued);
-                self.demand_of_coordinator(needs, queued.request.level, now_ms)
+                self.demand_of_coordinator(needs, queued, now_ms)
             }
             (None, Origin::Client(_)) => self.demand_of_forwarder(id, queued, now_ms),
             // The request fails, or waits for a layout change.
@@ -220,9 +228,10 @@ impl<P: Policy> Node<P> {
     fn demand_of_coordinator(
         &mut self,
         mut needs: Needs,
-        level: Level,
+        queued: &Queued<P::Write>,
         now_ms: u64,
     ) -> Option<Demand> {
+        let level = queued.request.level;
         let mut demand = Demand::default();
         if let Some((reader, bytes)) = needs.reply {
             if !self.links.has_room(reader, Size::of(bytes), now_ms) {
@@ -245,11 +254,14 @@ impl<P: Policy> Node<P> {
         let charge = Charge::new(self.config.node, level, needs.moved_bytes);
         let rule = self.links.rule_for(&needs.peers);
         let replies = needs.replies.min(needs.peers.len());
+        let size = Size::of(needs.sent_bytes);
+        let is_urgent = queued.waited_ms(now_ms) > queued.timeout_ms / URGENT_DIVISOR;
         if !self.windows.has_room(charge.window, rule, now_ms)
             || !self
                 .links
-                .have_room(&needs.peers, replies, Size::of(needs.sent_bytes), now_ms)
+                .have_room(&needs.peers, (replies, is_urgent), size, now_ms)
         {
+            self.links.note_wish(&needs.peers, (level, size), now_ms);
             return None;
         }
         demand
@@ -281,7 +293,8 @@ impl<P: Policy> Node<P> {
         let rule = self.links.rule_for(&[replica]);
         demand.messages.push((replica, queued.bytes));
         let has_room = self.forwards.has_room(window, rule, now_ms)
-            && self.links.has_room(replica, size, now_ms);
+            && self.links.has_room(replica, size, now_ms)
+            && !self.links.is_wished(replica, (queued.request.level, size));
         has_room.then_some(demand)
     }
 }

@@ -8,7 +8,7 @@ use super::link::Link;
 use super::room::{Rule, Size};
 use super::signal::Signal;
 use super::traffic::{self, Traffic};
-use crate::api::{Config, NodeId, Policy};
+use crate::api::{Config, Level, NodeId, Policy};
 use crate::protocol::resending::Unacknowledged;
 use crate::protocol::{MessageOf, NodeOutput};
 
@@ -26,6 +26,8 @@ pub(crate) struct Links<P: Policy> {
     silent: BTreeSet<NodeId>,
     /// The signals that follow the next outputs.
     signals: Vec<(NodeId, Signal)>,
+    /// The links for which requests of a level and a size [wait](Self::note_wish).
+    wishes: Vec<(NodeId, (Level, Size))>,
     pub(crate) rule: Rule,
     resend_ms: u64,
     /// Starts at random, so that an acknowledgement from before a restart matches no mark.
@@ -41,6 +43,7 @@ impl<P: Policy> Links<P> {
             due_ms: None,
             silent: BTreeSet::new(),
             signals: Vec::new(),
+            wishes: Vec::new(),
             rule: Rule::new(config),
             resend_ms: config.resend_ms,
             first_mark: random >> 32,
@@ -108,11 +111,11 @@ impl<P: Policy> Links<P> {
     ///
     /// If room at a quorum were enough, equal replicas would fall far behind under overload. If all
     /// needed room, one slow replica would stop the cluster. So the request waits for every replica
-    /// that is not much slower than the quorum.
+    /// that is not much slower than the quorum, until it `is_urgent`.
     pub(crate) fn have_room(
         &mut self,
         peers: &[NodeId],
-        needed: usize,
+        (needed, is_urgent): (usize, bool),
         size: Size,
         now_ms: u64,
     ) -> bool {
@@ -131,7 +134,30 @@ impl<P: Policy> Links<P> {
         }
         open.sort_unstable();
         open.get(needed - 1)
-            .is_some_and(|quorum_ms| fastest_full_ms > SLOWER * quorum_ms)
+            .is_some_and(|quorum_ms| is_urgent || fastest_full_ms > SLOWER * quorum_ms)
+    }
+
+    /// Records that a request waits for room at all `peers`, unless one of them has stalled.
+    ///
+    /// A request that is forwarded needs only one link. If it could overtake, such requests would
+    /// fill all links, and then time out at their replicas.
+    pub(crate) fn note_wish(&mut self, peers: &[NodeId], kind: (Level, Size), now_ms: u64) {
+        if peers.iter().any(|peer| self.is_stalled(*peer, now_ms)) {
+            return;
+        }
+        for &peer in peers {
+            if !self.is_wished(peer, kind) {
+                self.wishes.push((peer, kind));
+            }
+        }
+    }
+
+    pub(crate) fn is_wished(&self, peer: NodeId, kind: (Level, Size)) -> bool {
+        self.wishes.contains(&(peer, kind))
+    }
+
+    pub(crate) fn forget_wishes(&mut self) {
+        self.wishes.clear();
     }
 
     /// Takes room for a request that has started, until its messages are among the outputs.
