@@ -151,7 +151,8 @@ impl<P: Stores> Run<P> {
         self.offer(load, TIMEOUT_MS - DEAD_MS, request);
         let calls = self.offer(load, 3 * TIMEOUT_MS, request);
         self.world.run_for(TIMEOUT_MS + 100);
-        let figures = self.check_all_succeeded(calls)?;
+        let verdict = self.check_all_succeeded(calls);
+        let figures = verdict.map_err(|failure| format!("{slow} is slow, and {failure}"))?;
 
         let machine = self.world.machine(slow);
         machine.commit_ms = self.plan.commit_ms;
@@ -277,15 +278,18 @@ impl<P: Stores> Run<P> {
             .iter()
             .filter(|call| !call.has_succeeded())
             .collect();
-        match failed.first() {
-            None => Ok(format!("{total} requests succeeded")),
-            Some(first) => Err(format!(
-                "{} of {total} requests failed; the first began at {} ms and ended with {:?}",
-                failed.len(),
-                first.started_ms,
-                first.ended
-            )),
-        }
+        let Some(first) = failed.first() else {
+            return Ok(format!("{total} requests succeeded"));
+        };
+        let (node, partition, is_write) = first.subject;
+        Err(format!(
+            "{} of {total} requests failed; the first, a {} through {node} to {:?} at {} ms, ended with {:?}",
+            failed.len(),
+            if is_write { "write" } else { "read" },
+            self.plan.config().placement().owners(partition),
+            first.started_ms,
+            first.ended
+        ))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Nodes that work in batches, as the runtime's event loop does, in virtual time.
 
-use replica::api::RequestId;
+use replica::api::{PartitionId, RequestId};
 use replica::protocol::{Message, MessageOf, Node, NodeOutput, Now, Partition, Start, State};
 use replica::{Config, NodeId, Policy, Request, RequestError};
 use std::mem::{Discriminant, discriminant};
@@ -12,6 +12,8 @@ const FRAME_BYTES: u64 = 13;
 
 /// A request, and what has become of it.
 pub(crate) struct Call {
+    /// The node that took the request, the key's partition, and whether it is a write.
+    pub(crate) subject: (NodeId, PartitionId, bool),
     pub(crate) started_ms: u64,
     pub(crate) ended: Option<(u64, Result<(), RequestError>)>,
 }
@@ -144,7 +146,9 @@ impl<P: Policy> World<P> {
     /// Submits a request, and returns its index in `calls`.
     pub(crate) fn call(&mut self, node: NodeId, request: Request<P::Write>) -> usize {
         let index = self.calls.len();
+        let partition = self.config.placement().partition_of(request.command.key());
         self.calls.push(Call {
+            subject: (node, partition, request.command.is_write()),
             started_ms: self.now_ms,
             ended: None,
         });
