@@ -101,7 +101,7 @@ impl<P: Simulated> Player<P> {
         simulation.capacity = schedule.capacity;
         // Workloads choose their variants by smaller divisors of the seed.
         if schedule.shipped && schedule.seed % 11 < 4 {
-            simulation.set_least_room(256);
+            simulation.replace_least_room(Some(256));
         }
         Self {
             simulation,

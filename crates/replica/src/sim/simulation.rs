@@ -306,9 +306,8 @@ impl<P: Simulated> Simulation<P> {
     }
 
     /// Lets each node have only `bytes` in flight until it gets acknowledgements, so that the few
-    /// requests of a run have to wait for room.
-    pub(super) fn set_least_room(&mut self, bytes: usize) {
-        self.least_room_bytes = Some(bytes);
+    /// requests of a run have to wait for room. `None` is the usual limit. Returns the old one.
+    pub(super) fn replace_least_room(&mut self, bytes: Option<usize>) -> Option<usize> {
         for node in self
             .nodes
             .values_mut()
@@ -316,6 +315,7 @@ impl<P: Simulated> Simulation<P> {
         {
             node.set_least_room(bytes);
         }
+        std::mem::replace(&mut self.least_room_bytes, bytes)
     }
 
     /// Returns the virtual time, in milliseconds since the start of the simulation.

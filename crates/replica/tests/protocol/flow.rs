@@ -334,3 +334,21 @@ fn key_does_not_stay_behind_the_requests_that_need_a_stalled_replica() {
     }
     assert_eq!(trio.results.get(&(trio.requests - 1)), Some(&Ok(())));
 }
+
+#[test]
+fn request_that_is_stuck_does_not_hold_up_the_others_until_it_times_out() {
+    let is_stuck = |flight: &Flight| match flight.replication() {
+        Some(Message::Write { dot, .. }) => dot.counter == 1,
+        _ => false,
+    };
+    let mut trio = Trio::new(arrives);
+    (0..5).for_each(|key| trio.put(key, 100_000, Level::Quorum));
+    trio.run(TIMEOUT_MS / 2, |flight| {
+        if is_stuck(flight) {
+            Fate::IsLost
+        } else {
+            Fate::Arrives
+        }
+    });
+    assert_eq!(trio.results, (1..5).map(|id| (id, Ok(()))).collect());
+}

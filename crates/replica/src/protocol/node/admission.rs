@@ -59,7 +59,7 @@ impl<P: Policy> Node<P> {
 
     /// Lowers the bytes that may always be in flight, so that a small simulation fills its links.
     #[cfg(feature = "sim")]
-    pub(crate) fn set_least_room(&mut self, bytes: usize) {
+    pub(crate) fn set_least_room(&mut self, bytes: Option<usize>) {
         self.links.set_least_room(bytes);
     }
 
@@ -242,7 +242,10 @@ impl<P: Policy> Node<P> {
         if needs.replies == 0 {
             return Some(demand);
         }
-        if level == Level::Sloppy {
+        if level == Level::Sloppy && !queued.request.command.is_write() {
+            // The read ends in bounded time without any reply.
+            needs.peers.clear();
+        } else if level == Level::Sloppy {
             // Stand-ins replace the replicas that have stalled.
             needs
                 .peers
@@ -254,6 +257,7 @@ impl<P: Policy> Node<P> {
         let charge = Charge::new(self.config.node, level, needs.moved_bytes);
         let rule = self.links.rule_for(&needs.peers);
         let replies = needs.replies.min(needs.peers.len());
+        self.windows.empty_if_stuck(charge.window, rule, now_ms);
         let size = Size::of(needs.sent_bytes);
         let is_urgent = queued.waited_ms(now_ms) > queued.timeout_ms / URGENT_DIVISOR;
         if !self.windows.has_room(charge.window, rule, now_ms)

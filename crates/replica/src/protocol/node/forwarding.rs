@@ -186,7 +186,7 @@ impl<P: Policy> Forwards<P> {
     }
 
     pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
-        self.replicas.windows.has_room(window, rule, now_ms)
+        self.replicas.has_room(window, rule, now_ms)
     }
 
     /// Records how long `node` has taken to acknowledge messages of `size`.
@@ -203,7 +203,7 @@ impl<P: Policy> Forwards<P> {
 
     /// Records that the link to or from `node` has a long queue, at least until `until_ms`.
     pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
-        self.replicas.congested_until_ms.insert(node, until_ms);
+        self.replicas.note_congestion(node, until_ms);
     }
 
     /// Forwards a request to the [chosen](Self::choose) owner.
@@ -235,12 +235,13 @@ impl<P: Policy> Forwards<P> {
         self.next = self.next.wrapping_add(1);
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
-        let stay = Stay {
+        let mut stay = Stay {
             charge: Charge::new(owners[asked], forwarded.level, charged_bytes),
             number,
             since_ms: now.elapsed_ms,
+            is_measured: forwarded.level != Level::Sloppy || forwarded.command.is_write(),
         };
-        self.replicas.begin(stay);
+        self.replicas.begin(&mut stay);
         let pending = Pending {
             stay,
             request,
@@ -273,6 +274,14 @@ impl<P: Policy> Forwards<P> {
         now: Now,
     ) -> Option<Next<P>> {
         let pending = self.pending.get_mut(&number)?;
+        if let Err(RequestError::Deadline {
+            may_take_effect: false,
+            ..
+        }) = result
+        {
+            let until_ms = now.elapsed_ms + Rule::new(config).span_ms;
+            self.replicas.note_congestion(from, until_ms);
+        }
         let is_refusal = result.as_ref().is_err_and(RequestError::is_of_one_owner);
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
             // The request has already moved on to another replica.
@@ -382,7 +391,7 @@ impl<P: Policy> Forwards<P> {
             let replica = pending.owners[pending.asked];
             let delivery = unacknowledged.delivery(replica, pending.resending.sent_ms);
             let is_write = pending.forwarded.command.is_write();
-            if delivery == Delivery::InFlight && !self.replicas.suspected.contains(&replica) {
+            if pending.is_copy_useless(delivery, &self.replicas, config, now_ms) {
                 continue;
             } else if !is_write || pending.become_retry() {
                 pending.is_doubtful |= is_write;
@@ -446,20 +455,43 @@ impl<P: Policy> Pending<P> {
     }
 
     /// Returns whether a retransmission is due. It is not while the replica takes this long for
-    /// other requests too, nor while its links are congested: the request then waits there for room.
+    /// other requests too.
     fn take_due(&mut self, replicas: &Replicas, now_ms: u64) -> bool {
         if now_ms >= self.resending.due_ms {
             let window = self.stay.charge.window;
             let usual_ms = replicas.latest_delay_ms(window.coordinator, window.size);
             self.resending.postpone(self.stay.since_ms + 2 * usual_ms);
-            if let Some(until_ms) = replicas.congested_until_ms.get(&window.coordinator) {
-                self.resending.due_ms = self.resending.due_ms.max(*until_ms);
-            }
         }
         self.resending.take_due(now_ms)
     }
 
-    /// Turns to the next owner, one that makes progress if there is one.
+    /// Returns the position of the next owner, one that makes progress if there is one.
+    fn next(&self, replicas: &Replicas, config: &Config, now_ms: u64) -> usize {
+        let count = self.owners.len();
+        let others = (1..count).map(|step| self.owners[(self.asked + step) % count]);
+        let position = replicas.choose(others, self.stay.charge.window.size, config, now_ms);
+        (self.asked + 1 + position.unwrap_or(0)) % count
+    }
+
+    /// Returns whether another copy of the request would only add to a queue.
+    fn is_copy_useless(
+        &self,
+        delivery: Delivery,
+        replicas: &Replicas,
+        config: &Config,
+        now_ms: u64,
+    ) -> bool {
+        let replica = self.owners[self.asked];
+        if delivery == Delivery::Stalled || replicas.suspected.contains(&replica) {
+            false
+        } else if self.forwarded.command.is_write() {
+            delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms)
+        } else {
+            replicas.is_congested(self.owners[self.next(replicas, config, now_ms)], now_ms)
+        }
+    }
+
+    /// Turns to the [next](Self::next) owner.
     fn ask_next(
         &mut self,
         epochs: &BTreeMap<NodeId, u64>,
@@ -469,16 +501,13 @@ impl<P: Policy> Pending<P> {
     ) {
         let now_ms = now.elapsed_ms;
         replicas.end(self.stay, false, config, now_ms);
-        let count = self.owners.len();
-        let others = (1..count).map(|step| self.owners[(self.asked + step) % count]);
-        let position = replicas.choose(others, self.stay.charge.window.size, config, now_ms);
-        self.asked = (self.asked + 1 + position.unwrap_or(0)) % count;
+        self.asked = self.next(replicas, config, now_ms);
         let replica = self.owners[self.asked];
         self.epoch = epochs.get(&replica).copied();
         self.stay.charge.window.coordinator = replica;
         self.stay.since_ms = now_ms;
         self.resending.sent_ms = now_ms;
-        replicas.begin(self.stay);
+        replicas.begin(&mut self.stay);
     }
 
     /// Builds the message to the current replica, with the remaining time as its timeout.

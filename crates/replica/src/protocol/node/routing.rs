@@ -266,7 +266,7 @@ impl<P: Policy> Node<P> {
     fn send_along(
         &mut self,
         route: Route,
-        (origin, charge): (Origin, Option<Charge>),
+        (origin, mut charge): (Origin, Option<Charge>),
         partition: PartitionId,
         request: Request<P::Write>,
         now: Now,
@@ -275,10 +275,10 @@ impl<P: Policy> Node<P> {
             Route::Local => {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
-                self.origins.insert(id, (origin, charge));
-                if let Some(charge) = charge {
-                    self.windows.take(charge);
+                if let Some(charge) = &mut charge {
+                    self.windows.take(charge, now.elapsed_ms);
                 }
+                self.origins.insert(id, (origin, charge));
                 if let Some(partition) = self.partitions.get_mut(&partition) {
                     partition.handle_request(id, request, now);
                 }

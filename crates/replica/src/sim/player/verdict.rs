@@ -13,8 +13,9 @@ impl<P: Simulated> Player<P> {
     /// retry yields to the delayed queries of another retry of the same write.
     fn ask_for_what_is_open(&mut self) {
         let nodes: Vec<NodeId> = self.simulation.node_ids().collect();
-        // All retries start at once, which limited links could not carry in time.
+        // All retries start at once, which limited links or rooms could not carry in time.
         let capacity = self.simulation.capacity.take();
+        let least_room = self.simulation.replace_least_room(None);
         let backlog_ms = self.simulation.queues.backlog_ms(self.simulation.now_ms());
         self.simulation.run_for(backlog_ms);
         for attempt in 0..MAX_ATTEMPTS as u32 {
@@ -25,6 +26,7 @@ impl<P: Simulated> Player<P> {
             self.wait_for_answers();
         }
         self.simulation.capacity = capacity;
+        self.simulation.replace_least_room(least_room);
     }
 
     /// Returns the violations of named writes. Each must have succeeded by now, unless a node has

@@ -229,9 +229,7 @@ impl<P: Simulated> Simulation<P> {
             Start::Restore => Node::restore(config, storage, random, now)?,
             _ => Node::recover_with(config, storage, random, now)?,
         };
-        if let Some(bytes) = self.least_room_bytes {
-            opened.set_least_room(bytes);
-        }
+        opened.set_least_room(self.least_room_bytes);
         Ok(opened)
     }
 

@@ -32,7 +32,7 @@ pub(super) struct Lane<M> {
     pushes: Held<M>,
     /// The time and the delay of the latest acknowledgement of any bytes.
     latest: Option<(u64, u64)>,
-    /// When the lane last got an acknowledgement or began to wait for one, and last repeated a mark.
+    /// When the lane last got an acknowledgement or began to wait for one, and repeated a mark.
     progress_ms: u64,
     repeated_ms: u64,
 }

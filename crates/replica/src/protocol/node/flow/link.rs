@@ -22,8 +22,8 @@ enum Peer {
     /// The peer has sent no signal, and may run version 0.1.4 or earlier. Its lanes always have room.
     Unproven,
     Acknowledging,
-    /// The peer has stopped acknowledging. It is down, stalled, or runs an earlier version again. A few
-    /// messages per timeout still go out, and any reply ends this state.
+    /// The peer has stopped acknowledging. It is down, stalled, or runs an earlier version again.
+    /// A few messages per timeout still go out, and any reply ends this state.
     Silent,
 }
 

@@ -51,11 +51,14 @@ impl<P: Policy> Links<P> {
     }
 
     #[cfg(feature = "sim")]
-    pub(crate) fn set_least_room(&mut self, bytes: usize) {
+    pub(crate) fn set_least_room(&mut self, bytes: Option<usize>) {
+        let bytes = bytes.unwrap_or(super::room::LEAST_BYTES);
         self.rule.least_bytes = bytes;
         for link in self.links.values_mut() {
             link.rule.least_bytes = bytes;
         }
+        // The bytes that were too few for a mark may now fill the room.
+        self.touched = self.links.keys().copied().collect();
     }
 
     pub(crate) const fn due_ms(&self) -> Option<u64> {

@@ -6,7 +6,7 @@ use crate::api::Config;
 
 /// The bytes that may always be in flight. Eight peers fill a link of 2 Mbit/s with that much for
 /// one second.
-const LEAST_BYTES: usize = 32 << 10;
+pub(super) const LEAST_BYTES: usize = 32 << 10;
 
 /// The most bytes in flight. A transport must be able to queue that much.
 const MOST_BYTES: usize = 16 << 20;

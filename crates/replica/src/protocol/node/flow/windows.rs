@@ -20,11 +20,22 @@ pub(crate) struct WindowId {
 pub(crate) struct Charge {
     pub(crate) window: WindowId,
     pub(crate) bytes: usize,
+    /// The generation of the window in which the room was taken.
+    generation: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
-    rooms: BTreeMap<WindowId, Room>,
+    windows: BTreeMap<WindowId, Window>,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    room: Room,
+    /// When a request last started or ended.
+    active_ms: u64,
+    /// The requests of earlier generations take no room.
+    generation: u64,
 }
 
 impl Charge {
@@ -34,33 +45,57 @@ impl Charge {
             size: Size::of(bytes),
             level: level as u8,
         };
-        Self { window, bytes }
+        Self {
+            window,
+            bytes,
+            generation: 0,
+        }
     }
 }
 
 impl Windows {
-    pub(crate) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
-        self.rooms
-            .get_mut(&window)
-            .is_none_or(|room| room.is_open(0, rule, now_ms))
+    pub(crate) fn has_room(&mut self, id: WindowId, rule: Rule, now_ms: u64) -> bool {
+        self.windows
+            .get_mut(&id)
+            .is_none_or(|window| window.room.is_open(0, rule, now_ms))
     }
 
-    pub(crate) fn take(&mut self, charge: Charge) {
-        self.rooms
-            .entry(charge.window)
-            .or_default()
-            .take(charge.bytes);
+    /// Empties a window in which no request has started or ended for a span.
+    ///
+    /// Its requests wait for something other than bandwidth, such as the replicas of one partition
+    /// or a session's writes. They must not hold up the others until they time out.
+    pub(crate) fn empty_if_stuck(&mut self, id: WindowId, rule: Rule, now_ms: u64) {
+        if let Some(window) = self.windows.get_mut(&id)
+            && now_ms > window.active_ms + rule.span_ms
+        {
+            window.room = Room::default();
+            window.generation += 1;
+        }
+    }
+
+    pub(crate) fn take(&mut self, charge: &mut Charge, now_ms: u64) {
+        let window = self.windows.entry(charge.window).or_default();
+        window.room.take(charge.bytes);
+        window.active_ms = now_ms;
+        charge.generation = window.generation;
     }
 
     /// Frees the room of a request that has ended. Only a success enlarges the room.
     pub(crate) fn free(&mut self, charge: Charge, is_success: bool, config: &Config, now_ms: u64) {
-        let room = self.rooms.entry(charge.window).or_default();
+        let window = self.windows.entry(charge.window).or_default();
+        let has_room = charge.generation == window.generation;
+        if has_room || is_success {
+            window.active_ms = now_ms;
+        }
+        if !has_room {
+            return;
+        }
         if is_success {
             // The next request may go to more distant replicas.
             let longest = Rule::new(config).at_distance(u64::MAX);
-            room.acknowledge(charge.bytes, longest, now_ms);
+            window.room.acknowledge(charge.bytes, longest, now_ms);
         } else {
-            room.free(charge.bytes);
+            window.room.free(charge.bytes);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::{Config, NodeId};
-use crate::protocol::node::flow::{Charge, Rule, Size, Windows};
+use crate::protocol::node::flow::{Charge, Rule, Size, WindowId, Windows};
 
 /// What a forwarding node knows about the replicas.
 #[derive(Default)]
@@ -17,11 +17,11 @@ pub(super) struct Replicas {
     /// Time alone does not clear a long delay, because a write that tried the replica again could
     /// fail and must not be repeated elsewhere.
     delays_ms: BTreeMap<(NodeId, Size), u64>,
-    /// Until when the link to or from each replica counts as congested.
-    pub(super) congested_until_ms: BTreeMap<NodeId, u64>,
+    /// Until when each replica counts as congested: its links have a long queue, or it refuses requests.
+    congested_until_ms: BTreeMap<NodeId, u64>,
     /// The replica, the time and the number of each request without a reply.
     asked: BTreeSet<(NodeId, u64, u64)>,
-    pub(super) windows: Windows,
+    windows: Windows,
 }
 
 /// A request's stay at one replica.
@@ -30,6 +30,9 @@ pub(super) struct Stay {
     pub(super) charge: Charge,
     pub(super) number: u64,
     pub(super) since_ms: u64,
+    /// Whether the stay's duration shows the replica's speed. A sloppy read waits for the slowest
+    /// replica, whichever coordinates it.
+    pub(super) is_measured: bool,
 }
 
 impl Replicas {
@@ -59,6 +62,16 @@ impl Replicas {
         self.delays_ms.insert((node, size), delay_ms);
     }
 
+    pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
+        self.congested_until_ms.insert(node, until_ms);
+    }
+
+    pub(super) fn is_congested(&self, node: NodeId, at_ms: u64) -> bool {
+        self.congested_until_ms
+            .get(&node)
+            .is_some_and(|until_ms| at_ms < *until_ms)
+    }
+
     /// Gives a replica a fresh start, after it has reconnected or resumed.
     pub(super) fn forget_delays(&mut self, node: NodeId) {
         for size in Size::ALL {
@@ -66,16 +79,29 @@ impl Replicas {
         }
     }
 
-    pub(super) fn begin(&mut self, stay: Stay) {
-        self.windows.take(stay.charge);
-        self.asked
-            .insert((stay.charge.window.coordinator, stay.since_ms, stay.number));
+    pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
+        // Under congestion, the requests wait for the replica's links, which this node cannot see.
+        if !self.is_congested(window.coordinator, now_ms.saturating_sub(rule.span_ms)) {
+            self.windows.empty_if_stuck(window, rule, now_ms);
+        }
+        self.windows.has_room(window, rule, now_ms)
+    }
+
+    pub(super) fn begin(&mut self, stay: &mut Stay) {
+        self.windows.take(&mut stay.charge, stay.since_ms);
+        if stay.is_measured {
+            self.asked
+                .insert((stay.charge.window.coordinator, stay.since_ms, stay.number));
+        }
     }
 
     /// Ends a stay with a reply, a timeout or a move to another replica.
     pub(super) fn end(&mut self, stay: Stay, is_success: bool, config: &Config, now_ms: u64) {
         let window = stay.charge.window;
         self.windows.free(stay.charge, is_success, config, now_ms);
+        if !stay.is_measured {
+            return;
+        }
         self.asked
             .remove(&(window.coordinator, stay.since_ms, stay.number));
         self.note_delay(
