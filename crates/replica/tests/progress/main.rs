@@ -138,6 +138,17 @@ fn node_with_concurrent_values_catches_up_under_writes() {
 }
 
 #[test]
+fn reply_is_not_taken_for_that_to_a_request_during_the_absence() {
+    assert_all_pass([Plan {
+        seed: 424,
+        values: Values::Table,
+        nodes: 6,
+        commit_ms: 2,
+        ..Plan::new(Store::Sibling, 2, 16_000, Trouble::Absence)
+    }]);
+}
+
+#[test]
 fn pipelining_client_is_not_refused_after_a_stall() {
     assert_all_pass([Plan::new(Store::Majority, 50, 100_000, Trouble::Pipeline)]);
 }

@@ -191,9 +191,7 @@ impl Fetcher {
     pub(super) fn note_connection(&mut self, node: NodeId) {
         self.in_flight.reset_backoff();
         self.asked.remove(&node);
-        if self.in_flight.source() == Some(node) {
-            self.in_flight.abandon();
-        }
+        self.in_flight.forget(node);
         self.leave(node);
     }
 

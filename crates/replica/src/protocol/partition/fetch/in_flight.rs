@@ -106,6 +106,13 @@ impl InFlight {
         self.awaited = None;
     }
 
+    /// Forgets all requests to `source`. Otherwise a new reply could be taken for a late one, and
+    /// the awaited request would never end while other bytes arrive from that source.
+    pub(super) fn forget(&mut self, source: NodeId) {
+        self.awaited.take_if(|request| request.ask.source == source);
+        self.overdue.retain(|request| request.ask.source != source);
+    }
+
     /// Stops waiting if the request has timed out, and then returns its source.
     pub(super) fn expire(&mut self, config: &Config, now_ms: u64) -> Option<NodeId> {
         let request = self.awaited.take_if(|request| request.due_ms <= now_ms)?;
