@@ -14,6 +14,9 @@ use super::{report, run_cases};
 
 const BURST: Duration = Duration::from_secs(5);
 
+/// The time after the burst in which a lasting overload's rate is measured.
+const STEADY: Duration = Duration::from_secs(15);
+
 /// The stores in which a request can wait for another node.
 const WAITING_STORES: [Store; 3] = [Store::Causal, Store::Majority, Store::Timestamped];
 
@@ -51,19 +54,24 @@ fn overload(store: Store, &Overload { nodes, mbit, bytes }: &Overload) {
     let idle_rate = idle_bytes_per_second(&cluster);
 
     let capacity = shape.capacity(mbit, bytes);
+    // Writes that wait for no replica complete at once, and the links need long to carry them.
+    let duration = match store {
+        Store::Majority | Store::Timestamped => BURST + STEADY,
+        _ => BURST,
+    };
     let bytes_before = cluster.network.total_bytes();
     let start = Instant::now();
     let writes = Writes::through_all(&cluster, "burst", bytes);
-    let pending = writes.at_rate(&cluster, 5.0 * capacity, lasting(BURST));
+    let pending = writes.at_rate(&cluster, 5.0 * capacity, lasting(duration));
     let recovery = time_to_recover(&cluster, &all);
     let records = cluster.collect(pending);
-    // Waiting requests may complete after the burst, and then that time counts too.
     let ends: Vec<Instant> = records.iter().filter_map(Record::succeeded).collect();
-    let busy = ends.iter().fold(BURST, |busy, end| busy.max(*end - start));
-    let percent = 100.0 * ends.len() as f64 / (capacity * busy.as_secs_f64());
+    let measured = start + duration.saturating_sub(STEADY)..start + duration;
+    let completed = ends.iter().filter(|end| measured.contains(*end)).count();
+    let percent = 100.0 * completed as f64 / (capacity * duration.min(STEADY).as_secs_f64());
     report(&format!(
-        "{} of {} writes completed in {busy:.1?}: {percent:.0} % of {capacity:.1} a second; \
-         recovered in {recovery:.1?}",
+        "{} of {} writes completed, at {percent:.0} % of {capacity:.1} a second; recovered in \
+         {recovery:.1?}",
         ends.len(),
         records.len(),
     ));
