@@ -46,6 +46,8 @@ struct Pending<P: Policy> {
     is_doubtful: bool,
     /// Whether the partition may have other replicas than those that were asked.
     has_moved: bool,
+    /// Whether the connection to the asked owner has changed, which may have lost a message.
+    is_cut: bool,
     deadline_ms: u64,
     resending: Resending,
 }
@@ -89,6 +91,9 @@ impl<P: Policy> Forwards<P> {
     }
 
     pub(super) fn set_reachable(&mut self, node: NodeId, reachable: bool) {
+        for pending in self.pending.values_mut() {
+            pending.is_cut |= pending.owners[pending.asked] == node;
+        }
         if reachable {
             self.replicas.unreachable.remove(&node);
             self.replicas.forget_delays(node);
@@ -253,6 +258,7 @@ impl<P: Policy> Forwards<P> {
             refusals: 0,
             is_doubtful: false,
             has_moved: false,
+            is_cut: false,
             deadline_ms: now.elapsed_ms + timeout_ms,
             resending: resending.with_size(bytes),
         };
@@ -347,8 +353,8 @@ impl<P: Policy> Forwards<P> {
         Some(Next::Reply { request, result })
     }
 
-    /// Fails the requests that are past their deadline, and retransmits the others if due. A read,
-    /// or a write that is safe to retry, goes to the next replica.
+    /// Fails the requests that are past their deadline, and retransmits the others if that is due
+    /// and useful. A read, or a write that is safe to retry, goes to the next replica.
     pub(super) fn expire(
         &mut self,
         unacknowledged: &Unacknowledged,
@@ -400,6 +406,7 @@ impl<P: Policy> Forwards<P> {
             } else if delivery != Delivery::Unknown {
                 continue;
             }
+            pending.is_cut = false;
             self.sent_again += 1;
             next.push(pending.send(*number, self.boot_id, now));
         }
@@ -482,7 +489,7 @@ impl<P: Policy> Pending<P> {
         now_ms: u64,
     ) -> bool {
         let replica = self.owners[self.asked];
-        if delivery == Delivery::Stalled || replicas.suspected.contains(&replica) {
+        if self.is_cut || delivery == Delivery::Stalled || replicas.is_avoided(replica) {
             false
         } else if self.forwarded.command.is_write() {
             delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms)

@@ -17,7 +17,7 @@ pub(super) struct Replicas {
     /// Time alone does not clear a long delay, because a write that tried the replica again could
     /// fail and must not be repeated elsewhere.
     delays_ms: BTreeMap<(NodeId, Size), u64>,
-    /// Until when each replica counts as congested: its links have a long queue, or it refuses requests.
+    /// Until when each replica counts as congested: its links have a queue, or it refuses requests.
     congested_until_ms: BTreeMap<NodeId, u64>,
     /// The replica, the time and the number of each request without a reply.
     asked: BTreeSet<(NodeId, u64, u64)>,
@@ -111,7 +111,7 @@ impl Replicas {
         );
     }
 
-    fn is_avoided(&self, node: NodeId) -> bool {
+    pub(super) fn is_avoided(&self, node: NodeId) -> bool {
         let sets = [&self.unreachable, &self.suspected, &self.leaving];
         sets.iter().any(|nodes| nodes.contains(&node))
     }

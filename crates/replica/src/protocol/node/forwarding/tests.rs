@@ -414,3 +414,20 @@ fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
         assert_eq!(last, (1, expected), "after {lives} lives");
     }
 }
+
+#[test]
+fn congestion_postpones_a_copy_unless_the_connection_has_changed() {
+    for (request, is_cut) in [(get(), false), (get(), true), (put(), false), (put(), true)] {
+        let mut forwards = Forwards::new(1);
+        for owner in OWNERS {
+            forwards.note_congestion(owner, u64::MAX);
+        }
+        sent(ask(&mut forwards, 1, request));
+        if is_cut {
+            forwards.set_reachable(OWNERS[0], false);
+            forwards.set_reachable(OWNERS[0], true);
+        }
+        let copies = forwards.expire(&Unacknowledged::default(), &config(), at(500));
+        assert_eq!(copies.len(), usize::from(is_cut));
+    }
+}
