@@ -352,3 +352,16 @@ fn request_that_is_stuck_does_not_hold_up_the_others_until_it_times_out() {
     });
     assert_eq!(trio.results, (1..5).map(|id| (id, Ok(()))).collect());
 }
+
+#[test]
+fn node_reports_refusals_only_until_a_waiting_request_starts() {
+    let mut trio = Trio::new(arrives);
+    (0..10).for_each(|key| trio.put(key, 100_000, Level::Quorum));
+    trio.run(TIMEOUT_MS * 3 / 4, |_| Fate::Waits);
+    assert!(trio.nodes[0].pressure(trio.now).is_refusing);
+
+    (10..20).for_each(|key| trio.put(key, 100_000, Level::Quorum));
+    trio.run(100, arrives);
+    let pressure = trio.nodes[0].pressure(trio.now);
+    assert!(pressure.is_overloaded && !pressure.is_refusing);
+}

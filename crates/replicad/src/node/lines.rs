@@ -2,8 +2,8 @@
 //!
 //! A keyspace may start a small request ahead of a large one, and knows nothing of the other
 //! keyspace. A connection's later requests therefore wait here, which keeps them in order. Their
-//! default timeouts start when they leave, so a client that sends too fast is slowed down and not refused.
-//! The connection's limits on commands and bytes in flight bound a line.
+//! default timeouts start when they leave, so a client that sends too fast is slowed down and not
+//! refused. The connection's limits on commands and bytes in flight bound a line.
 
 use replica::api::RequestId;
 use std::collections::{BTreeMap, VecDeque};

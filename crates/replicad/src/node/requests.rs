@@ -58,11 +58,13 @@ impl Job {
         }
     }
 
-    pub(super) const fn has_own_timeout(&self) -> bool {
-        match self {
-            Self::Operation(request, _) => request.timeout_ms.is_some(),
-            Self::Steps(request) => request.timeout_ms.is_some(),
-        }
+    /// Takes `ms` off the timeout that the client has given, if any.
+    pub(super) fn shorten_timeout(&mut self, ms: u64) {
+        let timeout_ms = match self {
+            Self::Operation(request, _) => &mut request.timeout_ms,
+            Self::Steps(request) => &mut request.timeout_ms,
+        };
+        *timeout_ms = timeout_ms.map(|left_ms| left_ms.saturating_sub(ms));
     }
 
     /// Returns the connection and the key of a write.

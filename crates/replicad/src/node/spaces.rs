@@ -181,19 +181,25 @@ impl<S: StringPolicy> Spaces<S> {
             return;
         }
         let now = self.admission.now();
-        // Once a request has waited in vain, slowing the clients down has not sufficed.
-        let is_overloaded = self
-            .keyspaces()
-            .any(|keyspace| keyspace.pressure(now).is_overloaded);
+        // While no request starts, each would wait in vain after the other. Once one starts, the
+        // clients are only slowed down again, or their own pipelines would prolong the refusals.
+        let is_refusing = self.keyspaces().any(|keyspace| {
+            let pressure = keyspace.pressure(now);
+            pressure.is_overloaded && pressure.is_refusing
+        });
         for connection in connections {
-            while let Some(Waiting { id, job, since_ms }) = self.lines.next(connection, |id| {
+            while let Some(Waiting {
+                id,
+                mut job,
+                since_ms,
+            }) = self.lines.next(connection, |id| {
                 self.strings.is_queued(id) || self.types.is_queued(id)
             }) {
-                let waited_ms = if is_overloaded || job.has_own_timeout() {
-                    now.elapsed_ms - since_ms
-                } else {
-                    0
-                };
+                let mut waited_ms = now.elapsed_ms - since_ms;
+                if !is_refusing {
+                    job.shorten_timeout(waited_ms);
+                    waited_ms = 0;
+                }
                 if let Err(error) = self.start(id, job, self.admission.resumed(now, waited_ms)) {
                     outputs.push(Output::Reply(id, Err(error)));
                 }

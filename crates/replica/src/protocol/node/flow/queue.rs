@@ -41,6 +41,8 @@ pub struct Pressure {
     pub longest_wait_ms: u64,
     /// Whether a request has recently waited in vain, so that the node refuses others early.
     pub is_overloaded: bool,
+    /// Whether the latest request to leave the queue was refused for that reason.
+    pub is_refusing: bool,
 }
 
 /// Names the requests that need the same room, and therefore start in the order of their arrival.
@@ -78,6 +80,7 @@ pub(crate) struct Queue<W> {
     bytes: usize,
     /// Until when each class counts as overloaded, because one of its requests has waited in vain.
     overloaded_until_ms: BTreeMap<Class, u64>,
+    is_refusing: bool,
     /// When the node next looks for requests that may start or have waited too long.
     pub(crate) due_ms: Option<u64>,
 }
@@ -129,6 +132,7 @@ impl<W> Queue<W> {
             len: 0,
             bytes: 0,
             overloaded_until_ms: BTreeMap::new(),
+            is_refusing: false,
             due_ms: None,
         }
     }
@@ -165,6 +169,7 @@ impl<W> Queue<W> {
                 .overloaded_until_ms
                 .values()
                 .any(|until_ms| now_ms < *until_ms),
+            is_refusing: self.is_refusing,
         }
     }
 
@@ -270,6 +275,7 @@ impl<W> Queue<W> {
         }
         let joined = self.advance(queued.request.command.key());
         self.forget(&queued);
+        self.is_refusing = false;
         Some((queued, verdict, joined))
     }
 
@@ -334,6 +340,7 @@ impl<W> Queue<W> {
     }
 
     fn note_overload(&mut self, queued: &Queued<W>, config: &Config, now_ms: u64) {
+        self.is_refusing = true;
         self.overloaded_until_ms
             .insert(queued.class(), now_ms + config.request_timeout_ms / 2);
     }
