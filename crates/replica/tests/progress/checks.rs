@@ -132,9 +132,9 @@ impl<P: Stores> Run<P> {
         self.fill(20);
         let request = |run: &mut Self| {
             if run.rng.random_ratio(1, 10) {
-                run.read_elsewhere()
+                run.read_elsewhere();
             } else {
-                run.write_new()
+                run.write_new();
             }
         };
         self.offer(load, 1_000, request);

@@ -382,7 +382,7 @@ impl Loading {
                     Some((row, _memory)) => self.take(row),
                     None => more = false,
                 },
-                reply = self.client.receive(), if awaits_reply => self.handle_replies(reply?)?,
+                reply = self.client.receive(), if awaits_reply => self.handle_replies(&reply?)?,
                 Some(()) = pause, if !awaits_reply => self.setback = None,
                 () = &mut alarm, if !self.window.is_empty() => {
                     self.check_progress()?;
@@ -475,8 +475,8 @@ impl Loading {
 
     /// Handles `first` and the other replies that have arrived. The commands that waited for them
     /// are then sent together.
-    fn handle_replies(&mut self, first: Value) -> Result<(), CliError> {
-        self.handle_reply(&first);
+    fn handle_replies(&mut self, first: &Value) -> Result<(), CliError> {
+        self.handle_reply(first);
         while self.window.awaits_reply()
             && let Some(reply) = self.client.decode()?
         {

@@ -75,7 +75,7 @@ pub(crate) fn stores() {
     let seeds = (0..rounds).map(|round| first.wrapping_add(round));
     let cases = seeds.flat_map(|seed| FIVE_STORES.map(|store| (store, Seed(store, seed))));
     run_cases(cases, |store, Seed(_, seed)| {
-        Round::draw(store, seed).play(seed)
+        Round::draw(store, seed).play(seed);
     });
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn rolling_upgrade_of_stores_loses_nothing() {
     };
     let stores = FIVE_STORES.into_iter().chain([Store::GossipSibling]);
     run_cases(stores.map(case), |store, Nodes(nodes)| {
-        upgrade(Shape { store, nodes })
+        upgrade(Shape { store, nodes });
     });
 }
 

@@ -225,7 +225,7 @@ impl<C, W> Link<C, W> {
             }
             Peer::Acknowledging => self.probe(resend_ms, now_ms, send),
             Peer::Silent => {
-                self.expire_marks(now_ms.saturating_sub(LOST_SPANS * self.rule.span_ms))
+                self.expire_marks(now_ms.saturating_sub(LOST_SPANS * self.rule.span_ms));
             }
         }
     }

@@ -245,7 +245,7 @@ impl<P: Policy> Links<P> {
             let send = &mut sender(to, outputs);
             match traffic::of::<P>(&message) {
                 Some((traffic, bytes)) => {
-                    self.touch(to).pass((message, traffic, bytes), now_ms, send)
+                    self.touch(to).pass((message, traffic, bytes), now_ms, send);
                 }
                 None => send(message),
             }

@@ -112,7 +112,7 @@ impl Room {
         self.acknowledged += bytes;
         match self.records.back_mut() {
             Some((at_ms, sum)) if now_ms <= *at_ms + rule.span_ms / RECORDS_PER_SPAN => {
-                *sum += bytes
+                *sum += bytes;
             }
             _ => {
                 self.records.push_back((now_ms, bytes));
