@@ -30,6 +30,9 @@ impl<P: Simulated> Player<P> {
         self.run_until(self.schedule.settle_ms, |player| {
             player.agree_apart_from(node)
         });
+        // Until then, flow control may hold the writes for the node, which has not missed them yet.
+        self.simulation
+            .run_for(self.schedule.node.request_timeout_ms);
 
         self.simulation.capacity = Some(capacity);
         self.simulation.network.heal();
