@@ -63,6 +63,12 @@ impl<P: Policy> Node<P> {
         self.links.set_least_room(bytes);
     }
 
+    /// Iterates over the messages that wait for room.
+    #[cfg(feature = "sim")]
+    pub(crate) fn held_messages(&self) -> impl Iterator<Item = &super::MessageOf<P>> {
+        self.links.held()
+    }
+
     /// Starts a request if there is room and no request must precede it. Otherwise queues it.
     pub(super) fn admit(
         &mut self,

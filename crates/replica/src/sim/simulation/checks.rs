@@ -178,11 +178,15 @@ impl<P: Simulated> Simulation<P> {
         self.config.checks_every_step
     }
 
-    /// Tells the oracles the keys of the events in the outgoing messages.
-    pub(super) fn note_sent(&mut self, outputs: &[NodeOutput<P>]) {
-        for output in outputs {
-            if let NodeOutput::Send { message, .. } = output
-                && let Some((partition, envelope)) = message.envelope()
+    /// Tells the oracles the keys of the events in a node's outgoing and held messages.
+    pub(super) fn note_sent(&mut self, id: NodeId, outputs: &[NodeOutput<P>]) {
+        let sent = outputs.iter().filter_map(|output| match output {
+            NodeOutput::Send { message, .. } => Some(message),
+            NodeOutput::Reply { .. } => None,
+        });
+        let node = self.nodes.get(&id).and_then(|it| it.node.as_ref());
+        for message in sent.chain(node.into_iter().flat_map(Node::held_messages)) {
+            if let Some((partition, envelope)) = message.envelope()
                 && let [Listing::Key(listing)] = envelope.message.listings()
             {
                 let oracle = self.oracles.entry(partition).or_default();

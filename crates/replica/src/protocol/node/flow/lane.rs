@@ -194,6 +194,12 @@ impl<M> Lane<M> {
             .min()
     }
 
+    #[cfg(feature = "sim")]
+    pub(super) fn held(&self) -> impl Iterator<Item = &M> {
+        let held = self.awaited.messages.iter().chain(&self.pushes.messages);
+        held.map(|(message, ..)| message)
+    }
+
     pub(super) fn has_held(&self) -> bool {
         !self.awaited.messages.is_empty() || !self.pushes.messages.is_empty()
     }

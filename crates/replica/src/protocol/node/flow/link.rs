@@ -230,6 +230,11 @@ impl<C, W> Link<C, W> {
         }
     }
 
+    #[cfg(feature = "sim")]
+    pub(super) fn held(&self) -> impl Iterator<Item = &NodeMessage<C, W>> {
+        self.lanes.iter().flat_map(Lane::held)
+    }
+
     /// Drops all held messages.
     pub(super) fn drop_held(&mut self) {
         for lane in &mut self.lanes {

@@ -61,6 +61,12 @@ impl<P: Policy> Links<P> {
         self.touched = self.links.keys().copied().collect();
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) fn held(&self) -> impl Iterator<Item = &MessageOf<P>> {
+        let active = self.active.iter().filter_map(|peer| self.links.get(peer));
+        active.flat_map(Link::held)
+    }
+
     pub(crate) const fn due_ms(&self) -> Option<u64> {
         self.due_ms
     }
