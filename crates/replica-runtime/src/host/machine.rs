@@ -250,6 +250,7 @@ impl<P: Policy> Keyspace for Node<P> {
         self.unsaved_keys()
     }
 
+    #[doc(hidden)]
     fn pressure(&self, now: Now) -> Pressure {
         self.pressure(now)
     }
