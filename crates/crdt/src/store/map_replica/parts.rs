@@ -51,11 +51,16 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let named = self.name_events(&missing.difference(queued), budget, &weigh)?;
         let others = self.trace_others(remote, &missing, &named);
         let mut listings = Vec::new();
-        for (key, (held, dots)) in named.by_key {
+        for (key, (held, mut dots)) in named.by_key {
             let cell = held.cloned().unwrap_or_default();
+            let traced = others.as_ref().and_then(|others| others.of_key(key));
+            let (common, rest) = traced.unzip();
+            let rest = rest.unwrap_or_default();
+            // The key's later events join the peer's base now, or they would stay with this key.
+            dots.extend(rest.iter().copied().filter(|dot| missing.contains(*dot)));
+            dots.sort_unstable();
             listings.push(self.list(key.clone(), cell, dots.clone(), |known| {
-                let Some((common, rest)) = others.as_ref().and_then(|others| others.of_key(key))
-                else {
+                let Some(common) = common else {
                     return self.events_of(known);
                 };
                 let live = held.into_iter().flat_map(|cell| cell.dot_ranges());

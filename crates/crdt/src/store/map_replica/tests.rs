@@ -115,3 +115,30 @@ fn a_replica_shows_its_id_and_its_map() {
     let shown = format!("{:?}", writer());
     assert!(shown.contains("id: ") && shown.contains("map: "), "{shown}");
 }
+
+#[test]
+fn parts_of_a_reply_leave_no_context_for_keys_that_were_overwritten_later() {
+    for (keys, events) in [(4, 1), (50, 7), (300, 64)] {
+        let mut source = MapReplica::<u32, MvCell<u8>>::new(A);
+        for key in (0..3).flat_map(|_| 0..keys) {
+            let _told = source.write(key, |cell, dot| cell.write(dot, 1));
+        }
+        let budget = Budget {
+            events,
+            bytes: usize::MAX,
+        };
+        let mut peer = MapReplica::new(B);
+        let mut listed = 0;
+        while peer.knowledge() != source.knowledge() {
+            let nothing = CausalContext::default();
+            let part = source.delta_apart_from(peer.knowledge(), &nothing, budget, |_, _| 1);
+            for listing in &part.expect("nothing was trimmed").listings {
+                peer.join(listing).expect("another writer");
+                listed += 1;
+            }
+            assert_eq!(peer.knowledge().exception_count(), 0, "{keys} keys");
+        }
+        assert_eq!(peer.map(), source.map());
+        assert_eq!(listed, keys);
+    }
+}
