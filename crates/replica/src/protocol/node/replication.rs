@@ -33,8 +33,8 @@ impl<P: Policy> Node<P> {
             partition.set_link_congested(self.links.is_congested(from, now.elapsed_ms));
         }
         partition.handle_message_in(header.epoch, from, envelope, now);
-        if is_push && partition.lags() && partition.is_upgraded() {
-            self.links.signal(from, Signal::Pause(id));
+        for peer in partition.peers_to_pause(is_push.then_some(from), self.links.rule.span_ms) {
+            self.links.signal(peer, Signal::Pause(id));
         }
         // The queued requests must start now, because taking the outputs cannot start any.
         let mut has_freed_room = false;

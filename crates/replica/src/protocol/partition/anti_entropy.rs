@@ -34,7 +34,7 @@ const BYTES_OF_RANGE: usize = 16;
 /// The size below which a value costs little more than the causal context that could replace it.
 const MIN_LEFT_OUT_BYTES: usize = 128;
 
-/// The number of exceptions from which a replica that is catching up, or any gossip node, [`lags`].
+/// The number of exceptions from which a replica that lacks much, or any gossip node, [`lags`].
 const MAX_PUSHED_EXCEPTIONS: usize = 16;
 
 /// The periodic exchanges of a serving node.
@@ -45,6 +45,8 @@ pub(super) struct AntiEntropy {
     truncations: BTreeMap<NodeId, u32>,
     pub(super) audits: Audits,
     pub(super) recent: Recent,
+    /// The peers that were asked to pause their pushes, and when each is asked again.
+    pub(super) pauses: BTreeMap<NodeId, u64>,
 }
 
 impl AntiEntropy {
@@ -57,6 +59,7 @@ impl AntiEntropy {
             truncations: BTreeMap::new(),
             audits: Audits::default(),
             recent: Recent::default(),
+            pauses: BTreeMap::new(),
         }
     }
 
@@ -281,12 +284,16 @@ pub(super) fn lags<P: Policy>(cx: &Context<P>) -> bool {
     if P::Cell::PROVES_ITSELF {
         return false;
     }
-    let limit = if cx.is_gossip() || cx.fetcher.is_behind() {
-        MAX_PUSHED_EXCEPTIONS
-    } else {
-        MAX_PUSHED_EXCEPTIONS.max(cx.config.max_exceptions / 8)
-    };
-    cx.local.knowledge().exception_count() >= limit
+    let knowledge = cx.local.knowledge();
+    let count = knowledge.exception_count();
+    let fills_a_chunk = |beyond: &CausalContext| beyond.event_count() > cx.config.chunk_keys as u64;
+    count >= MAX_PUSHED_EXCEPTIONS
+        && (cx.is_gossip()
+            || cx.fetcher.is_behind()
+            || count >= cx.config.max_exceptions / 8
+            || knowledge
+                .exceptions()
+                .any(|(_, beyond)| fills_a_chunk(beyond)))
 }
 
 /// Returns whether a peer with the base context `remote` has `cell`, and the cell is large enough

@@ -62,9 +62,27 @@ impl<P: Policy> Partition<P> {
         self.cx.fetcher.note_busy(until_ms);
     }
 
-    /// Returns whether this replica lacks so much that it had better fetch the peers' new writes.
-    pub(crate) fn lags(&self) -> bool {
-        anti_entropy::lags(&self.cx)
+    /// Returns the peers to ask for a pause of `pause_ms`, after a message that `pusher` has pushed.
+    ///
+    /// A replica that lacks much had better fetch the peers' new writes. It renews each pause before
+    /// that ends, because the few writes between two pauses would leave gaps in its context.
+    pub(crate) fn peers_to_pause(&mut self, pusher: Option<NodeId>, pause_ms: u64) -> Vec<NodeId> {
+        let now_ms = self.cx.now.elapsed_ms;
+        let pauses = &mut self.anti_entropy.pauses;
+        if pusher.is_none() && pauses.is_empty() {
+            return Vec::new();
+        } else if !anti_entropy::lags(&self.cx) || !self.cx.local.is_upgraded() {
+            pauses.clear();
+            return Vec::new();
+        }
+        // A push shows that its sender does not pause.
+        pauses.extend(pusher.map(|peer| (peer, now_ms)));
+        let due = pauses.iter_mut().filter(|(_, due_ms)| **due_ms <= now_ms);
+        due.map(|(peer, due_ms)| {
+            *due_ms = now_ms + pause_ms / 3;
+            *peer
+        })
+        .collect()
     }
 
     /// Pushes no write to `peer` before `until_ms`, unless a quorum needs it.
