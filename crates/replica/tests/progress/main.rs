@@ -122,6 +122,36 @@ fn requests_avoid_a_slow_replica() {
     assert_all_pass(troubles.map(|trouble| Plan::new(Store::Causal, 20, 16_000, trouble)));
 }
 
+/// The forwarding node has sent nothing to the replica since that became slow.
+#[test]
+fn first_write_after_a_pause_avoids_a_slow_replica() {
+    assert_all_pass([Plan {
+        seed: 448,
+        nodes: 7,
+        ..Plan::new(Store::Timestamped, 8, 100_000, Trouble::SlowLink)
+    }]);
+}
+
+#[test]
+fn forwarded_sloppy_read_beside_a_slow_replica_replies_in_time() {
+    assert_all_pass([Plan {
+        seed: 182,
+        nodes: 4,
+        latency_ms: 10,
+        ..Plan::new(Store::Timestamped, 50, 100_000, Trouble::SlowDisk(3_000))
+    }]);
+}
+
+#[test]
+fn forwarded_reads_that_query_replicas_start_at_the_pace_of_their_replies() {
+    assert_all_pass([Plan {
+        seed: 115,
+        nodes: 4,
+        commit_ms: 2,
+        ..Plan::new(Store::Timestamped, 2, 16_000, Trouble::Reads(30))
+    }]);
+}
+
 #[test]
 fn node_with_concurrent_values_catches_up_under_writes() {
     let gossip = Plan {

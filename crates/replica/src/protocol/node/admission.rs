@@ -13,7 +13,8 @@ use crate::protocol::{Now, Partition, State};
 /// While requests wait, a node reviews them after this part of the retransmission timeout.
 const REVIEW_DIVISOR: u64 = 10;
 
-/// A request that has waited for this part of its timeout needs room only at a quorum.
+/// A request that has waited for this part of its timeout needs room only at a quorum, and no fresh
+/// measurement of its replica.
 const URGENT_DIVISOR: u64 = 3;
 
 /// The room that a request takes when it starts.
@@ -171,7 +172,12 @@ impl<P: Policy> Node<P> {
                 }
                 self.start_queued(now);
             }
-            Signal::Congested => {
+            Signal::Slow(delay_ms) => {
+                // The report outlasts the acknowledgement after it, even that of a distant peer.
+                let until_ms = now.elapsed_ms + self.config.request_timeout_ms;
+                self.forwards.note_report(from, delay_ms, until_ms);
+            }
+            Signal::Congested(_) => {
                 self.forwards.note_congestion(from, until_ms);
                 for partition in self.partitions.values_mut() {
                     partition.note_congestion(until_ms);
@@ -260,25 +266,38 @@ impl<P: Policy> Node<P> {
             // The request fails at once.
             return Some(demand);
         }
-        let charge = Charge::new(self.config.node, level, needs.moved_bytes);
-        let rule = self.links.rule_for(&needs.peers);
         let replies = needs.replies.min(needs.peers.len());
-        self.windows.empty_if_stuck(charge.window, rule, now_ms);
         let size = Size::of(needs.sent_bytes);
-        let is_urgent = queued.waited_ms(now_ms) > queued.timeout_ms / URGENT_DIVISOR;
-        if !self.windows.has_room(charge.window, rule, now_ms)
-            || !self
-                .links
-                .have_room(&needs.peers, (replies, is_urgent), size, now_ms)
-        {
+        let quorum = (replies, is_urgent(queued, now_ms));
+        demand.charge = self.place_in_window(&needs, level, now_ms);
+        if demand.charge.is_none() || !self.links.have_room(&needs.peers, quorum, size, now_ms) {
             self.links.note_wish(&needs.peers, (level, size), now_ms);
             return None;
         }
         demand
             .messages
             .extend(needs.peers.iter().map(|peer| (*peer, needs.sent_bytes)));
-        demand.charge = Some(charge);
         Some(demand)
+    }
+
+    /// Returns the place of a request that waits for replicas, if its window has room.
+    fn place_in_window(&mut self, needs: &Needs, level: Level, now_ms: u64) -> Option<Charge> {
+        let rule = self.links.rule_for(&needs.peers);
+        let reply = needs
+            .reply
+            .filter(|_| needs.moved_bytes == needs.sent_bytes);
+        let (node, bytes) = reply.unwrap_or((self.config.node, needs.moved_bytes));
+        let charge = Charge::new(node, level, bytes);
+        self.windows.empty_if_stuck(charge.window, rule, now_ms);
+        let has_room = if reply.is_some() {
+            // Only the reply carries a value, so the link to the reader sets the pace.
+            let promised = self.windows.in_flight(charge.window);
+            self.links
+                .has_room_for_reply(node, promised, charge.window.size, now_ms)
+        } else {
+            self.windows.has_room(charge.window, rule, now_ms)
+        };
+        has_room.then_some(charge)
     }
 
     fn demand_of_forwarder(
@@ -292,21 +311,37 @@ impl<P: Policy> Node<P> {
         owners.retain(|owner| *owner != self.config.node);
         let size = Size::of(queued.bytes);
         for &owner in &owners {
-            self.forwards
-                .note_wait(owner, size, self.links.delay_ms(owner, size, now_ms));
+            for size in Size::ALL.into_iter().filter(|it| *it <= size) {
+                self.forwards
+                    .note_wait(owner, size, self.links.delay_ms(owner, size, now_ms));
+            }
         }
         let Some(&replica) = owners.get(self.forwards.choose(&owners, size, &self.config, now_ms))
         else {
             return Some(demand);
         };
-        let window = Charge::new(replica, queued.request.level, queued.bytes).window;
+        let level = queued.request.level;
+        if queued.request.command.is_write() {
+            // A write may be unable to leave a replica that turns out to be slow.
+            let is_known = self.links.refresh(replica, now_ms, &mut self.outputs);
+            if !(is_known || is_urgent(queued, now_ms))
+                || !self.links.has_room(replica, size, now_ms)
+                || self.links.is_wished(replica, (level, size))
+            {
+                return None;
+            }
+            demand.messages.push((replica, queued.bytes));
+        }
+        let window = Charge::new(replica, level, queued.bytes).window;
         let rule = self.links.rule_for(&[replica]);
-        demand.messages.push((replica, queued.bytes));
-        let has_room = self.forwards.has_room(window, rule, now_ms)
-            && self.links.has_room(replica, size, now_ms)
-            && !self.links.is_wished(replica, (queued.request.level, size));
-        has_room.then_some(demand)
+        self.forwards
+            .has_room(window, rule, now_ms)
+            .then_some(demand)
     }
+}
+
+const fn is_urgent<W>(queued: &Queued<W>, now_ms: u64) -> bool {
+    queued.waited_ms(now_ms) > queued.timeout_ms / URGENT_DIVISOR
 }
 
 /// What a request needs from other nodes if this node coordinates it.

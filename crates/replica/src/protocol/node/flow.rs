@@ -11,6 +11,7 @@
 //! A request starts only when both have room for it ([`admission`](super::admission)). Until then it
 //! waits, unexecuted, in the [`Queue`]. `docs/internals/design/requests.md` gives the reasons.
 
+mod complaints;
 mod lane;
 mod link;
 mod links;

@@ -206,6 +206,11 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
+    /// Records that other nodes wait `delay_ms` for `node`. The report counts until `until_ms`.
+    pub(super) fn note_report(&mut self, node: NodeId, delay_ms: u64, until_ms: u64) {
+        self.replicas.note_report(node, delay_ms, until_ms);
+    }
+
     /// Records that the link to or from `node` has a long queue, at least until `until_ms`.
     pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
         self.replicas.note_congestion(node, until_ms);
@@ -244,7 +249,7 @@ impl<P: Policy> Forwards<P> {
             charge: Charge::new(owners[asked], forwarded.level, charged_bytes),
             number,
             since_ms: now.elapsed_ms,
-            is_measured: forwarded.level != Level::Sloppy || forwarded.command.is_write(),
+            is_measured: !is_sloppy_read(&forwarded),
         };
         self.replicas.begin(&mut stay);
         let pending = Pending {
@@ -466,7 +471,7 @@ impl<P: Policy> Pending<P> {
     fn take_due(&mut self, replicas: &Replicas, now_ms: u64) -> bool {
         if now_ms >= self.resending.due_ms {
             let window = self.stay.charge.window;
-            let usual_ms = replicas.latest_delay_ms(window.coordinator, window.size);
+            let usual_ms = replicas.latest_delay_ms(window.node, window.size);
             self.resending.postpone(self.stay.since_ms + 2 * usual_ms);
         }
         self.resending.take_due(now_ms)
@@ -511,7 +516,7 @@ impl<P: Policy> Pending<P> {
         self.asked = self.next(replicas, config, now_ms);
         let replica = self.owners[self.asked];
         self.epoch = epochs.get(&replica).copied();
-        self.stay.charge.window.coordinator = replica;
+        self.stay.charge.window.node = replica;
         self.stay.since_ms = now_ms;
         self.resending.sent_ms = now_ms;
         replicas.begin(&mut self.stay);
@@ -520,7 +525,10 @@ impl<P: Policy> Pending<P> {
     /// Builds the message to the current replica, with the remaining time as its timeout.
     fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
         let mut request = self.forwarded.clone();
-        request.timeout_ms = Some(self.deadline_ms.saturating_sub(now.elapsed_ms));
+        let left_ms = self.deadline_ms.saturating_sub(now.elapsed_ms);
+        // A sloppy read returns what it has at its deadline, and that reply needs time to arrive.
+        let share = if is_sloppy_read(&request) { 2 } else { 1 };
+        request.timeout_ms = Some(left_ms.div_ceil(share));
         Next::Send {
             to: self.owners[self.asked],
             message: NodeMessage::Forward {
@@ -531,6 +539,10 @@ impl<P: Policy> Pending<P> {
             },
         }
     }
+}
+
+fn is_sloppy_read<W>(request: &Request<W>) -> bool {
+    request.level == Level::Sloppy && !request.command.is_write()
 }
 
 #[cfg(test)]

@@ -13,6 +13,9 @@ const SILENT_SPANS: u64 = 8;
 /// The spans for which messages to a silent peer keep their room: one timeout.
 const LOST_SPANS: u64 = 4;
 
+/// The spans for which an acknowledgement shows a peer's present speed: half a timeout.
+const FRESH_SPANS: u64 = 2;
+
 /// A link is congested if its queue takes this part of a span.
 const CONGESTED_DIVISOR: u64 = 4;
 
@@ -35,7 +38,9 @@ pub(super) struct Link<C, W> {
     /// The shortest time in which the peer has committed and acknowledged anything.
     shortest_ms: u64,
     next_mark: u64,
-    /// When the peer last acknowledged a mark, or the link began to wait for that.
+    /// When the peer last acknowledged a mark.
+    acknowledged_ms: u64,
+    /// That time, or when the link began to wait for an acknowledgement.
     progress_ms: u64,
     /// When the peer was last told of congestion.
     warned_ms: u64,
@@ -49,6 +54,7 @@ impl<C, W> Link<C, W> {
             rule,
             shortest_ms: u64::MAX,
             next_mark: first_mark,
+            acknowledged_ms: 0,
             progress_ms: 0,
             warned_ms: 0,
         }
@@ -65,6 +71,11 @@ impl<C, W> Link<C, W> {
 
     pub(super) fn has_room(&mut self, size: Size, now_ms: u64) -> bool {
         self.peer == Peer::Unproven || self.lanes[size as usize].has_room(self.rule, now_ms)
+    }
+
+    pub(super) fn has_room_for_reply(&mut self, promised: usize, size: Size, now_ms: u64) -> bool {
+        self.peer == Peer::Unproven
+            || self.lanes[size as usize].has_room_for_reply(promised, self.rule, now_ms)
     }
 
     pub(super) const fn reserve(&mut self, bytes: usize) {
@@ -88,6 +99,19 @@ impl<C, W> Link<C, W> {
             }
             Peer::Silent => true,
         }
+    }
+
+    /// Returns whether the peer has recently acknowledged a mark, or is not expected to.
+    pub(super) fn is_fresh(&self, now_ms: u64) -> bool {
+        self.peer != Peer::Acknowledging
+            || now_ms <= self.acknowledged_ms + FRESH_SPANS * self.rule.span_ms
+    }
+
+    /// Returns whether the link needs a mark to stay [fresh](Self::is_fresh).
+    pub(super) fn needs_mark(&self, now_ms: u64) -> bool {
+        self.peer == Peer::Acknowledging
+            && now_ms > self.acknowledged_ms + self.rule.span_ms
+            && !self.awaits_acknowledgement()
     }
 
     /// Returns whether messages to the peer wait in a long queue.
@@ -122,7 +146,7 @@ impl<C, W> Link<C, W> {
     ) {
         let size = Size::of(bytes);
         let lane = &mut self.lanes[size as usize];
-        let sent = if self.peer == Peer::Unproven {
+        let sent = if self.peer == Peer::Unproven || traffic == Traffic::Query {
             lane.note_sent(bytes, now_ms);
             Some(message)
         } else {
@@ -191,6 +215,7 @@ impl<C, W> Link<C, W> {
         now_ms: u64,
     ) -> Option<Sample> {
         let sample = self.lanes[size as usize].acknowledge(number, self.rule, now_ms)?;
+        self.acknowledged_ms = now_ms;
         self.progress_ms = now_ms;
         if sample.bytes > 0 {
             // What a slow link explains is no distance.
@@ -214,7 +239,8 @@ impl<C, W> Link<C, W> {
         }
         if self.is_congested(now_ms) && now_ms >= self.warned_ms + self.rule.span_ms / 2 {
             self.warned_ms = now_ms;
-            send(Signal::Congested.into_message());
+            let [small_ms, large_ms] = Size::ALL.map(|size| self.delay_ms(size, now_ms));
+            send(Signal::Congested(small_ms.max(large_ms)).into_message());
         }
         let silent_ms = now_ms.saturating_sub(self.progress_ms);
         match self.peer {

@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::complaints::Complaints;
 use super::lane::Sample;
 use super::link::Link;
 use super::room::{Rule, Size};
@@ -28,6 +29,7 @@ pub(crate) struct Links<P: Policy> {
     signals: Vec<(NodeId, Signal)>,
     /// The links for which requests of a level and a size [wait](Self::note_wish).
     wishes: Vec<(NodeId, (Level, Size))>,
+    complaints: Complaints,
     pub(crate) rule: Rule,
     resend_ms: u64,
     /// Starts at random, so that an acknowledgement from before a restart matches no mark.
@@ -44,6 +46,7 @@ impl<P: Policy> Links<P> {
             silent: BTreeSet::new(),
             signals: Vec::new(),
             wishes: Vec::new(),
+            complaints: Complaints::default(),
             rule: Rule::new(config),
             resend_ms: config.resend_ms,
             first_mark: random >> 32,
@@ -114,6 +117,19 @@ impl<P: Policy> Links<P> {
         self.links
             .get_mut(&peer)
             .is_none_or(|link| link.has_room(size, now_ms))
+    }
+
+    /// Returns whether a read may start whose reply to `peer` follows `promised` bytes of others.
+    pub(crate) fn has_room_for_reply(
+        &mut self,
+        peer: NodeId,
+        promised: usize,
+        size: Size,
+        now_ms: u64,
+    ) -> bool {
+        self.links
+            .get_mut(&peer)
+            .is_none_or(|link| link.has_room_for_reply(promised, size, now_ms))
     }
 
     /// Returns whether a request may start that goes to all `peers`, and waits for `needed` of them.
@@ -191,6 +207,23 @@ impl<P: Policy> Links<P> {
             .mark(Size::Small, now_ms, &mut sender(peer, outputs));
     }
 
+    /// Returns whether `peer` has shown recently how fast it is. Asks it in good time.
+    pub(crate) fn refresh(
+        &mut self,
+        peer: NodeId,
+        now_ms: u64,
+        outputs: &mut Vec<NodeOutput<P>>,
+    ) -> bool {
+        let Some(link) = self.links.get(&peer) else {
+            return true;
+        };
+        let is_fresh = link.is_fresh(now_ms);
+        if link.needs_mark(now_ms) {
+            self.greet(peer, now_ms, outputs);
+        }
+        is_fresh
+    }
+
     /// Records a message other than a signal. A silent peer that sends one has started afresh.
     pub(crate) fn note_message(&mut self, from: NodeId) {
         if self.silent.contains(&from) {
@@ -216,10 +249,17 @@ impl<P: Policy> Links<P> {
                 self.signals.retain(|(to, earlier)| {
                     *to != from || !matches!(earlier, Signal::Acknowledgement(of, _) if *of == size)
                 });
+                if let Some(delay_ms) = self.complaints.delay_ms(rule, now_ms) {
+                    self.signal(from, Signal::Slow(delay_ms));
+                }
                 self.signal(from, Signal::Acknowledgement(size, number));
                 None
             }
-            Signal::Congested | Signal::Pause(_) => None,
+            Signal::Congested(delay_ms) => {
+                self.complaints.note(from, delay_ms, now_ms);
+                None
+            }
+            Signal::Slow(_) | Signal::Pause(_) => None,
         }
     }
 

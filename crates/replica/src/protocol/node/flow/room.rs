@@ -97,6 +97,10 @@ impl Room {
         bytes < rule.least_bytes || bytes < self.limit(rule, now_ms)
     }
 
+    pub(crate) const fn in_flight(&self) -> usize {
+        self.in_flight
+    }
+
     pub(crate) const fn take(&mut self, bytes: usize) {
         self.in_flight += bytes;
     }

@@ -15,6 +15,7 @@ const SMALL_ACKNOWLEDGEMENT: u64 = u64::MAX - 2;
 const LARGE_ACKNOWLEDGEMENT: u64 = u64::MAX - 3;
 const CONGESTED: u64 = u64::MAX - 4;
 const PAUSE: u64 = u64::MAX - 5;
+const SLOW: u64 = u64::MAX - 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Signal {
@@ -22,8 +23,10 @@ pub(crate) enum Signal {
     Mark(Size, u64),
     /// Reports that everything before this mark has been committed or lost.
     Acknowledgement(Size, u64),
-    /// Reports that the sender's messages to the receiver wait in a long queue.
-    Congested,
+    /// Reports that the sender's messages to the receiver wait in a queue, for so many milliseconds.
+    Congested(u64),
+    /// Reports that other nodes wait so many milliseconds for the sender. Precedes an acknowledgement.
+    Slow(u64),
     /// Asks for no pushed writes of a partition for a while, because the sender is fetching.
     Pause(PartitionId),
 }
@@ -38,7 +41,8 @@ impl Signal {
             LARGE_MARK => Self::Mark(Size::Large, life),
             SMALL_ACKNOWLEDGEMENT => Self::Acknowledgement(Size::Small, life),
             LARGE_ACKNOWLEDGEMENT => Self::Acknowledgement(Size::Large, life),
-            CONGESTED => Self::Congested,
+            CONGESTED => Self::Congested(life),
+            SLOW => Self::Slow(life),
             PAUSE => Self::Pause(PartitionId(life.try_into().ok()?)),
             _ => return None,
         })
@@ -50,7 +54,8 @@ impl Signal {
             Self::Mark(Size::Large, mark) => (LARGE_MARK, mark),
             Self::Acknowledgement(Size::Small, mark) => (SMALL_ACKNOWLEDGEMENT, mark),
             Self::Acknowledgement(Size::Large, mark) => (LARGE_ACKNOWLEDGEMENT, mark),
-            Self::Congested => (CONGESTED, 0),
+            Self::Congested(delay_ms) => (CONGESTED, delay_ms),
+            Self::Slow(delay_ms) => (SLOW, delay_ms),
             Self::Pause(partition) => (PAUSE, partition.0.into()),
         };
         NodeMessage::Life { number, life }
@@ -88,8 +93,9 @@ mod tests {
                 0xffff_ffff_ffff_fffc,
                 7,
             ),
-            (Signal::Congested, 0xffff_ffff_ffff_fffb, 0),
+            (Signal::Congested(7), 0xffff_ffff_ffff_fffb, 7),
             (Signal::Pause(PartitionId(7)), 0xffff_ffff_ffff_fffa, 7),
+            (Signal::Slow(7), 0xffff_ffff_ffff_fff9, 7),
         ];
         for (signal, number, life) in rows {
             assert_eq!(

@@ -9,8 +9,8 @@ use crate::api::{Config, Level, NodeId};
 /// requests at `All` and must not stop the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WindowId {
-    /// The node that coordinates the requests.
-    pub(crate) coordinator: NodeId,
+    /// The node that coordinates the requests, or that has forwarded them if they are plain reads.
+    pub(crate) node: NodeId,
     pub(crate) size: Size,
     level: u8,
 }
@@ -39,9 +39,9 @@ struct Window {
 }
 
 impl Charge {
-    pub(crate) const fn new(coordinator: NodeId, level: Level, bytes: usize) -> Self {
+    pub(crate) const fn new(node: NodeId, level: Level, bytes: usize) -> Self {
         let window = WindowId {
-            coordinator,
+            node,
             size: Size::of(bytes),
             level: level as u8,
         };
@@ -58,6 +58,10 @@ impl Windows {
         self.windows
             .get_mut(&id)
             .is_none_or(|window| window.room.is_open(0, rule, now_ms))
+    }
+
+    pub(crate) fn in_flight(&self, id: WindowId) -> usize {
+        self.windows.get(&id).map_or(0, |it| it.room.in_flight())
     }
 
     /// Empties a window in which no request has started or ended for a span.

@@ -17,6 +17,8 @@ pub(super) struct Replicas {
     /// Time alone does not clear a long delay, because a write that tried the replica again could
     /// fail and must not be repeated elsewhere.
     delays_ms: BTreeMap<(NodeId, Size), u64>,
+    /// How long other nodes wait for each replica by its own report, and until when that counts.
+    reports: BTreeMap<NodeId, (u64, u64)>,
     /// Until when each replica counts as congested: its links have a queue, or it refuses requests.
     congested_until_ms: BTreeMap<NodeId, u64>,
     /// The replica, the time and the number of each request without a reply.
@@ -62,6 +64,10 @@ impl Replicas {
         self.delays_ms.insert((node, size), delay_ms);
     }
 
+    pub(super) fn note_report(&mut self, node: NodeId, delay_ms: u64, until_ms: u64) {
+        self.reports.insert(node, (delay_ms, until_ms));
+    }
+
     pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
         self.congested_until_ms.insert(node, until_ms);
     }
@@ -77,11 +83,12 @@ impl Replicas {
         for size in Size::ALL {
             self.delays_ms.remove(&(node, size));
         }
+        self.reports.remove(&node);
     }
 
     pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
         // Under congestion, the requests wait for the replica's links, which this node cannot see.
-        if !self.is_congested(window.coordinator, now_ms.saturating_sub(rule.span_ms)) {
+        if !self.is_congested(window.node, now_ms.saturating_sub(rule.span_ms)) {
             self.windows.empty_if_stuck(window, rule, now_ms);
         }
         self.windows.has_room(window, rule, now_ms)
@@ -91,7 +98,7 @@ impl Replicas {
         self.windows.take(&mut stay.charge, stay.since_ms);
         if stay.is_measured {
             self.asked
-                .insert((stay.charge.window.coordinator, stay.since_ms, stay.number));
+                .insert((stay.charge.window.node, stay.since_ms, stay.number));
         }
     }
 
@@ -103,9 +110,9 @@ impl Replicas {
             return;
         }
         self.asked
-            .remove(&(window.coordinator, stay.since_ms, stay.number));
+            .remove(&(window.node, stay.since_ms, stay.number));
         self.note_delay(
-            window.coordinator,
+            window.node,
             window.size,
             now_ms.saturating_sub(stay.since_ms),
         );
@@ -126,6 +133,10 @@ impl Replicas {
         let latest_ms = self
             .latest_delay_ms(node, Size::Small)
             .max(self.latest_delay_ms(node, size));
-        waited_ms.max(latest_ms)
+        let report = self.reports.get(&node);
+        let reported_ms = report.filter(|(_, until_ms)| now_ms < *until_ms);
+        waited_ms
+            .max(latest_ms)
+            .max(reported_ms.map_or(0, |(ms, _)| *ms))
     }
 }
