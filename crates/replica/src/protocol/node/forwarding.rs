@@ -1,16 +1,18 @@
 //! Forwarding requests to a replica. [`serving`](super::serving) is the replica's side.
 
+mod pending;
 mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::flow::{Charge, HEADER_BYTES, Rule, Size, WindowId};
-use super::{Answer, MessageOf, NodeMessage};
+use super::{Answer, MessageOf};
 use crate::api::panics::caught;
-use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::api::{Config, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
 use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
+use pending::{Pending, is_sloppy_read};
 use replicas::{Replicas, Stay};
 
 /// The requests that this node has forwarded.
@@ -28,28 +30,6 @@ pub(super) struct Forwards<P: Policy> {
     farewells: BTreeSet<NodeId>,
     /// How often a request was sent again.
     sent_again: u64,
-}
-
-struct Pending<P: Policy> {
-    request: RequestId,
-    partition: PartitionId,
-    forwarded: Request<P::Write>,
-    owners: Vec<NodeId>,
-    /// Which of the owners was asked last.
-    asked: usize,
-    stay: Stay,
-    /// The epoch of that replica. It executes the write only in this epoch.
-    epoch: Option<u64>,
-    /// How many owners have refused one after the other, without a silent one between them.
-    refusals: usize,
-    /// Whether the write may have been executed by another replica, or in an earlier epoch.
-    is_doubtful: bool,
-    /// Whether the partition may have other replicas than those that were asked.
-    has_moved: bool,
-    /// Whether the connection to the asked owner has changed, which may have lost a message.
-    is_cut: bool,
-    deadline_ms: u64,
-    resending: Resending,
 }
 
 /// What comes next for a forwarded request.
@@ -434,115 +414,6 @@ impl<P: Policy> Forwards<P> {
     pub(super) const fn sent_again(&self) -> u64 {
         self.sent_again
     }
-}
-
-impl<P: Policy> Pending<P> {
-    /// Marks a write as a retry, which any replica may handle. Returns `false` unless the write has
-    /// an idempotency key or is idempotent, as a sloppy write is.
-    const fn become_retry(&mut self) -> bool {
-        match &mut self.forwarded.operation {
-            Some(operation) => {
-                operation.is_retry = true;
-                true
-            }
-            None => matches!(self.forwarded.level, Level::Sloppy),
-        }
-    }
-
-    /// Returns the error for the client. One replica's refusal does not rule out that an earlier
-    /// attempt was executed.
-    fn as_far_as_known(&self, error: RequestError) -> RequestError {
-        if self.is_doubtful && !error.may_take_effect() {
-            RequestError::OutcomeUnknown {
-                denied: 0,
-                owners: self.owners.len(),
-            }
-        } else {
-            error
-        }
-    }
-
-    fn due_ms(&self) -> u64 {
-        self.deadline_ms.min(self.resending.due_ms)
-    }
-
-    /// Returns whether a retransmission is due. It is not while the replica takes this long for
-    /// other requests too.
-    fn take_due(&mut self, replicas: &Replicas, now_ms: u64) -> bool {
-        if now_ms >= self.resending.due_ms {
-            let window = self.stay.charge.window;
-            let usual_ms = replicas.latest_delay_ms(window.node, window.size);
-            self.resending.postpone(self.stay.since_ms + 2 * usual_ms);
-        }
-        self.resending.take_due(now_ms)
-    }
-
-    /// Returns the position of the next owner, one that makes progress if there is one.
-    fn next(&self, replicas: &Replicas, config: &Config, now_ms: u64) -> usize {
-        let count = self.owners.len();
-        let others = (1..count).map(|step| self.owners[(self.asked + step) % count]);
-        let position = replicas.choose(others, self.stay.charge.window.size, config, now_ms);
-        (self.asked + 1 + position.unwrap_or(0)) % count
-    }
-
-    /// Returns whether another copy of the request would only add to a queue.
-    fn is_copy_useless(
-        &self,
-        delivery: Delivery,
-        replicas: &Replicas,
-        config: &Config,
-        now_ms: u64,
-    ) -> bool {
-        let replica = self.owners[self.asked];
-        if self.is_cut || delivery == Delivery::Stalled || replicas.is_avoided(replica) {
-            false
-        } else if self.forwarded.command.is_write() {
-            delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms)
-        } else {
-            replicas.is_congested(self.owners[self.next(replicas, config, now_ms)], now_ms)
-        }
-    }
-
-    /// Turns to the [next](Self::next) owner.
-    fn ask_next(
-        &mut self,
-        epochs: &BTreeMap<NodeId, u64>,
-        replicas: &mut Replicas,
-        config: &Config,
-        now: Now,
-    ) {
-        let now_ms = now.elapsed_ms;
-        replicas.end(self.stay, false, config, now_ms);
-        self.asked = self.next(replicas, config, now_ms);
-        let replica = self.owners[self.asked];
-        self.epoch = epochs.get(&replica).copied();
-        self.stay.charge.window.node = replica;
-        self.stay.since_ms = now_ms;
-        self.resending.sent_ms = now_ms;
-        replicas.begin(&mut self.stay);
-    }
-
-    /// Builds the message to the current replica, with the remaining time as its timeout.
-    fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
-        let mut request = self.forwarded.clone();
-        let left_ms = self.deadline_ms.saturating_sub(now.elapsed_ms);
-        // A sloppy read returns what it has at its deadline, and that reply needs time to arrive.
-        let share = if is_sloppy_read(&request) { 2 } else { 1 };
-        request.timeout_ms = Some(left_ms.div_ceil(share));
-        Next::Send {
-            to: self.owners[self.asked],
-            message: NodeMessage::Forward {
-                number,
-                asker: boot_id,
-                life: self.epoch,
-                request,
-            },
-        }
-    }
-}
-
-fn is_sloppy_read<W>(request: &Request<W>) -> bool {
-    request.level == Level::Sloppy && !request.command.is_write()
 }
 
 #[cfg(test)]

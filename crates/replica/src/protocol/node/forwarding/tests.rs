@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::protocol::NodeMessage;
 use crate::protocol::node::tests::{refusal, written};
 use crate::{Command, Level, Lww, OperationId};
 
