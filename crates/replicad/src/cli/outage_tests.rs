@@ -177,7 +177,8 @@ fn at_first(fate: Fate) -> impl FnMut(&str) -> Fate {
 
 /// Returns commands that often come in runs of one kind on one key.
 fn random_lines(random: &mut StdRng, rows: usize, keys: u32) -> Vec<String> {
-    let (mut kind, mut key) = (0, 0);
+    let mut kind = 0;
+    let mut key = 0;
     let line = |row: usize| {
         if random.random_bool(0.5) {
             kind = random.random_range(0..100);
