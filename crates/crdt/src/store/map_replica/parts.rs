@@ -29,7 +29,8 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Computes a reply like [`delta_since`](Self::delta_since), for a peer to which the `queued`
     /// events are on their way. [`Delta::complete`] disregards those.
     ///
-    /// If the cells need a causal context, this reads the log for all events that the peer lacks.
+    /// If the cells need a causal context, this reads the log for all events that the peer lacks. The
+    /// reply then also covers up to 16 later events of each key, beyond the budget.
     /// Only for the crate `replica`. Any release may remove it.
     ///
     /// # Errors

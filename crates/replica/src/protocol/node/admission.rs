@@ -174,8 +174,12 @@ impl<P: Policy> Node<P> {
             }
             Signal::Slow(delay_ms) => {
                 // The report outlasts the acknowledgement after it, even that of a distant peer.
-                let until_ms = now.elapsed_ms + self.config.request_timeout_ms;
-                self.forwards.note_report(from, delay_ms, until_ms);
+                let timeout_ms = self.config.request_timeout_ms;
+                self.forwards.note_report(
+                    from,
+                    delay_ms.min(timeout_ms),
+                    now.elapsed_ms + timeout_ms,
+                );
             }
             Signal::Congested(_) => {
                 self.forwards.note_congestion(from, until_ms);
@@ -270,7 +274,11 @@ impl<P: Policy> Node<P> {
         let size = Size::of(needs.sent_bytes);
         let quorum = (replies, is_urgent(queued, now_ms));
         demand.charge = self.place_in_window(&needs, level, now_ms);
-        if demand.charge.is_none() || !self.links.have_room(&needs.peers, quorum, size, now_ms) {
+        if demand.charge.is_none() && needs.reply.is_some() {
+            return None;
+        } else if demand.charge.is_none()
+            || !self.links.have_room(&needs.peers, quorum, size, now_ms)
+        {
             self.links.note_wish(&needs.peers, (level, size), now_ms);
             return None;
         }
@@ -289,14 +297,14 @@ impl<P: Policy> Node<P> {
         let (node, bytes) = reply.unwrap_or((self.config.node, needs.moved_bytes));
         let charge = Charge::new(node, level, bytes);
         self.windows.empty_if_stuck(charge.window, rule, now_ms);
-        let has_room = if reply.is_some() {
-            // Only the reply carries a value, so the link to the reader sets the pace.
+        // If only the reply carries a value, the link to the reader sets the pace.
+        let by_link = reply.and_then(|_| {
             let promised = self.windows.in_flight(charge.window);
             self.links
                 .has_room_for_reply(node, promised, charge.window.size, now_ms)
-        } else {
-            self.windows.has_room(charge.window, rule, now_ms)
-        };
+        });
+        let has_room =
+            by_link.unwrap_or_else(|| self.windows.has_room(charge.window, rule, now_ms));
         has_room.then_some(charge)
     }
 
@@ -321,22 +329,20 @@ impl<P: Policy> Node<P> {
             return Some(demand);
         };
         let level = queued.request.level;
-        if queued.request.command.is_write() {
-            // A write may be unable to leave a replica that turns out to be slow.
-            let is_known = self.links.refresh(replica, now_ms, &mut self.outputs);
-            if !(is_known || is_urgent(queued, now_ms))
-                || !self.links.has_room(replica, size, now_ms)
-                || self.links.is_wished(replica, (level, size))
-            {
-                return None;
-            }
-            demand.messages.push((replica, queued.bytes));
+        // A write may be unable to leave a replica that turns out to be slow.
+        if queued.request.command.is_write()
+            && !self.links.refresh(replica, now_ms, &mut self.outputs)
+            && !is_urgent(queued, now_ms)
+        {
+            return None;
         }
         let window = Charge::new(replica, level, queued.bytes).window;
         let rule = self.links.rule_for(&[replica]);
-        self.forwards
-            .has_room(window, rule, now_ms)
-            .then_some(demand)
+        demand.messages.push((replica, queued.bytes));
+        let has_room = self.forwards.has_room(window, rule, now_ms)
+            && self.links.has_room(replica, size, now_ms)
+            && !self.links.is_wished(replica, (level, size));
+        has_room.then_some(demand)
     }
 }
 

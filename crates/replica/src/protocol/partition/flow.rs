@@ -62,16 +62,19 @@ impl<P: Policy> Partition<P> {
         self.cx.fetcher.note_busy(until_ms);
     }
 
-    /// Returns the peers to ask for a pause of `pause_ms`, after a message that `pusher` has pushed.
+    /// Returns the peers to ask for a pause of `pause_ms`, after a message has arrived. `pusher` is
+    /// its sender if it was a pushed write.
     ///
-    /// A replica that lacks much had better fetch the peers' new writes. It renews each pause before
-    /// that ends, because the few writes between two pauses would leave gaps in its context.
+    /// A replica that lacks much had better fetch the peers' new writes. While it does, any message
+    /// renews the pauses, because the few writes between two of them would leave gaps in its context.
     pub(crate) fn peers_to_pause(&mut self, pusher: Option<NodeId>, pause_ms: u64) -> Vec<NodeId> {
-        let now_ms = self.cx.now.elapsed_ms;
+        let cx = &self.cx;
+        let now_ms = cx.now.elapsed_ms;
         let pauses = &mut self.anti_entropy.pauses;
+        pauses.retain(|peer, _| cx.fetcher.is_behind() && !cx.peers().is_unreachable(*peer));
         if pusher.is_none() && pauses.is_empty() {
             return Vec::new();
-        } else if !anti_entropy::lags(&self.cx) || !self.cx.local.is_upgraded() {
+        } else if !anti_entropy::lags(cx) || !cx.local.is_upgraded() {
             pauses.clear();
             return Vec::new();
         }

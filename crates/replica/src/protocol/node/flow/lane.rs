@@ -70,10 +70,12 @@ impl<M> Lane<M> {
     /// Returns whether a read may start whose reply follows `promised` bytes of other replies.
     ///
     /// The read and its queries cross three more links, so a queue of half a span is long enough.
-    /// An idle lane has room, because its promised replies wait for something else.
+    /// An idle lane has room, because its promised replies wait for something else. A full one has
+    /// the least room, or writes would starve the reads.
     pub(super) fn has_room_for_reply(&mut self, promised: usize, rule: Rule, now_ms: u64) -> bool {
         let in_flight = self.room.in_flight();
-        in_flight < rule.least_bytes / 2 || self.room.is_open(in_flight + promised, rule, now_ms)
+        in_flight.min(promised) < rule.least_bytes / 2
+            || self.room.is_open(in_flight + promised, rule, now_ms)
     }
 
     /// Returns `message` if it may be sent now, and otherwise holds it.
@@ -84,7 +86,7 @@ impl<M> Lane<M> {
         now_ms: u64,
     ) -> Option<M> {
         let (held, planned) = match traffic {
-            Traffic::Awaited | Traffic::Query => {
+            Traffic::Awaited => {
                 self.reserved = self.reserved.saturating_sub(bytes);
                 (&mut self.awaited, 0)
             }
@@ -101,7 +103,7 @@ impl<M> Lane<M> {
     /// Takes the oldest held message of a kind, if there is room for it.
     pub(super) fn take_held(&mut self, traffic: Traffic, rule: Rule, now_ms: u64) -> Option<M> {
         let held = match traffic {
-            Traffic::Awaited | Traffic::Query => &mut self.awaited,
+            Traffic::Awaited => &mut self.awaited,
             Traffic::Push => &mut self.pushes,
         };
         if held.messages.is_empty() || !self.room.is_open(0, rule, now_ms) {

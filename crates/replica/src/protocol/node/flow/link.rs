@@ -73,9 +73,15 @@ impl<C, W> Link<C, W> {
         self.peer == Peer::Unproven || self.lanes[size as usize].has_room(self.rule, now_ms)
     }
 
-    pub(super) fn has_room_for_reply(&mut self, promised: usize, size: Size, now_ms: u64) -> bool {
-        self.peer == Peer::Unproven
-            || self.lanes[size as usize].has_room_for_reply(promised, self.rule, now_ms)
+    /// Returns `None` if the peer acknowledges nothing, so that the link cannot tell.
+    pub(super) fn has_room_for_reply(
+        &mut self,
+        promised: usize,
+        size: Size,
+        now_ms: u64,
+    ) -> Option<bool> {
+        let lane = &mut self.lanes[size as usize];
+        (self.peer != Peer::Unproven).then(|| lane.has_room_for_reply(promised, self.rule, now_ms))
     }
 
     pub(super) const fn reserve(&mut self, bytes: usize) {
@@ -146,7 +152,7 @@ impl<C, W> Link<C, W> {
     ) {
         let size = Size::of(bytes);
         let lane = &mut self.lanes[size as usize];
-        let sent = if self.peer == Peer::Unproven || traffic == Traffic::Query {
+        let sent = if self.peer == Peer::Unproven {
             lane.note_sent(bytes, now_ms);
             Some(message)
         } else {

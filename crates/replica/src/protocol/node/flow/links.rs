@@ -120,16 +120,17 @@ impl<P: Policy> Links<P> {
     }
 
     /// Returns whether a read may start whose reply to `peer` follows `promised` bytes of others.
+    /// Returns `None` for a peer that acknowledges nothing.
     pub(crate) fn has_room_for_reply(
         &mut self,
         peer: NodeId,
         promised: usize,
         size: Size,
         now_ms: u64,
-    ) -> bool {
+    ) -> Option<bool> {
         self.links
-            .get_mut(&peer)
-            .is_none_or(|link| link.has_room_for_reply(promised, size, now_ms))
+            .get_mut(&peer)?
+            .has_room_for_reply(promised, size, now_ms)
     }
 
     /// Returns whether a request may start that goes to all `peers`, and waits for `needed` of them.

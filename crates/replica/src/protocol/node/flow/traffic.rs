@@ -17,8 +17,6 @@ const RANGE_BYTES: usize = 8;
 pub(super) enum Traffic {
     /// A request may wait for the message.
     Awaited,
-    /// The message asks for a value. It takes room but needs none, because its window bounds it.
-    Query,
     /// No request waits for the message, and the receiver can fetch its contents.
     Push,
 }
@@ -32,7 +30,6 @@ pub(super) fn of<P: Policy>(message: &MessageOf<P>) -> Option<(Traffic, usize)> 
         NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
             of_replication(&envelope.message)?
         }
-        NodeMessage::Forward { request, .. } if !request.command.is_write() => Traffic::Query,
         NodeMessage::Forward { .. }
         | NodeMessage::Answer {
             result:
@@ -53,13 +50,12 @@ pub(super) fn of<P: Policy>(message: &MessageOf<P>) -> Option<(Traffic, usize)> 
 const fn of_replication<C>(message: &Message<C>) -> Option<Traffic> {
     match message {
         Message::Repair { .. } => Some(Traffic::Push),
-        Message::Read { .. }
-        | Message::ReadSince { .. }
-        | Message::Hint(HintMessage::Read { .. }) => Some(Traffic::Query),
         Message::Write { .. }
         | Message::Writes { .. }
         | Message::Delta { .. }
         | Message::WriteBack { .. }
+        | Message::Read { .. }
+        | Message::ReadSince { .. }
         | Message::Prepare {
             is_withdrawn: false,
             ..
@@ -70,6 +66,7 @@ const fn of_replication<C>(message: &Message<C>) -> Option<Traffic> {
         | Message::Hint(
             HintMessage::Keep { .. }
             | HintMessage::HandOff { .. }
+            | HintMessage::Read { .. }
             | HintMessage::ReadAnswer {
                 listing: Some(_), ..
             },
