@@ -120,8 +120,8 @@ impl<P: Policy> Pending<P> {
     pub(super) fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
         let mut request = self.forwarded.clone();
         let left_ms = self.deadline_ms.saturating_sub(now.elapsed_ms);
-        // A sloppy read returns what it has at its deadline, and that reply needs time to arrive.
-        let share = if is_sloppy_read(&request) { 2 } else { 1 };
+        // A sloppy read returns what it has at its deadline. Each way may take as long as the read.
+        let share = if is_sloppy_read(&request) { 3 } else { 1 };
         request.timeout_ms = Some(left_ms.div_ceil(share));
         Next::Send {
             to: self.owners[self.asked],
