@@ -24,6 +24,7 @@ mod entries;
 mod event_log;
 mod exceptions;
 mod extend;
+mod key_index;
 mod knowledge;
 mod listing;
 mod lww_cell;
@@ -38,6 +39,8 @@ pub use change::Joined;
 pub use closed::Closed;
 pub use cut::{Cut, Interval};
 pub use event_log::EventLog;
+#[doc(hidden)]
+pub use key_index::KeyIndex;
 pub use knowledge::{Knowledge, Known};
 pub use listing::{Claim, IntervalListing, KeyListing, Listing};
 pub use lww_cell::{LwwCell, LwwEntry};

@@ -3,7 +3,7 @@
 use crdt::causal::{CausalContext, Dot, DotStore as _, Knows as _};
 use crdt::clock::LamportClock;
 use crdt::store::{
-    Budget, Cut, Delta, Knowledge, Listing, MapReplica, OwnerView, Promise, Promises,
+    Budget, Cut, Delta, KeyIndex, Knowledge, Listing, MapReplica, OwnerView, Promise, Promises,
 };
 use crdt::{Lattice as _, ReplicaId, Timestamp};
 use serde::Serialize;
@@ -398,7 +398,13 @@ impl<K: Kind> World<K> {
                     .filter(|_| is_loaded)
                     .collect();
                 (
-                    replica.delta_apart_from(asked, &queued, budget, weigh),
+                    replica.delta_apart_from(
+                        asked,
+                        &queued,
+                        &mut KeyIndex::default(),
+                        budget,
+                        weigh,
+                    ),
                     queued,
                 )
             }

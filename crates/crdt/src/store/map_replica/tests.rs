@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::MapReplica;
+use crate::store::KeyIndex;
 use crate::store::map_replica::Budget;
 use crate::{
     CausalContext, Cut, Dot, Knowledge, Lattice as _, Listing, LwwCell, MvCell, ReplicaId,
@@ -128,10 +129,12 @@ fn parts_of_a_reply_leave_no_context_for_keys_that_were_overwritten_later() {
             bytes: usize::MAX,
         };
         let mut peer = MapReplica::new(B);
+        let mut index = KeyIndex::default();
         let mut listed = 0;
         while peer.knowledge() != source.knowledge() {
             let nothing = CausalContext::default();
-            let part = source.delta_apart_from(peer.knowledge(), &nothing, budget, |_, _| 1);
+            let part =
+                source.delta_apart_from(peer.knowledge(), &nothing, &mut index, budget, |_, _| 1);
             for listing in &part.expect("nothing was trimmed").listings {
                 peer.join(listing).expect("another writer");
                 listed += 1;

@@ -10,6 +10,7 @@
 //! Replicated Database Maintenance*, 1987.
 
 mod audit;
+mod index;
 mod recent;
 
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use crate::protocol::Now;
 use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
 use audit::Audits;
 pub(super) use audit::Corrupt;
+use index::Index;
 use recent::Recent;
 
 /// Approximate size of a range of events in a message.
@@ -45,6 +47,7 @@ pub(super) struct AntiEntropy {
     truncations: BTreeMap<NodeId, u32>,
     pub(super) audits: Audits,
     pub(super) recent: Recent,
+    pub(super) index: Index,
     /// The peers that were asked to pause their pushes, and when each is asked again.
     pub(super) pauses: BTreeMap<NodeId, u64>,
 }
@@ -59,6 +62,7 @@ impl AntiEntropy {
             truncations: BTreeMap::new(),
             audits: Audits::default(),
             recent: Recent::default(),
+            index: Index::default(),
             pauses: BTreeMap::new(),
         }
     }
@@ -87,6 +91,7 @@ impl AntiEntropy {
     /// Starts the exchanges of one sync interval, and trims the event log.
     pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
         self.recent.tick(cx);
+        self.index.tick(cx);
         if cx.is_gossip() {
             let digest = cx.local.digest();
             let mut peers = cx.broadcast_targets();
@@ -153,9 +158,10 @@ impl AntiEntropy {
         *count >= 2
     }
 
-    /// Forgets the audits, because the node has discarded its data.
+    /// Forgets the audits and the index, because the node has discarded its data.
     pub(super) fn reset(&mut self) {
         self.audits = Audits::default();
+        self.index = Index::default();
     }
 }
 
@@ -193,6 +199,7 @@ pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base:
 /// `keeps_data` for as long as it accepts this reply, neither are the values that it has.
 pub(super) fn missing_entries<P: Policy>(
     cx: &mut Context<P>,
+    index: &mut Index,
     remote: &Knowledge<Bytes>,
     queued: &CausalContext,
     keeps_data: bool,
@@ -231,13 +238,16 @@ pub(super) fn missing_entries<P: Policy>(
     match cx
         .local
         .replica()
-        .delta_apart_from(&assumed, &queued, budget, weigh)
+        .delta_apart_from(&assumed, &queued, &mut index.keys, budget, weigh)
     {
         // A transfer would repeat the parts, so the peer had better start with it.
         Ok(delta) if delta.complete || log_reaches_back(cx, assumed.base()) => {
             let whole = delta.listings.into_iter();
             listings.extend(whole.map(|listing| without_known_value::<P>(listing, kept)));
             cx.counters.cut_answers += u64::from(!delta.complete);
+            if !delta.complete {
+                index.keep(cx);
+            }
             if delta.complete && !omits_events {
                 (listings, Extent::Complete)
             } else {

@@ -95,9 +95,16 @@ impl<P: Policy> Partition<P> {
     ) -> (Vec<StoreListing<P::Cell>>, Extent) {
         self.add_fenced_events_to_base();
         let cx = &mut self.cx;
+        let index = &mut self.anti_entropy.index;
         // A learner is sent no writes, and would fall further behind in another transfer.
         if is_learner {
-            return anti_entropy::missing_entries(cx, remote, &CausalContext::default(), false);
+            return anti_entropy::missing_entries(
+                cx,
+                index,
+                remote,
+                &CausalContext::default(),
+                false,
+            );
         }
 
         // A former learner may discard its copy until it has served. Versions up to 0.1.3 still
@@ -105,7 +112,7 @@ impl<P: Policy> Partition<P> {
         let keeps_data =
             cx.members.epoch() == 0 || cx.peers().has_completed(node_of(sender), sender);
         let queued = self.anti_entropy.recent.omitted(cx);
-        anti_entropy::missing_entries(cx, remote, &queued, keeps_data)
+        anti_entropy::missing_entries(cx, index, remote, &queued, keeps_data)
     }
 
     /// Returns whether `remote` has an event of this node that the local data lacks.

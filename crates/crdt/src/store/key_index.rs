@@ -1,0 +1,51 @@
+//! The events of each key, for a series of partial anti-entropy replies.
+
+use core::hash::{BuildHasher as _, Hash};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+
+use super::EventLog;
+use crate::causal::{CausalContext, Dot, DotRange};
+
+/// The reverse of an [`EventLog`], for the events that peers lack. Without it, each part of a reply
+/// would read the log entries of all further parts.
+///
+/// Only for the crate `replica`. Any release may remove it.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct KeyIndex {
+    indexed: CausalContext,
+    /// The events in `indexed`, by the hash of their key.
+    by_hash: HashMap<u64, SmallVec<[Dot; 1]>, FixedState>,
+}
+
+impl KeyIndex {
+    /// Returns the events that the index has. It does not shrink with the log.
+    pub const fn indexed(&self) -> &CausalContext {
+        &self.indexed
+    }
+
+    /// Adds each range of `events` up to its first event that the log lacks.
+    pub(super) fn add<K: Hash>(&mut self, log: &EventLog<K>, events: &CausalContext) {
+        for range in events.difference(&self.indexed).ranges() {
+            let mut last = None;
+            // A range may be far longer than the log.
+            for (dot, key) in log.names(range).map_while(|(dot, key)| Some((dot, key?))) {
+                self.by_hash.entry(hash(key)).or_default().push(dot);
+                last = Some(dot.counter);
+            }
+            self.indexed
+                .extend(last.map(|last| DotRange { last, ..range }));
+        }
+    }
+
+    /// Returns the indexed events of `key`, and those of any key with the same hash.
+    pub(super) fn events_of(&self, key: &impl Hash) -> &[Dot] {
+        self.by_hash.get(&hash(key)).map_or(&[], |dots| dots)
+    }
+}
+
+fn hash(key: &impl Hash) -> u64 {
+    foldhash::quality::FixedState::default().hash_one(key)
+}
