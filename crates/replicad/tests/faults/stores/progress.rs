@@ -53,7 +53,8 @@ fn overload(store: Store, &Overload { nodes, mbit, bytes }: &Overload) {
     cluster.network.limit_all(Some(mbit));
     let idle_rate = idle_bytes_per_second(&cluster);
 
-    let capacity = shape.capacity(mbit, bytes);
+    let capacity = shape.usable_capacity(mbit, bytes);
+    let offered = 5.0 * shape.capacity(mbit, bytes);
     // Writes that wait for no replica complete at once, and the links need long to carry them.
     let duration = match store {
         Store::Majority | Store::Timestamped => BURST + STEADY,
@@ -62,7 +63,7 @@ fn overload(store: Store, &Overload { nodes, mbit, bytes }: &Overload) {
     let bytes_before = cluster.network.total_bytes();
     let start = Instant::now();
     let writes = Writes::through_all(&cluster, "burst", bytes);
-    let pending = writes.at_rate(&cluster, 5.0 * capacity, lasting(duration));
+    let pending = writes.at_rate(&cluster, offered, lasting(duration));
     let recovery = time_to_recover(&cluster, &all);
     let records = cluster.collect(pending);
     let ends: Vec<Instant> = records.iter().filter_map(Record::succeeded).collect();

@@ -15,6 +15,10 @@ pub(super) const MIB: usize = 1 << 20;
 /// The default number of partitions for each node of a sharded store.
 const PARTITIONS_PER_NODE: u32 = 4;
 
+/// The share of a link that carries data: a packet of 1,514 bytes has 1,448, and may be answered by
+/// one of 66.
+const PAYLOAD_SHARE: f64 = 1_448.0 / (1_514.0 + 66.0);
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shape {
     pub(super) store: Store,
@@ -51,10 +55,14 @@ impl Shape {
         if !self.is_sharded() {
             return self.ids().collect();
         }
-        let partitions = PARTITIONS_PER_NODE * self.nodes;
-        let placement = Placement::new(self.nodes, self.replication_factor(), partitions);
+        let placement = self.placement();
         let replicas = placement.owners(placement.partition_of(key.as_bytes()));
         replicas.into_iter().map(|node| node.0).collect()
+    }
+
+    fn placement(self) -> Placement {
+        let partitions = PARTITIONS_PER_NODE * self.nodes;
+        Placement::new(self.nodes, self.replication_factor(), partitions)
     }
 
     /// Returns how often a value must cross a link, on average: once to each other replica, and
@@ -67,6 +75,18 @@ impl Shape {
     /// Returns the writes per second that fill all links, without any overhead.
     pub(super) fn capacity(self, mbit: u32, value_bytes: usize) -> f64 {
         f64::from(self.nodes) * bytes_per_second(mbit) / (self.transfers() * value_bytes as f64)
+    }
+
+    /// Returns the writes per second that fill the link of the node with the most keys, over TCP.
+    pub(super) fn usable_capacity(self, mbit: u32, value_bytes: usize) -> f64 {
+        let placement = self.placement();
+        let partitions_of = |node| {
+            let owners = placement.partitions().flat_map(|it| placement.owners(it));
+            owners.filter(|owner| owner.0 == node).count()
+        };
+        let most = self.ids().map(partitions_of).max().expect("a node");
+        let average = f64::from(PARTITIONS_PER_NODE * self.replication_factor());
+        self.capacity(mbit, value_bytes) * PAYLOAD_SHARE * average / most as f64
     }
 }
 
