@@ -29,6 +29,11 @@ impl Network {
             ));
             run(&format!("ip -n {name} addr add {}/24 dev eth0", ip(node)));
             run(&format!("ip -n {name} link set eth0 up"));
+            // The results must not depend on the machine's default. BBR loses up to a quarter of
+            // its packets in a short queue.
+            run(&format!(
+                "ip -n {name} route replace 10.77.0.0/24 dev eth0 congctl cubic"
+            ));
         }
         network
     }
