@@ -1,4 +1,4 @@
-//! Flow control between three nodes whose messages the test can lose or hold back.
+//! Flow control between nodes whose messages the test can lose or hold back.
 //!
 //! The tests of `progress` measure what it achieves on full links.
 
@@ -19,7 +19,7 @@ struct Flight {
 }
 
 impl Flight {
-    /// Nothing is forwarded here, so each `Life` belongs to flow control.
+    /// Unless a write is forwarded, each `Life` belongs to flow control.
     const fn is_signal(&self) -> bool {
         matches!(self.message, NodeMessage::Life { .. })
     }
@@ -40,7 +40,7 @@ enum Fate {
     IsLost,
 }
 
-/// Three replicas of all keys. The first takes the requests.
+/// Three replicas of each key. The first node takes the requests.
 struct Trio {
     nodes: Vec<Node<Lww>>,
     now: Now,
@@ -52,20 +52,28 @@ struct Trio {
 impl Trio {
     /// Connects the nodes over a network that gives each message its `fate`.
     fn new(fate: impl FnMut(&Flight) -> Fate) -> Self {
+        Self::among(3, fate)
+    }
+
+    /// Spreads the keys over `nodes` nodes.
+    fn among(nodes: u32, fate: impl FnMut(&Flight) -> Fate) -> Self {
         let now = Now::default();
         let open = |id| {
-            let mut config = Config::new(NodeId(id), 3);
+            let mut config = Config::new(NodeId(id), nodes).with_owners(3);
+            if nodes > 3 {
+                config.partitions = 4 * nodes;
+            }
             // Only pushed writes arrive during a test.
             config.sync_interval_ms = 600_000;
             let mut node = Node::bootstrap(config, id.into(), now).expect("a valid node");
             node.handle_upgraded();
-            for peer in (1..=3).filter(|peer| *peer != id) {
+            for peer in (1..=nodes).filter(|peer| *peer != id) {
                 node.handle_reachable(NodeId(peer), true, now);
             }
             node
         };
         let mut trio = Self {
-            nodes: (1..=3).map(open).collect(),
+            nodes: (1..=nodes).map(open).collect(),
             now,
             flights: Vec::new(),
             requests: 0,
@@ -77,9 +85,23 @@ impl Trio {
 
     fn put(&mut self, key: u64, bytes: usize, level: Level) {
         let put = Command::put(key.to_string().into(), vec![0; bytes].into());
-        let id = RequestId(self.requests);
+        self.call(NodeId(1), Request::new(put, level));
+    }
+
+    fn call(&mut self, node: NodeId, request: Request) -> u64 {
+        let id = self.requests;
         self.requests += 1;
-        self.nodes[0].handle_request(id, Request::new(put, level), self.now);
+        self.nodes[node.0 as usize - 1].handle_request(RequestId(id), request, self.now);
+        id
+    }
+
+    /// Returns a key whose replicas `are_wanted`, and those replicas.
+    fn key_with(&self, are_wanted: impl Fn(&[NodeId]) -> bool) -> (u64, Vec<NodeId>) {
+        let placement = self.nodes[0].config().placement();
+        let owners =
+            |key: u64| placement.owners(placement.partition_of(key.to_string().as_bytes()));
+        let mut keys = (0..1_000).map(|key| (key, owners(key)));
+        keys.find(|(_, owners)| are_wanted(owners)).expect("a key")
     }
 
     fn run(&mut self, ms: u64, mut fate: impl FnMut(&Flight) -> Fate) {
@@ -364,4 +386,76 @@ fn node_reports_refusals_only_until_a_waiting_request_starts() {
     trio.run(100, arrives);
     let pressure = trio.nodes[0].pressure(trio.now);
     assert!(pressure.is_overloaded && !pressure.is_refusing);
+}
+
+fn is_forwarded(owners: &[NodeId]) -> bool {
+    !owners.contains(&NodeId(1))
+}
+
+#[test]
+fn first_write_after_a_pause_avoids_a_replica_that_hangs() {
+    for pause_ms in [TIMEOUT_MS * 3 / 5, TIMEOUT_MS, 20 * TIMEOUT_MS] {
+        let mut trio = Trio::among(4, arrives);
+        let (key, owners) = trio.key_with(is_forwarded);
+        trio.put(key, 10, Level::Quorum);
+        trio.run(pause_ms, arrives);
+        trio.put(key, 20, Level::Quorum);
+        trio.run(TIMEOUT_MS + 100, |flight| {
+            if flight.to == owners[0] {
+                Fate::Waits
+            } else {
+                Fate::Arrives
+            }
+        });
+        trio.assert_all_succeeded();
+    }
+}
+
+#[test]
+fn absurd_report_of_slowness_fails_no_request() {
+    let mut trio = Trio::among(4, arrives);
+    let (key, owners) = trio.key_with(is_forwarded);
+    for owner in owners {
+        let report = NodeMessage::Life {
+            number: u64::MAX - 6,
+            life: u64::MAX,
+        };
+        trio.nodes[0].handle_message(owner, report, trio.now);
+    }
+    trio.put(key, 10, Level::Quorum);
+    trio.run(1_000, arrives);
+    trio.assert_all_succeeded();
+}
+
+#[test]
+fn writes_that_fill_the_way_back_do_not_starve_forwarded_reads() {
+    let mut trio = Trio::among(4, arrives);
+    let (read, owners) = trio.key_with(is_forwarded);
+    let writer = owners[0];
+    let (written, _) = trio.key_with(|it| it.contains(&writer) && it.contains(&NodeId(1)));
+    let mut reads = Vec::new();
+    for step in 0..1_000 {
+        for _ in 0..10 {
+            let put = Command::put(written.to_string().into(), vec![0; 4_000].into());
+            trio.call(writer, Request::new(put, Level::One));
+        }
+        if (100..400).contains(&step) {
+            let get = Command::get(read.to_string().into());
+            reads.push(trio.call(NodeId(1), Request::new(get, Level::Quorum)));
+        }
+        // The link carries half of the writes.
+        let mut budget = 5_u32;
+        trio.run(STEP_MS, |flight| {
+            if (flight.from, flight.to) != (writer, NodeId(1)) {
+                return Fate::Arrives;
+            } else if budget == 0 {
+                return Fate::Waits;
+            }
+            budget -= u32::from(flight.replication().is_some());
+            Fate::Arrives
+        });
+    }
+    for id in reads {
+        assert_eq!(trio.results.get(&id), Some(&Ok(())), "request {id}");
+    }
 }
