@@ -431,27 +431,29 @@ fn absurd_report_of_slowness_fails_no_request() {
 fn writes_that_fill_the_way_back_do_not_starve_forwarded_reads() {
     let mut trio = Trio::among(4, arrives);
     let (read, owners) = trio.key_with(is_forwarded);
-    let writer = owners[0];
-    let (written, _) = trio.key_with(|it| it.contains(&writer) && it.contains(&NodeId(1)));
+    let shared_key = |owner: &NodeId| {
+        let (key, _) = trio.key_with(|it| it.contains(owner) && it.contains(&NodeId(1)));
+        (*owner, key)
+    };
+    let writers: Vec<_> = owners.iter().map(shared_key).collect();
     let mut reads = Vec::new();
     for step in 0..1_000 {
-        for _ in 0..10 {
-            let put = Command::put(written.to_string().into(), vec![0; 4_000].into());
+        for (writer, key) in writers.repeat(4) {
+            let put = Command::put(key.to_string().into(), vec![0; 4_000].into());
             trio.call(writer, Request::new(put, Level::One));
         }
         if (100..400).contains(&step) {
             let get = Command::get(read.to_string().into());
             reads.push(trio.call(NodeId(1), Request::new(get, Level::Quorum)));
         }
-        // The link carries half of the writes.
-        let mut budget = 5_u32;
+        // Each link to the reader carries half of its writes.
+        let mut writes = [0; 5];
         trio.run(STEP_MS, |flight| {
-            if (flight.from, flight.to) != (writer, NodeId(1)) {
-                return Fate::Arrives;
-            } else if budget == 0 {
+            let carried = &mut writes[flight.from.0 as usize];
+            if flight.to == NodeId(1) && *carried == 2 {
                 return Fate::Waits;
             }
-            budget -= u32::from(flight.replication().is_some());
+            *carried += u32::from(flight.to == NodeId(1) && flight.replication().is_some());
             Fate::Arrives
         });
     }
