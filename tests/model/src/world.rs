@@ -68,6 +68,8 @@ pub(crate) struct Site<K: Kind> {
     /// Events of the base that the log may be unable to name: trimmed, or known by a transfer.
     pub(crate) nameless: BTreeSet<Dot>,
     renames: u64,
+    /// Kept for all replies of the replica, as a node may keep it.
+    index: KeyIndex,
 }
 
 /// What makes an answer complete: it carries promises, and must bring the receiver up to the sender.
@@ -127,6 +129,7 @@ impl<K: Kind> Site<K> {
         }
         Self {
             replica: MapReplica::new(identity(position, 0)),
+            index: KeyIndex::default(),
             clock: LamportClock::default(),
             view,
             promises: Promises::default(),
@@ -379,7 +382,7 @@ impl<K: Kind> World<K> {
         asked: &Knowledge<Key>,
         budget: Budget,
     ) -> Result<Option<Delta<Key, K::Cell>>, String> {
-        let replica = &self.sites[of].replica;
+        let Site { replica, index, .. } = &mut self.sites[of];
         let missing = replica.knowledge().base().difference(asked.base());
         let all_named = missing.dots().all(|dot| replica.log().key(dot).is_some());
         let weigh = |_: &Key, cell: &K::Cell| 1 + cell.dots().count();
@@ -398,13 +401,7 @@ impl<K: Kind> World<K> {
                     .filter(|_| is_loaded)
                     .collect();
                 (
-                    replica.delta_apart_from(
-                        asked,
-                        &queued,
-                        &mut KeyIndex::default(),
-                        budget,
-                        weigh,
-                    ),
+                    replica.delta_apart_from(asked, &queued, index, budget, weigh),
                     queued,
                 )
             }

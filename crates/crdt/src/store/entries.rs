@@ -99,6 +99,10 @@ impl<K, C, const MAX: usize> Entries<K, C, MAX> {
         }
     }
 
+    pub(super) const fn hasher(&self) -> &FixedState {
+        &self.hasher
+    }
+
     fn hash<Q: Hash + ?Sized>(&self, key: &Q) -> u32 {
         let hash = self.hasher.hash_one(key);
         (hash ^ (hash >> 32)) as u32

@@ -18,6 +18,7 @@ pub struct KeyIndex {
     indexed: CausalContext,
     /// The events in `indexed`, by the hash of their key.
     by_hash: HashMap<u64, SmallVec<[Dot; 1]>, FixedState>,
+    hasher: FixedState,
 }
 
 impl KeyIndex {
@@ -26,13 +27,23 @@ impl KeyIndex {
         &self.indexed
     }
 
-    /// Adds each range of `events` up to its first event that the log lacks.
-    pub(super) fn add<K: Hash>(&mut self, log: &EventLog<K>, events: &CausalContext) {
+    /// Adds each range of `events` up to its first event that the log lacks. An empty index
+    /// adopts the map's `hasher`, whose seed clients do not know.
+    pub(super) fn add<K: Hash>(
+        &mut self,
+        log: &EventLog<K>,
+        events: &CausalContext,
+        hasher: &FixedState,
+    ) {
+        if self.by_hash.is_empty() {
+            self.hasher.clone_from(hasher);
+        }
         for range in events.difference(&self.indexed).ranges() {
             let mut last = None;
             // A range may be far longer than the log.
             for (dot, key) in log.names(range).map_while(|(dot, key)| Some((dot, key?))) {
-                self.by_hash.entry(hash(key)).or_default().push(dot);
+                let hash = self.hasher.hash_one(key);
+                self.by_hash.entry(hash).or_default().push(dot);
                 last = Some(dot.counter);
             }
             self.indexed
@@ -42,10 +53,7 @@ impl KeyIndex {
 
     /// Returns the indexed events of `key`, and those of any key with the same hash.
     pub(super) fn events_of(&self, key: &impl Hash) -> &[Dot] {
-        self.by_hash.get(&hash(key)).map_or(&[], |dots| dots)
+        let hash = self.hasher.hash_one(key);
+        self.by_hash.get(&hash).map_or(&[], |dots| dots)
     }
-}
-
-fn hash(key: &impl Hash) -> u64 {
-    foldhash::quality::FixedState::default().hash_one(key)
 }

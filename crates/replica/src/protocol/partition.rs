@@ -428,6 +428,7 @@ impl<P: Policy> Partition<P> {
         // The changes since the previous batch are never saved.
         self.take_unsaved();
         self.cx.fetcher.reset();
+        self.anti_entropy.reset();
         self.lifecycle.fail(error.clone());
     }
 }

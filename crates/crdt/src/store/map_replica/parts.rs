@@ -18,11 +18,12 @@ use crate::store::map_replica::MapReplica;
 /// A key with more events outside a reply gets the whole local context, which is shorter.
 const MAX_OTHER_EVENTS: usize = 16;
 
-/// The events of the local base, by whether their keys were looked up.
+/// The events of the local base that a reply must account for, besides those that it names.
 struct Traced<'a> {
-    /// The other events, which both replicas have.
-    common: CausalContext,
+    /// The events that `index` assigns to their keys.
     events: CausalContext,
+    /// The remaining events, which both replicas have.
+    common: CausalContext,
     index: &'a KeyIndex,
 }
 
@@ -30,9 +31,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Computes a reply like [`delta_since`](Self::delta_since), for a peer to which the `queued`
     /// events are on their way. [`Delta::complete`] disregards those.
     ///
-    /// If the cells need a causal context, this adds all events that the peer lacks to `index`, which
-    /// the caller should keep for the next part, and for no other map. The reply then also covers up
-    /// to 16 later events of each key, beyond the budget.
+    /// If the cells need a causal context, a partial reply adds all events that the peer lacks to
+    /// `index`. Keep that for the next part, and use it for no other map. Such a reply also covers
+    /// up to 16 later events of each key, beyond the budget.
     /// Only for the crate `replica`. Any release may remove it.
     ///
     /// # Errors
@@ -53,8 +54,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         }
         let missing = self.missing_from(remote);
         let named = self.name_events(&missing.difference(queued), budget, &weigh)?;
+        let nothing = CausalContext::default();
+        let is_whole = named.is_all && queued.is_empty();
         let traced = (!named.by_key.is_empty())
-            .then(|| self.trace(remote, &missing, index))
+            .then(|| self.trace(remote, if is_whole { &nothing } else { &missing }, index))
             .flatten();
         let mut listings = Vec::new();
         for (key, (held, mut dots)) in named.by_key {
@@ -80,15 +83,15 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Ok(Delta { listings, complete })
     }
 
-    /// Indexes the events that the peer lacks or has beyond a gap. Returns `None` if the log lacks a
-    /// missing event.
+    /// Indexes the `missing` events, and those that the peer has beyond a gap. Returns `None` if
+    /// neither the log nor the index has a missing event.
     fn trace<'a>(
         &self,
         remote: &Knowledge<K>,
         missing: &CausalContext,
         index: &'a mut KeyIndex,
     ) -> Option<Traced<'a>> {
-        index.add(&self.log, missing);
+        index.add(&self.log, missing, self.map.entries.hasher());
         if !missing.difference(index.indexed()).is_empty() {
             return None;
         }
@@ -96,7 +99,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         let beyond_gaps = self
             .closed
             .existing(shared.ranges().filter(|run| run.first > 1).collect());
-        index.add(&self.log, &beyond_gaps);
+        index.add(&self.log, &beyond_gaps, self.map.entries.hasher());
         let mut events = beyond_gaps.intersection(index.indexed());
         let common = shared.difference(&events);
         events.join(missing);
@@ -111,6 +114,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
 impl Traced<'_> {
     /// Returns the traced events of `key` besides the `named` ones, unless they are too many.
     fn others_of(&self, key: &impl Hash, named: &[Dot]) -> Option<Vec<Dot>> {
+        if self.events.is_empty() {
+            return Some(Vec::new());
+        }
         let is_other = |dot: &Dot| self.events.contains(*dot) && named.binary_search(dot).is_err();
         let all = self.index.events_of(key).iter().rev().copied();
         let others: Vec<Dot> = all.filter(is_other).take(MAX_OTHER_EVENTS + 1).collect();

@@ -91,7 +91,6 @@ impl AntiEntropy {
     /// Starts the exchanges of one sync interval, and trims the event log.
     pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
         self.recent.tick(cx);
-        self.index.tick(cx);
         if cx.is_gossip() {
             let digest = cx.local.digest();
             let mut peers = cx.broadcast_targets();

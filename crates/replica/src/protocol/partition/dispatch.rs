@@ -235,6 +235,7 @@ impl<P: Policy> Partition<P> {
     /// Runs the periodic work of one sync interval.
     pub(super) fn tick(&mut self) {
         self.switch.forget_old(&self.cx.config, self.cx.now);
+        self.anti_entropy.index.tick(&self.cx);
         if !self.lifecycle.is_ready() {
             return self.tick_without_serving();
         }

@@ -20,7 +20,7 @@ impl Index {
     }
 
     /// Drops an index that no peer needs, or that has mostly trimmed events.
-    pub(super) fn tick<P: Policy>(&mut self, cx: &Context<P>) {
+    pub(crate) fn tick<P: Policy>(&mut self, cx: &Context<P>) {
         let logged = cx.local.replica().log().len() as u64;
         if cx.now.elapsed_ms >= self.kept_until_ms || self.keys.indexed().event_count() > 2 * logged
         {
