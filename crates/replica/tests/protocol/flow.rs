@@ -388,6 +388,19 @@ fn node_reports_refusals_only_until_a_waiting_request_starts() {
     assert!(pressure.is_overloaded && !pressure.is_refusing);
 }
 
+/// Lets each link that `is_slow` carry two pushed writes, and holds everything behind them.
+fn two_writes_per_link(is_slow: fn(&Flight) -> bool) -> impl FnMut(&Flight) -> Fate {
+    let mut writes = BTreeMap::new();
+    move |flight| {
+        let carried = writes.entry((flight.from, flight.to)).or_insert(0);
+        if is_slow(flight) && *carried == 2 {
+            return Fate::Waits;
+        }
+        *carried += u32::from(matches!(flight.replication(), Some(Message::Repair { .. })));
+        Fate::Arrives
+    }
+}
+
 fn is_forwarded(owners: &[NodeId]) -> bool {
     !owners.contains(&NodeId(1))
 }
@@ -446,16 +459,10 @@ fn writes_that_fill_the_way_back_do_not_starve_forwarded_reads() {
             let get = Command::get(read.to_string().into());
             reads.push(trio.call(NodeId(1), Request::new(get, Level::Quorum)));
         }
-        // Each link to the reader carries half of its writes.
-        let mut writes = [0; 5];
-        trio.run(STEP_MS, |flight| {
-            let carried = &mut writes[flight.from.0 as usize];
-            if flight.to == NodeId(1) && *carried == 2 {
-                return Fate::Waits;
-            }
-            *carried += u32::from(flight.to == NodeId(1) && flight.replication().is_some());
-            Fate::Arrives
-        });
+        trio.run(
+            STEP_MS,
+            two_writes_per_link(|flight| flight.to == NodeId(1)),
+        );
     }
     for id in reads {
         assert_eq!(trio.results.get(&id), Some(&Ok(())), "request {id}");

@@ -274,7 +274,7 @@ impl<P: Policy> Node<P> {
         let size = Size::of(needs.sent_bytes);
         let quorum = (replies, is_urgent(queued, now_ms));
         demand.charge = self.place_in_window(&needs, level, now_ms);
-        if demand.charge.is_none() && needs.reply.is_some() {
+        if demand.charge.is_none() && needs.only_value().is_some() {
             return None;
         } else if demand.charge.is_none()
             || !self.links.have_room(&needs.peers, quorum, size, now_ms)
@@ -291,9 +291,7 @@ impl<P: Policy> Node<P> {
     /// Returns the place of a request that waits for replicas, if its window has room.
     fn place_in_window(&mut self, needs: &Needs, level: Level, now_ms: u64) -> Option<Charge> {
         let rule = self.links.rule_for(&needs.peers);
-        let reply = needs
-            .reply
-            .filter(|_| needs.moved_bytes == needs.sent_bytes);
+        let reply = needs.only_value();
         let (node, bytes) = reply.unwrap_or((self.config.node, needs.moved_bytes));
         let charge = Charge::new(node, level, bytes);
         self.windows.empty_if_stuck(charge.window, rule, now_ms);
@@ -364,6 +362,11 @@ struct Needs {
 }
 
 impl Needs {
+    /// Returns the [`reply`](Self::reply) if no other message of the request carries a value.
+    fn only_value(&self) -> Option<(NodeId, usize)> {
+        self.reply.filter(|_| self.moved_bytes == self.sent_bytes)
+    }
+
     fn of<P: Policy>(partition: &Partition<P>, queued: &Queued<P::Write>) -> Self {
         let request = &queued.request;
         let stored_bytes = || {

@@ -65,8 +65,8 @@ impl<P: Policy> Partition<P> {
     /// Returns the peers to ask for a pause of `pause_ms`, after a message has arrived. `pusher` is
     /// its sender if it was a pushed write.
     ///
-    /// A replica that lacks much had better fetch the peers' new writes. While it does, any message
-    /// renews the pauses, because the few writes between two of them would leave gaps in its context.
+    /// A replica that lacks much had better fetch the peers' new writes. While it does, any
+    /// message renews the pauses, because the writes between two of them would leave gaps.
     pub(crate) fn peers_to_pause(&mut self, pusher: Option<NodeId>, pause_ms: u64) -> Vec<NodeId> {
         let cx = &self.cx;
         let now_ms = cx.now.elapsed_ms;

@@ -20,8 +20,8 @@ impl Complaints {
         self.reports.insert(from, (now_ms, delay_ms));
     }
 
-    /// Returns the longest delay that two peers have reported, if it exceeds half a span. One peer is
-    /// not enough, because a node with a slow disk finds all others slow.
+    /// Returns the longest delay that two peers have reported, if it exceeds half a span. One peer
+    /// is not enough, because a node with a slow disk finds all others slow.
     pub(super) fn delay_ms(&mut self, rule: Rule, now_ms: u64) -> Option<u64> {
         self.reports
             .retain(|_, (at_ms, _)| now_ms <= *at_ms + VALID_SPANS * rule.span_ms);

@@ -62,16 +62,17 @@ struct Held<M> {
 }
 
 impl<M> Lane<M> {
-    /// Returns whether a further request may start. Requests go ahead of held pushes.
+    /// Returns whether a further request may start. It goes ahead of held pushes only.
     pub(super) fn has_room(&mut self, rule: Rule, now_ms: u64) -> bool {
-        self.awaited.messages.is_empty() && self.room.is_open(self.reserved, rule, now_ms)
+        self.room
+            .is_open(self.reserved + self.awaited.bytes, rule, now_ms)
     }
 
     /// Returns whether a read may start whose reply follows `promised` bytes of other replies.
     ///
     /// The read and its queries cross three more links, so a queue of half a span is long enough.
-    /// An idle lane has room, because its promised replies wait for something else. A full one has
-    /// the least room, or writes would starve the reads.
+    /// An idle lane has room, because its promised replies wait for something else. A full one
+    /// admits a few reads, or writes would starve them.
     pub(super) fn has_room_for_reply(&mut self, promised: usize, rule: Rule, now_ms: u64) -> bool {
         let in_flight = self.room.in_flight();
         in_flight.min(promised) < rule.least_bytes / 2

@@ -73,7 +73,7 @@ impl<C, W> Link<C, W> {
         self.peer == Peer::Unproven || self.lanes[size as usize].has_room(self.rule, now_ms)
     }
 
-    /// Returns `None` if the peer acknowledges nothing, so that the link cannot tell.
+    /// Returns `None` if the peer has sent no signal, so that the link cannot tell.
     pub(super) fn has_room_for_reply(
         &mut self,
         promised: usize,

@@ -120,7 +120,7 @@ impl<P: Policy> Links<P> {
     }
 
     /// Returns whether a read may start whose reply to `peer` follows `promised` bytes of others.
-    /// Returns `None` for a peer that acknowledges nothing.
+    /// Returns `None` for a peer that has sent no signal.
     pub(crate) fn has_room_for_reply(
         &mut self,
         peer: NodeId,
