@@ -12,6 +12,9 @@ use crate::plan::{MBIT, Plan, Store, TIMEOUT_MS};
 use crate::policies::Stores;
 use crate::world::{Call, World};
 
+/// A reader that has so many keys in a row probably has all.
+const MOST_TRIED_KEYS: usize = 200;
+
 /// A cluster and its clients.
 pub(crate) struct Run<P: Stores> {
     pub(crate) plan: Plan,
@@ -78,7 +81,8 @@ impl<P: Stores> Run<P> {
         let mut keys = self.writes[first..]
             .iter()
             .chain(&self.writes)
-            .map(|(key, _)| key);
+            .map(|(key, _)| key)
+            .take(MOST_TRIED_KEYS);
         let key = keys.find(|key| machine.node.partition_for(key).is_none());
         let get = Command::get(key.unwrap_or(&self.writes[first].0).clone());
         self.world.call(node, Request::new(get, self.plan.level));
