@@ -104,6 +104,27 @@ fn forwarded_write_that_waits_at_its_replica_is_not_sent_to_another() {
 }
 
 #[test]
+fn nodes_do_not_forward_a_large_value_to_each_replica_at_once() {
+    assert_all_pass([
+        Plan {
+            seed: 2_657,
+            level: Level::Quorum,
+            nodes: 4,
+            latency_ms: 10,
+            commit_ms: 20,
+            ..Plan::new(Store::Causal, 2, 100_000, Trouble::Writes(20))
+        },
+        Plan {
+            seed: 2_161,
+            values: Values::Register,
+            level: Level::Linearizable,
+            nodes: 9,
+            ..Plan::new(Store::Causal, 8, 1 << 20, Trouble::Writes(20))
+        },
+    ]);
+}
+
+#[test]
 fn replica_with_half_the_rate_fails_no_quorum_write() {
     assert_all_pass([Plan {
         seed: 84,

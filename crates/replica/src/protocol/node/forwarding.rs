@@ -227,6 +227,7 @@ impl<P: Policy> Forwards<P> {
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
         let mut stay = Stay {
             charge: Charge::new(owners[asked], forwarded.level, charged_bytes),
+            share: None,
             number,
             since_ms: now.elapsed_ms,
             is_measured: !is_sloppy_read(&forwarded),

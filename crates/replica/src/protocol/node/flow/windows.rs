@@ -38,6 +38,13 @@ struct Window {
     generation: u64,
 }
 
+impl WindowId {
+    /// Returns the window of `node` for the same level and size.
+    pub(crate) const fn of(self, node: NodeId) -> Self {
+        Self { node, ..self }
+    }
+}
+
 impl Charge {
     pub(crate) const fn new(node: NodeId, level: Level, bytes: usize) -> Self {
         let window = WindowId {

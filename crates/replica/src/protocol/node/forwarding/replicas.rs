@@ -5,6 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::api::{Config, NodeId};
 use crate::protocol::node::flow::{Charge, Rule, Size, WindowId, Windows};
 
+/// Names the windows that count the large requests to all replicas together.
+///
+/// A message of any size fits into an open room. If each node could forward one large value to each
+/// replica at once, most would arrive too late to start.
+const ALL_REPLICAS: NodeId = NodeId(0);
+
 /// What a forwarding node knows about the replicas.
 #[derive(Default)]
 pub(super) struct Replicas {
@@ -30,6 +36,8 @@ pub(super) struct Replicas {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Stay {
     pub(super) charge: Charge,
+    /// The place of a large request in the window for [all replicas](ALL_REPLICAS).
+    pub(super) share: Option<Charge>,
     pub(super) number: u64,
     pub(super) since_ms: u64,
     /// Whether the stay's duration shows the replica's speed. A sloppy read waits for the slowest
@@ -88,14 +96,23 @@ impl Replicas {
 
     pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
         // Under congestion, the requests wait for the replica's links, which this node cannot see.
-        if !self.is_congested(window.node, now_ms.saturating_sub(rule.span_ms)) {
-            self.windows.empty_if_stuck(window, rule, now_ms);
-        }
-        self.windows.has_room(window, rule, now_ms)
+        let is_congested = self.is_congested(window.node, now_ms.saturating_sub(rule.span_ms));
+        let shared = (window.size == Size::Large).then_some(window.of(ALL_REPLICAS));
+        shared.into_iter().chain([window]).all(|window| {
+            if !is_congested {
+                self.windows.empty_if_stuck(window, rule, now_ms);
+            }
+            self.windows.has_room(window, rule, now_ms)
+        })
     }
 
     pub(super) fn begin(&mut self, stay: &mut Stay) {
         self.windows.take(&mut stay.charge, stay.since_ms);
+        if stay.charge.window.size == Size::Large {
+            let share = stay.share.insert(stay.charge);
+            share.window = share.window.of(ALL_REPLICAS);
+            self.windows.take(share, stay.since_ms);
+        }
         if stay.is_measured {
             self.asked
                 .insert((stay.charge.window.node, stay.since_ms, stay.number));
@@ -106,6 +123,9 @@ impl Replicas {
     pub(super) fn end(&mut self, stay: Stay, is_success: bool, config: &Config, now_ms: u64) {
         let window = stay.charge.window;
         self.windows.free(stay.charge, is_success, config, now_ms);
+        if let Some(share) = stay.share {
+            self.windows.free(share, is_success, config, now_ms);
+        }
         if !stay.is_measured {
             return;
         }
