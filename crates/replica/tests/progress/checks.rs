@@ -144,6 +144,8 @@ impl<P: Stores> Run<P> {
             Trouble::SlowLink => machine.link.bytes_per_ms = MBIT,
             _ => machine.busy_until_ms = u64::MAX,
         }
+        // A slow disk has no effect until it has a write, and under a light load that may be late.
+        self.write_new_of(slow);
         self.offer(load, DEAD_MS, request);
         if self.plan.trouble == Trouble::Pause {
             self.world.set_connected(slow, false);

@@ -56,6 +56,14 @@ impl<P: Stores> Run<P> {
         self.write(key.into());
     }
 
+    /// Writes a new key of which `replica` is a replica.
+    pub(crate) fn write_new_of(&mut self, replica: NodeId) {
+        let node = &self.world.machine(replica).node;
+        let mut keys = (0..).map(|number| Bytes::from(format!("{replica} {number}")));
+        let key = keys.find(|key| node.partition_for(key).is_some());
+        self.write(key.expect("the node has a partition"));
+    }
+
     /// Writes a new key with the probability `new`, and otherwise an old one.
     pub(crate) fn write_new_or_old(&mut self, new: f64) {
         match self.writes.choose(&mut self.rng).cloned() {
