@@ -3,10 +3,11 @@
 //! The tests of `progress` measure what it achieves on full links.
 
 use bytes::Bytes;
+use crdt::Timestamp;
 use replica::api::{PartitionId, RequestId};
 use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now};
 use replica::storage::StorageError;
-use replica::{Command, Config, Level, Lww, NodeId, Request, RequestError};
+use replica::{ClockKind, Command, Config, Level, Lww, NodeId, Request, RequestError};
 use std::collections::BTreeMap;
 
 const TIMEOUT_MS: u64 = 5_000;
@@ -52,17 +53,15 @@ struct Trio {
 impl Trio {
     /// Connects the nodes over a network that gives each message its `fate`.
     fn new(fate: impl FnMut(&Flight) -> Fate) -> Self {
-        Self::among(3, fate)
+        Self::with(&Config::new(NodeId(1), 3), fate)
     }
 
-    /// Spreads the keys over `nodes` nodes.
-    fn among(nodes: u32, fate: impl FnMut(&Flight) -> Fate) -> Self {
+    fn with(config: &Config, fate: impl FnMut(&Flight) -> Fate) -> Self {
         let now = Now::default();
+        let nodes = config.nodes;
         let open = |id| {
-            let mut config = Config::new(NodeId(id), nodes).with_owners(3);
-            if nodes > 3 {
-                config.partitions = 4 * nodes;
-            }
+            let mut config = config.clone();
+            config.node = NodeId(id);
             // Only pushed writes arrive during a test.
             config.sync_interval_ms = 600_000;
             let mut node = Node::bootstrap(config, id.into(), now).expect("a valid node");
@@ -401,6 +400,13 @@ fn two_writes_per_link(is_slow: fn(&Flight) -> bool) -> impl FnMut(&Flight) -> F
     }
 }
 
+/// Returns a configuration in which each node lacks some keys.
+fn four_nodes() -> Config {
+    let mut config = Config::new(NodeId(1), 4).with_owners(3);
+    config.partitions = 16;
+    config
+}
+
 fn is_forwarded(owners: &[NodeId]) -> bool {
     !owners.contains(&NodeId(1))
 }
@@ -408,7 +414,7 @@ fn is_forwarded(owners: &[NodeId]) -> bool {
 #[test]
 fn first_write_after_a_pause_avoids_a_replica_that_hangs() {
     for pause_ms in [TIMEOUT_MS * 3 / 5, TIMEOUT_MS, 20 * TIMEOUT_MS] {
-        let mut trio = Trio::among(4, arrives);
+        let mut trio = Trio::with(&four_nodes(), arrives);
         let (key, owners) = trio.key_with(is_forwarded);
         trio.put(key, 10, Level::Quorum);
         trio.run(pause_ms, arrives);
@@ -426,7 +432,7 @@ fn first_write_after_a_pause_avoids_a_replica_that_hangs() {
 
 #[test]
 fn absurd_report_of_slowness_fails_no_request() {
-    let mut trio = Trio::among(4, arrives);
+    let mut trio = Trio::with(&four_nodes(), arrives);
     let (key, owners) = trio.key_with(is_forwarded);
     for owner in owners {
         let report = NodeMessage::Life {
@@ -442,7 +448,7 @@ fn absurd_report_of_slowness_fails_no_request() {
 
 #[test]
 fn writes_that_fill_the_way_back_do_not_starve_forwarded_reads() {
-    let mut trio = Trio::among(4, arrives);
+    let mut trio = Trio::with(&four_nodes(), arrives);
     let (read, owners) = trio.key_with(is_forwarded);
     let shared_key = |owner: &NodeId| {
         let (key, _) = trio.key_with(|it| it.contains(owner) && it.contains(&NodeId(1)));
@@ -467,4 +473,57 @@ fn writes_that_fill_the_way_back_do_not_starve_forwarded_reads() {
     for id in reads {
         assert_eq!(trio.results.get(&id), Some(&Ok(())), "request {id}");
     }
+}
+
+#[test]
+fn read_that_a_busy_replica_refuses_goes_to_the_next() {
+    let mut trio = Trio::with(&four_nodes(), arrives);
+    let (key, owners) = trio.key_with(is_forwarded);
+    let get = Command::get(key.to_string().into());
+    trio.call(NodeId(1), Request::new(get, Level::Quorum));
+    trio.take_outputs();
+    let refusal = match trio.flights.pop().expect("the read is forwarded").message {
+        NodeMessage::Forward { number, .. } => NodeMessage::Answer {
+            number,
+            result: Err(RequestError::Deadline {
+                answered: 0,
+                needed: 1,
+                may_take_effect: false,
+            }),
+        },
+        other => panic!("{other:?}"),
+    };
+    trio.nodes[0].handle_message(owners[0], refusal, trio.now);
+    trio.run(100, arrives);
+    trio.assert_all_succeeded();
+}
+
+#[test]
+fn reads_leave_a_replica_whose_replies_queue_up() {
+    let mut config = four_nodes();
+    config.clock = ClockKind::Caller;
+    let mut trio = Trio::with(&config, arrives);
+    let (key, owners) = trio.key_with(is_forwarded);
+    let put = Command::put(key.to_string().into(), vec![0; 100_000].into()).at(Timestamp(1));
+    trio.call(owners[0], Request::new(put, Level::All));
+    trio.run(100, arrives);
+    let is_large_reply = |flight: &Flight| {
+        matches!(flight.message, NodeMessage::Answer { .. })
+            || flight.message.follows_large_messages()
+    };
+    let mut asked = Vec::new();
+    for _ in 0..8 {
+        asked.clear();
+        let get = Command::get(key.to_string().into());
+        trio.call(NodeId(1), Request::new(get, Level::Sloppy));
+        trio.run(500, |flight| {
+            if matches!(flight.message, NodeMessage::Forward { .. }) {
+                asked.push(flight.to);
+            } else if flight.from == owners[0] && is_large_reply(flight) {
+                return Fate::Waits;
+            }
+            Fate::Arrives
+        });
+    }
+    assert_eq!(asked, [owners[1]]);
 }

@@ -172,16 +172,10 @@ impl<P: Policy> Node<P> {
                 }
                 self.start_queued(now);
             }
-            Signal::Slow(delay_ms) => {
-                // The report outlasts the acknowledgement after it, even that of a distant peer.
-                let timeout_ms = self.config.request_timeout_ms;
-                self.forwards.note_report(
-                    from,
-                    delay_ms.min(timeout_ms),
-                    now.elapsed_ms + timeout_ms,
-                );
-            }
-            Signal::Congested(_) => {
+            Signal::Slow(delay_ms) => self.note_report(from, delay_ms, now),
+            Signal::Congested(delay_ms) => {
+                // The sender's replies would wait in that queue.
+                self.note_report(from, delay_ms, now);
                 self.forwards.note_congestion(from, until_ms);
                 for partition in self.partitions.values_mut() {
                     partition.note_congestion(until_ms);
@@ -192,6 +186,16 @@ impl<P: Policy> Node<P> {
                     partition.pause_pushes(from, until_ms);
                 }
             }
+        }
+    }
+
+    /// Records that requests would wait `delay_ms` for `peer`. A short wait is no reason to leave it.
+    fn note_report(&mut self, peer: NodeId, delay_ms: u64, now: Now) {
+        // The report outlasts any fresh acknowledgement, even that of a distant peer.
+        let timeout_ms = self.config.request_timeout_ms;
+        if delay_ms > self.links.rule.span_ms / 2 {
+            self.forwards
+                .note_report(peer, delay_ms.min(timeout_ms), now.elapsed_ms + timeout_ms);
         }
     }
 

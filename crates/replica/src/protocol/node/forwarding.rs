@@ -186,7 +186,7 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
-    /// Records that other nodes wait `delay_ms` for `node`. The report counts until `until_ms`.
+    /// Records that `node` has reported a delay of `delay_ms`. The report counts until `until_ms`.
     pub(super) fn note_report(&mut self, node: NodeId, delay_ms: u64, until_ms: u64) {
         self.replicas.note_report(node, delay_ms, until_ms);
     }
@@ -266,6 +266,7 @@ impl<P: Policy> Forwards<P> {
         now: Now,
     ) -> Option<Next<P>> {
         let pending = self.pending.get_mut(&number)?;
+        let mut is_refusal = result.as_ref().is_err_and(RequestError::is_of_one_owner);
         if let Err(RequestError::Deadline {
             may_take_effect: false,
             ..
@@ -273,8 +274,8 @@ impl<P: Policy> Forwards<P> {
         {
             let until_ms = now.elapsed_ms + Rule::new(config).span_ms;
             self.replicas.note_congestion(from, until_ms);
+            is_refusal = pending.may_read_elsewhere(&self.replicas, config, now.elapsed_ms);
         }
-        let is_refusal = result.as_ref().is_err_and(RequestError::is_of_one_owner);
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
             // The request has already moved on to another replica.
             return None;

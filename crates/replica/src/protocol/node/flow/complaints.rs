@@ -20,14 +20,13 @@ impl Complaints {
         self.reports.insert(from, (now_ms, delay_ms));
     }
 
-    /// Returns the longest delay that two peers have reported, if it exceeds half a span. One peer
-    /// is not enough, because a node with a slow disk finds all others slow.
+    /// Returns the longest delay that two peers have reported. One is not enough, because a node
+    /// with a slow disk finds all others slow.
     pub(super) fn delay_ms(&mut self, rule: Rule, now_ms: u64) -> Option<u64> {
         self.reports
             .retain(|_, (at_ms, _)| now_ms <= *at_ms + VALID_SPANS * rule.span_ms);
         let mut delays_ms: Vec<u64> = self.reports.values().map(|(_, ms)| *ms).collect();
         delays_ms.sort_unstable();
-        let second_ms = delays_ms.into_iter().nth_back(1);
-        second_ms.filter(|ms| *ms > rule.span_ms / 2)
+        delays_ms.into_iter().nth_back(1)
     }
 }

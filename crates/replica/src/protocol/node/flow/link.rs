@@ -122,9 +122,9 @@ impl<C, W> Link<C, W> {
 
     /// Returns whether messages to the peer wait in a long queue.
     pub(super) fn is_congested(&self, now_ms: u64) -> bool {
-        let usual_ms = self
-            .shortest_ms
-            .saturating_add(self.rule.span_ms / CONGESTED_DIVISOR);
+        // Before the first measurement, the peer may be as distant as the span allows.
+        let distance_ms = self.shortest_ms.min(self.rule.span_ms);
+        let usual_ms = distance_ms + self.rule.span_ms / CONGESTED_DIVISOR;
         let is_late = |size| self.delay_ms(size, now_ms) > usual_ms;
         self.peer == Peer::Acknowledging && Size::ALL.into_iter().any(is_late)
     }

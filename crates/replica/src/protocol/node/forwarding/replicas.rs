@@ -23,7 +23,7 @@ pub(super) struct Replicas {
     /// Time alone does not clear a long delay, because a write that tried the replica again could
     /// fail and must not be repeated elsewhere.
     delays_ms: BTreeMap<(NodeId, Size), u64>,
-    /// How long other nodes wait for each replica by its own report, and until when that counts.
+    /// The delay that each replica has reported, and until when that counts.
     reports: BTreeMap<NodeId, (u64, u64)>,
     /// Until when each replica counts as congested: its links have a queue, or it refuses requests.
     congested_until_ms: BTreeMap<NodeId, u64>,
