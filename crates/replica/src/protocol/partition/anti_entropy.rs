@@ -157,7 +157,7 @@ impl AntiEntropy {
         *count >= 2
     }
 
-    /// Forgets the audits and the index, because the node has discarded its data.
+    /// Forgets the audits and the index, because the node has discarded its data or has failed.
     pub(super) fn reset(&mut self) {
         self.audits = Audits::default();
         self.index = Index::default();

@@ -97,16 +97,17 @@ impl<P: Policy> Pending<P> {
         }
     }
 
-    /// Returns whether a read that a busy replica has refused stands a chance at the next one.
-    pub(super) fn may_read_elsewhere(
+    /// Returns whether a request that a busy replica has refused stands a chance at the next one.
+    pub(super) fn has_alternative(
         &self,
         replicas: &Replicas,
         config: &Config,
         now_ms: u64,
     ) -> bool {
-        !self.forwarded.command.is_write()
-            && now_ms + config.resend_ms < self.deadline_ms
-            && !replicas.is_congested(self.owners[self.next(replicas, config, now_ms)], now_ms)
+        let next = self.owners[self.next(replicas, config, now_ms)];
+        now_ms + config.resend_ms < self.deadline_ms
+            && !replicas.is_avoided(next)
+            && !replicas.is_congested(next, now_ms)
     }
 
     /// Turns to the [next](Self::next) owner.
