@@ -154,6 +154,16 @@ fn first_write_after_a_pause_avoids_a_slow_replica() {
 }
 
 #[test]
+fn replica_that_is_slow_is_left_although_the_others_are_not_fast() {
+    assert_all_pass([Plan {
+        seed: 3_697,
+        values: Values::Register,
+        nodes: 4,
+        ..Plan::new(Store::Causal, 2, 100_000, Trouble::SlowDisk(1_000))
+    }]);
+}
+
+#[test]
 fn forwarded_sloppy_read_beside_a_slow_replica_replies_in_time() {
     assert_all_pass([Plan {
         seed: 182,
@@ -201,5 +211,16 @@ fn reply_is_not_taken_for_that_to_a_request_during_the_absence() {
 
 #[test]
 fn pipelining_client_is_not_refused_after_a_stall() {
-    assert_all_pass([Plan::new(Store::Majority, 50, 100_000, Trouble::Pipeline)]);
+    let forwarding = Plan {
+        seed: 4_814,
+        level: Level::Linearizable,
+        nodes: 9,
+        latency_ms: 40,
+        commit_ms: 20,
+        ..Plan::new(Store::Causal, 50, 100_000, Trouble::Pipeline)
+    };
+    assert_all_pass([
+        Plan::new(Store::Majority, 50, 100_000, Trouble::Pipeline),
+        forwarding,
+    ]);
 }

@@ -13,8 +13,8 @@ use crate::protocol::{Now, Partition, State};
 /// While requests wait, a node reviews them after this part of the retransmission timeout.
 const REVIEW_DIVISOR: u64 = 10;
 
-/// A request that has waited for this part of its timeout needs room only at a quorum, and no fresh
-/// measurement of its replica.
+/// A request that has waited for this part of its timeout needs room only at a quorum or at its
+/// replica, and no fresh measurement of that replica.
 const URGENT_DIVISOR: u64 = 3;
 
 /// The room that a request takes when it starts.
@@ -331,17 +331,18 @@ impl<P: Policy> Node<P> {
             return Some(demand);
         };
         let level = queued.request.level;
+        let is_urgent = is_urgent(queued, now_ms);
         // A write may be unable to leave a replica that turns out to be slow.
         if queued.request.command.is_write()
             && !self.links.refresh(replica, now_ms, &mut self.outputs)
-            && !is_urgent(queued, now_ms)
+            && !is_urgent
         {
             return None;
         }
         let window = Charge::new(replica, level, queued.bytes).window;
         let rule = self.links.rule_for(&[replica]);
         demand.messages.push((replica, queued.bytes));
-        let has_room = self.forwards.has_room(window, rule, now_ms)
+        let has_room = self.forwards.has_room((window, is_urgent), rule, now_ms)
             && self.links.has_room(replica, size, now_ms)
             && !self.links.is_wished(replica, (level, size));
         has_room.then_some(demand)

@@ -170,8 +170,13 @@ impl<P: Policy> Forwards<P> {
             .unwrap_or(0)
     }
 
-    pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
-        self.replicas.has_room(window, rule, now_ms)
+    pub(super) fn has_room(
+        &mut self,
+        (window, is_urgent): (WindowId, bool),
+        rule: Rule,
+        now_ms: u64,
+    ) -> bool {
+        self.replicas.has_room((window, is_urgent), rule, now_ms)
     }
 
     /// Records how long `node` has taken to acknowledge messages of `size`.

@@ -58,8 +58,8 @@ impl Replicas {
         let mut delays_ms = candidates
             .map(|node| (!self.is_avoided(node)).then(|| self.delay_ms(node, size, now_ms)));
         let fastest_ms = delays_ms.clone().flatten().min()?;
-        let margin_ms = (3 * fastest_ms)
-            .min(Rule::new(config).span_ms)
+        let margin_ms = (2 * fastest_ms)
+            .min(Rule::new(config).span_ms / 2)
             .max(config.resend_ms);
         delays_ms.position(|delay_ms| delay_ms.is_some_and(|ms| ms <= fastest_ms + margin_ms))
     }
@@ -94,10 +94,16 @@ impl Replicas {
         self.reports.remove(&node);
     }
 
-    pub(super) fn has_room(&mut self, window: WindowId, rule: Rule, now_ms: u64) -> bool {
+    /// An urgent request needs no room in the shared window, which a slow replica may be holding.
+    pub(super) fn has_room(
+        &mut self,
+        (window, is_urgent): (WindowId, bool),
+        rule: Rule,
+        now_ms: u64,
+    ) -> bool {
         // Under congestion, the requests wait for the replica's links, which this node cannot see.
         let is_congested = self.is_congested(window.node, now_ms.saturating_sub(rule.span_ms));
-        let shared = (window.size == Size::Large).then_some(window.of(ALL_REPLICAS));
+        let shared = (window.size == Size::Large && !is_urgent).then_some(window.of(ALL_REPLICAS));
         shared.into_iter().chain([window]).all(|window| {
             if !is_congested {
                 self.windows.empty_if_stuck(window, rule, now_ms);
