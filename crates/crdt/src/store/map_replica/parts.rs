@@ -9,8 +9,8 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 use super::answers::{Budget, Delta, Truncated};
-use crate::Lattice as _;
 use crate::causal::{CausalContext, Cell, Dot, DotRange};
+use crate::lattice::Lattice as _;
 use crate::store::key_index::KeyIndex;
 use crate::store::knowledge::Knowledge;
 use crate::store::map_replica::MapReplica;
