@@ -84,7 +84,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     }
 
     /// Indexes the `missing` events, and those that the peer has beyond a gap. Returns `None` if
-    /// neither the log nor the index has a missing event.
+    /// some missing event is in neither the log nor the index.
     fn trace<'a>(
         &self,
         remote: &Knowledge<K>,
