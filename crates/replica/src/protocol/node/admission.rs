@@ -165,10 +165,12 @@ impl<P: Policy> Node<P> {
             Signal::Mark(..) => {}
             Signal::Acknowledgement(size, _) => {
                 if let Some(sample) = sample.filter(|sample| sample.bytes > 0) {
-                    self.forwards.note_delay(from, size, sample.delay_ms);
+                    self.forwards
+                        .replicas
+                        .note_delay(from, size, sample.delay_ms);
                 }
                 if self.links.is_congested(from, now.elapsed_ms) {
-                    self.forwards.note_congestion(from, until_ms);
+                    self.forwards.replicas.note_congestion(from, until_ms);
                 }
                 self.start_queued(now);
             }
@@ -176,7 +178,7 @@ impl<P: Policy> Node<P> {
             Signal::Congested(delay_ms) => {
                 // The sender's replies would wait in that queue.
                 self.note_report(from, delay_ms, now);
-                self.forwards.note_congestion(from, until_ms);
+                self.forwards.replicas.note_congestion(from, until_ms);
                 for partition in self.partitions.values_mut() {
                     partition.note_congestion(until_ms);
                 }
@@ -194,8 +196,11 @@ impl<P: Policy> Node<P> {
         // The report outlasts any fresh acknowledgement, even that of a distant peer.
         let timeout_ms = self.config.request_timeout_ms;
         if delay_ms > self.links.rule.span_ms / 2 {
-            self.forwards
-                .note_report(peer, delay_ms.min(timeout_ms), now.elapsed_ms + timeout_ms);
+            self.forwards.replicas.note_report(
+                peer,
+                delay_ms.min(timeout_ms),
+                now.elapsed_ms + timeout_ms,
+            );
         }
     }
 
@@ -322,8 +327,11 @@ impl<P: Policy> Node<P> {
         let size = Size::of(queued.bytes);
         for &owner in &owners {
             for size in Size::ALL.into_iter().filter(|it| *it <= size) {
-                self.forwards
-                    .note_wait(owner, size, self.links.delay_ms(owner, size, now_ms));
+                self.forwards.replicas.note_wait(
+                    owner,
+                    size,
+                    self.links.delay_ms(owner, size, now_ms),
+                );
             }
         }
         let Some(&replica) = owners.get(self.forwards.choose(&owners, size, &self.config, now_ms))
@@ -342,7 +350,10 @@ impl<P: Policy> Node<P> {
         let window = Charge::new(replica, level, queued.bytes).window;
         let rule = self.links.rule_for(&[replica]);
         demand.messages.push((replica, queued.bytes));
-        let has_room = self.forwards.has_room((window, is_urgent), rule, now_ms)
+        let has_room = self
+            .forwards
+            .replicas
+            .has_room((window, is_urgent), rule, now_ms)
             && self.links.has_room(replica, size, now_ms)
             && !self.links.is_wished(replica, (level, size));
         has_room.then_some(demand)

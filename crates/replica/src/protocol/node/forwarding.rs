@@ -5,7 +5,7 @@ mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::flow::{Charge, HEADER_BYTES, Rule, Size, WindowId};
+use super::flow::{Charge, HEADER_BYTES, Rule, Size};
 use super::{Answer, MessageOf};
 use crate::api::panics::caught;
 use crate::api::{Config, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
@@ -25,7 +25,7 @@ pub(super) struct Forwards<P: Policy> {
     boot_id: u64,
     /// The forwarding epoch that each replica has reported.
     epochs: BTreeMap<NodeId, u64>,
-    replicas: Replicas,
+    pub(super) replicas: Replicas,
     /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
     /// How often a request was sent again.
@@ -168,37 +168,6 @@ impl<P: Policy> Forwards<P> {
         self.replicas
             .choose(owners.iter().copied(), size, config, now_ms)
             .unwrap_or(0)
-    }
-
-    pub(super) fn has_room(
-        &mut self,
-        (window, is_urgent): (WindowId, bool),
-        rule: Rule,
-        now_ms: u64,
-    ) -> bool {
-        self.replicas.has_room((window, is_urgent), rule, now_ms)
-    }
-
-    /// Records how long `node` has taken to acknowledge messages of `size`.
-    pub(super) fn note_delay(&mut self, node: NodeId, size: Size, delay_ms: u64) {
-        self.replicas.note_delay(node, size, delay_ms);
-    }
-
-    /// Records that messages of `size` to `node` take at least `delay_ms`.
-    pub(super) fn note_wait(&mut self, node: NodeId, size: Size, delay_ms: u64) {
-        if delay_ms > self.replicas.latest_delay_ms(node, size) {
-            self.replicas.note_delay(node, size, delay_ms);
-        }
-    }
-
-    /// Records that `node` has reported a delay of `delay_ms`. The report counts until `until_ms`.
-    pub(super) fn note_report(&mut self, node: NodeId, delay_ms: u64, until_ms: u64) {
-        self.replicas.note_report(node, delay_ms, until_ms);
-    }
-
-    /// Records that the link to or from `node` has a long queue, at least until `until_ms`.
-    pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
-        self.replicas.note_congestion(node, until_ms);
     }
 
     /// Forwards a request to the [chosen](Self::choose) owner.

@@ -13,7 +13,7 @@ const ALL_REPLICAS: NodeId = NodeId(0);
 
 /// What a forwarding node knows about the replicas.
 #[derive(Default)]
-pub(super) struct Replicas {
+pub(in crate::protocol::node) struct Replicas {
     pub(super) unreachable: BTreeSet<NodeId>,
     pub(super) suspected: BTreeSet<NodeId>,
     /// The nodes that have announced their shutdown and are still reachable.
@@ -68,15 +68,35 @@ impl Replicas {
         self.delays_ms.get(&(node, size)).copied().unwrap_or(0)
     }
 
-    pub(super) fn note_delay(&mut self, node: NodeId, size: Size, delay_ms: u64) {
+    /// Records that messages of `size` to `node` take at least `delay_ms`.
+    pub(in crate::protocol::node) fn note_wait(&mut self, node: NodeId, size: Size, delay_ms: u64) {
+        if delay_ms > self.latest_delay_ms(node, size) {
+            self.note_delay(node, size, delay_ms);
+        }
+    }
+
+    /// Records how long `node` has taken to acknowledge or reply to messages of `size`.
+    pub(in crate::protocol::node) fn note_delay(
+        &mut self,
+        node: NodeId,
+        size: Size,
+        delay_ms: u64,
+    ) {
         self.delays_ms.insert((node, size), delay_ms);
     }
 
-    pub(super) fn note_report(&mut self, node: NodeId, delay_ms: u64, until_ms: u64) {
+    /// Records that `node` has reported a delay of `delay_ms`. The report counts until `until_ms`.
+    pub(in crate::protocol::node) fn note_report(
+        &mut self,
+        node: NodeId,
+        delay_ms: u64,
+        until_ms: u64,
+    ) {
         self.reports.insert(node, (delay_ms, until_ms));
     }
 
-    pub(super) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
+    /// Records that the link to or from `node` has a long queue, at least until `until_ms`.
+    pub(in crate::protocol::node) fn note_congestion(&mut self, node: NodeId, until_ms: u64) {
         self.congested_until_ms.insert(node, until_ms);
     }
 
@@ -95,7 +115,7 @@ impl Replicas {
     }
 
     /// An urgent request needs no room in the shared window, which a slow replica may be holding.
-    pub(super) fn has_room(
+    pub(in crate::protocol::node) fn has_room(
         &mut self,
         (window, is_urgent): (WindowId, bool),
         rule: Rule,

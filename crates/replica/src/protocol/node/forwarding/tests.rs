@@ -421,7 +421,7 @@ fn congestion_postpones_a_copy_unless_the_connection_has_changed() {
     for (request, is_cut) in [(get(), false), (get(), true), (put(), false), (put(), true)] {
         let mut forwards = Forwards::new(1);
         for owner in OWNERS {
-            forwards.note_congestion(owner, u64::MAX);
+            forwards.replicas.note_congestion(owner, u64::MAX);
         }
         sent(ask(&mut forwards, 1, request));
         if is_cut {
