@@ -112,7 +112,7 @@ impl<P: Policy> Node<P> {
         self.queue.due_ms.get_or_insert(review_ms);
     }
 
-    /// Starts the queued requests that have room by now, the oldest first.
+    /// Starts the queued requests that have room by now, each in its turn.
     pub(super) fn start_queued(&mut self, now: Now) {
         self.links.forget_wishes();
         if self.queue.is_empty() {
@@ -121,8 +121,8 @@ impl<P: Policy> Node<P> {
         // A request that starts adds none to the queue.
         let mut queue = std::mem::replace(&mut self.queue, Queue::new(0));
         let mut lines: BinaryHeap<_> = queue.lines().map(Reverse).collect();
-        while let Some(Reverse((number, line))) = lines.pop() {
-            if queue.first_of(line) != Some(number) {
+        while let Some(Reverse((turn, line))) = lines.pop() {
+            if queue.first_of(line) != Some(turn) {
                 continue;
             }
             let partition = line.partition();

@@ -53,6 +53,16 @@ pub(crate) struct LineId {
     is_write: bool,
     /// The node that has forwarded a read, and needs room for the reply.
     reader: Option<NodeId>,
+    /// Whether the requests continue calls that have already completed a request.
+    is_follow_up: bool,
+}
+
+/// The order in which lines get room, lowest first. A call finishes before another begins, or all
+/// calls of two requests would wait twice and run out of time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Turn {
+    is_first_of_call: bool,
+    number: u64,
 }
 
 /// The level and the size of requests.
@@ -103,6 +113,15 @@ impl LineId {
                 Origin::Peer((node, ..)) if !is_write => Some(node),
                 _ => None,
             },
+            is_follow_up: queued.patience == Patience::Invested
+                && matches!(queued.origin, Origin::Client(_)),
+        }
+    }
+
+    const fn turn(self, number: u64) -> Turn {
+        Turn {
+            is_first_of_call: !self.is_follow_up,
+            number,
         }
     }
 
@@ -150,11 +169,11 @@ impl<W> Queue<W> {
         !self.is_empty() && (self.lines.contains_key(&line) || self.keys.contains_key(key))
     }
 
-    /// Iterates over the lines, with the number of the first request in each.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = (u64, LineId)> {
+    /// Iterates over the lines, with the turn of the first request in each.
+    pub(crate) fn lines(&self) -> impl Iterator<Item = (Turn, LineId)> {
         self.lines
             .iter()
-            .filter_map(|(id, line)| Some((line.front()?.0, *id)))
+            .filter_map(|(id, line)| Some((id.turn(line.front()?.0), *id)))
     }
 
     pub(crate) fn pressure(&self, now_ms: u64) -> Pressure {
@@ -255,9 +274,9 @@ impl<W> Queue<W> {
         }
     }
 
-    /// Returns the number of the first request in a line.
-    pub(crate) fn first_of(&self, line: LineId) -> Option<u64> {
-        Some(self.lines.get(&line)?.front()?.0)
+    /// Returns the turn of the first request in a line.
+    pub(crate) fn first_of(&self, line: LineId) -> Option<Turn> {
+        Some(line.turn(self.lines.get(&line)?.front()?.0))
     }
 
     /// Takes the first request of a line if `may_start` accepts it. Also returns the line that the
