@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use super::room::{Room, Rule, Size};
 use crate::api::{Config, Level, NodeId};
 
+/// Waiting requests start in groups that take this part of a window, which saves CPU time.
+const GROUPS_PER_WINDOW: usize = 64;
+
 /// Names the requests that share a room. Each level has its own, because a slow replica stops the
 /// requests at `All` and must not stop the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +37,8 @@ struct Window {
     room: Room,
     /// When a request last started or ended.
     active_ms: u64,
+    /// The bytes that were freed since a request last started.
+    freed: usize,
     /// The requests of earlier generations take no room.
     generation: u64,
 }
@@ -71,6 +76,12 @@ impl Windows {
         self.windows.get(&id).map_or(0, |it| it.room.in_flight())
     }
 
+    /// Returns whether enough requests have ended to look for waiting ones that may start.
+    pub(crate) fn has_freed_a_group(&self, id: WindowId) -> bool {
+        let window = self.windows.get(&id);
+        window.is_none_or(|it| it.freed * GROUPS_PER_WINDOW >= it.room.in_flight())
+    }
+
     /// Empties a window in which no request has started or ended for a span.
     ///
     /// Its requests wait for something other than bandwidth, such as the replicas of one partition
@@ -88,6 +99,7 @@ impl Windows {
         let window = self.windows.entry(charge.window).or_default();
         window.room.take(charge.bytes);
         window.active_ms = now_ms;
+        window.freed = 0;
         charge.generation = window.generation;
     }
 
@@ -101,6 +113,7 @@ impl Windows {
         if !has_room {
             return;
         }
+        window.freed += charge.bytes;
         if is_success {
             // The next request may go to more distant replicas.
             let longest = Rule::new(config).at_distance(u64::MAX);
