@@ -27,6 +27,7 @@ mod machine;
 mod mailbox;
 mod plans;
 mod saving;
+mod shedding;
 mod startup;
 mod stopping;
 mod suspects;

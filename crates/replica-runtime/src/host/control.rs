@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
 use super::machine::{Keyspace, leader, worst};
+use super::shedding::Overload;
 use super::{LayoutError, Machine};
 use crate::system::lock;
 
@@ -109,15 +110,6 @@ pub(super) struct Health {
     /// Whether `overload` has a value. It spares each call the lock.
     is_overloaded: AtomicBool,
     overload: Mutex<Option<Overload>>,
-}
-
-/// More waiting requests than the node can start soon.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Overload {
-    pub(super) pending: usize,
-    pub(super) limit: usize,
-    /// Whether requests have been refused. Until then, it may be a burst that completes.
-    pub(super) is_shedding: bool,
 }
 
 impl Health {

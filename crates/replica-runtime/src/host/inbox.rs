@@ -11,19 +11,13 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-use super::control::Overload;
 use super::mailbox::{Input, Stage, Weighed};
+use super::shedding::{Overload, Shedding, Waiting};
 use super::watchdog::timed_out;
 use super::{InboxLimits, Machine};
 
 /// The shortest time between two searches of the backlog for expired requests.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
-
-/// A node is overloaded if a request has waited for this part of the request timeout.
-const WAIT_DIVISOR: u32 = 16;
-
-/// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
-const MANY_REQUESTS: usize = 1 << 10;
 
 /// The inputs that wait for an actor.
 pub(super) struct Inbox<M: Machine> {
@@ -35,7 +29,8 @@ pub(super) struct Inbox<M: Machine> {
     next_expiry: Option<Instant>,
     last_search: Option<Instant>,
     /// Whether the backlog has overflowed since it was last empty.
-    is_shedding: bool,
+    has_overflowed: bool,
+    shedding: Shedding,
     limits: InboxLimits,
 }
 
@@ -47,7 +42,8 @@ impl<M: Machine> Inbox<M> {
             backlog_bytes: 0,
             next_expiry: None,
             last_search: None,
-            is_shedding: false,
+            has_overflowed: false,
+            shedding: Shedding::new(),
             limits,
         }
     }
@@ -71,31 +67,30 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
-    /// Describes the requests that wait here or for room in a keyspace, if one has waited long or
-    /// they would fill more than half of the backlog.
+    /// Describes the requests that wait here or for room in a keyspace, if they are too many.
     pub(super) fn check_overload(
         &mut self,
         keyspaces: impl Iterator<Item = Pressure>,
         timeout: Duration,
     ) -> Option<Overload> {
-        self.is_shedding &= self.has_backlog();
-        let mut pending = self.backlog.len();
-        let mut wait = match self.backlog.front().map(|(input, _)| &**input) {
-            Some(Input::Request { arrived, .. }) => arrived.elapsed(),
-            _ => Duration::ZERO,
+        self.has_overflowed &= self.has_backlog();
+        let mut waiting = Waiting {
+            arrivals: self.arrivals.len(),
+            backlog: self.backlog.len(),
+            has_overflowed: self.has_overflowed,
+            ..Waiting::default()
         };
-        let mut has_refused = false;
-        for pressure in keyspaces {
-            pending += pressure.waiting;
-            wait = wait.max(Duration::from_millis(pressure.longest_wait_ms));
-            has_refused |= pressure.is_overloaded;
+        if let Some(Input::Request { arrived, .. }) = self.backlog.front().map(|it| &*it.0) {
+            waiting.longest = arrived.elapsed();
         }
-        let limit = self.limits.inputs / 2;
-        (wait > timeout / WAIT_DIVISOR || pending > limit).then_some(Overload {
-            pending,
-            limit: limit.min(MANY_REQUESTS),
-            is_shedding: self.is_shedding || (has_refused && pending > MANY_REQUESTS),
-        })
+        for pressure in keyspaces {
+            let longest = Duration::from_millis(pressure.longest_wait_ms);
+            waiting.for_room += pressure.waiting;
+            waiting.longest = waiting.longest.max(longest);
+            waiting.has_refused |= pressure.is_overloaded;
+        }
+        self.shedding
+            .check(&waiting, self.limits.inputs, timeout, Instant::now())
     }
 
     /// Appends an input to the backlog of `node`, or rejects a request that does not fit.
@@ -103,7 +98,7 @@ impl<M: Machine> Inbox<M> {
         if let Err(error) = self.check_capacity(bytes)
             && let Input::Request { client, .. } = *input
         {
-            self.is_shedding |= self.has_backlog();
+            self.has_overflowed |= self.has_backlog();
             M::reply(client, node, RequestId(0), Err(error));
         } else {
             self.push((input, bytes));

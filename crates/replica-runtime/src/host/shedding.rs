@@ -1,0 +1,122 @@
+//! Decides when a node rejects new calls before they reach its inbox.
+//!
+//! The protocol refuses a request that has waited too long. That takes CPU time too, so a node that
+//! refuses many keeps its queue short instead.
+
+use std::time::{Duration, Instant};
+
+/// A node is overloaded if a request has waited for this part of the request timeout.
+const WAIT_DIVISOR: u32 = 16;
+
+/// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
+const MANY_REQUESTS: usize = 1 << 10;
+
+/// The inputs that may wait while a node sheds load. They keep it busy.
+const KEPT_INPUTS: usize = 1 << 8;
+
+/// A node sheds load until its queue has been short for this part of the request timeout. The
+/// protocol's room covers as much time, so it grows to fit bursts that are more frequent.
+const CALM_DIVISOR: u32 = 4;
+
+/// More waiting requests than the node can start soon.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Overload {
+    pub(super) pending: usize,
+    pub(super) limit: usize,
+    /// Whether new calls are rejected. Until requests fail, it may be a burst that completes.
+    pub(super) is_shedding: bool,
+}
+
+/// What waits in a node.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    /// The requests and messages that the node has not seen yet.
+    pub(super) arrivals: usize,
+    pub(super) backlog: usize,
+    /// The requests in the protocol's queues.
+    pub(super) for_room: usize,
+    pub(super) longest: Duration,
+    /// Whether a request has recently waited in vain.
+    pub(super) has_refused: bool,
+    /// Whether the backlog has overflowed since it was last empty.
+    pub(super) has_overflowed: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Shedding {
+    until: Option<Instant>,
+}
+
+impl Shedding {
+    pub(super) const fn new() -> Self {
+        Self { until: None }
+    }
+
+    /// Returns the overload of a node whose backlog holds `capacity` requests, if there is one.
+    pub(super) fn check(
+        &mut self,
+        waiting: &Waiting,
+        capacity: usize,
+        timeout: Duration,
+        now: Instant,
+    ) -> Option<Overload> {
+        let requests = waiting.backlog + waiting.for_room;
+        let is_late = waiting.longest > timeout / WAIT_DIVISOR || requests > capacity / 2;
+        self.until = self.until.filter(|until| now < *until);
+        let begins = is_late && waiting.has_refused && requests > MANY_REQUESTS;
+        if begins || (self.until.is_some() && waiting.for_room > KEPT_INPUTS / 4) {
+            self.until = Some(now + timeout / CALM_DIVISOR);
+        }
+
+        let pending = requests + waiting.arrivals;
+        let is_full = self.until.is_some() && pending > KEPT_INPUTS;
+        (is_late || is_full).then_some(Overload {
+            pending,
+            limit: KEPT_INPUTS.min(capacity / 2),
+            is_shedding: is_full || waiting.has_overflowed,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(5);
+
+    /// Returns whether a node rejects calls after each step: the milliseconds since the start, the
+    /// requests that wait for room, and whether some have waited in vain.
+    fn rejections<const N: usize>(steps: [(u64, usize, bool); N]) -> [bool; N] {
+        let start = Instant::now();
+        let mut shedding = Shedding::new();
+        steps.map(|(ms, for_room, has_refused)| {
+            let waiting = Waiting {
+                for_room,
+                longest: Duration::from_millis(for_room as u64),
+                has_refused,
+                ..Waiting::default()
+            };
+            let now = start + Duration::from_millis(ms);
+            let overload = shedding.check(&waiting, 1 << 16, TIMEOUT, now);
+            overload.is_some_and(|it| it.is_shedding)
+        })
+    }
+
+    #[test]
+    fn neither_a_burst_nor_a_few_refusals_reject_other_calls() {
+        assert_eq!(rejections([(0, 3_000, false), (9, 900, true)]), [false; 2]);
+    }
+
+    #[test]
+    fn queue_stays_short_for_as_long_as_it_refills() {
+        let steps = [
+            (0, 3_000, true),
+            (500, 100, true),
+            (1_000, 400, false),
+            (2_000, 400, false),
+            (3_000, 100, false),
+            (4_000, 3_000, false),
+        ];
+        assert_eq!(rejections(steps), [true, false, true, true, false, false]);
+    }
+}
