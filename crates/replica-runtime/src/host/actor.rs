@@ -263,7 +263,6 @@ impl<M: Machine> Actor<M> {
         self.publish_impairments();
         self.inbox.expire(self.node);
         self.take_inputs(first);
-        self.publish_overload();
         match self.commit().and_then(|()| self.upgrade_disk()) {
             Ok(()) => self.shared.set_durable(true),
             Err(error) => self.fail(&error),
@@ -275,13 +274,16 @@ impl<M: Machine> Actor<M> {
             blocking(|| self.disk.handle_up());
         }
         self.release();
+        self.publish_overload();
     }
 
     fn publish_overload(&mut self) {
         let now = now(self.started);
         let machine = self.shared.read();
         let pressures = machine.keyspaces().map(|keyspace| keyspace.pressure(now));
-        let overload = self.inbox.check_overload(pressures, self.request_timeout);
+        let overload =
+            self.inbox
+                .check_overload(pressures, !self.clients.is_empty(), self.request_timeout);
         self.health.set_overload(overload);
     }
 
@@ -341,7 +343,7 @@ impl<M: Machine> Actor<M> {
         }
     }
 
-    fn handle(&mut self, machine: &mut M, input: Input<M>, now: Now) {
+    fn handle(&mut self, machine: &mut M, input: Input<M>, now: Now, time: Instant) {
         let admission = self.space.admission(now);
         match input {
             Input::Request {
@@ -353,7 +355,7 @@ impl<M: Machine> Actor<M> {
             } => {
                 self.next_request += 1;
                 let id = RequestId(self.next_request);
-                let waited_ms = milliseconds(arrived.elapsed());
+                let waited_ms = milliseconds(time.saturating_duration_since(arrived));
                 let admission = admission.after_waiting(waited_ms, stage);
                 if let Err(error) = machine.handle_request(id, request, admission) {
                     M::reply(client, self.node, id, Err(error));

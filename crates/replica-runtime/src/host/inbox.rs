@@ -68,15 +68,18 @@ impl<M: Machine> Inbox<M> {
     }
 
     /// Describes the requests that wait here or for room in a keyspace, if they are too many.
+    /// `has_clients` says that a keyspace has requests without a reply.
     pub(super) fn check_overload(
         &mut self,
         keyspaces: impl Iterator<Item = Pressure>,
+        has_clients: bool,
         timeout: Duration,
     ) -> Option<Overload> {
         self.has_overflowed &= self.has_backlog();
         let mut waiting = Waiting {
             arrivals: self.arrivals.len(),
             backlog: self.backlog.len(),
+            is_idle: !has_clients && !self.has_backlog(),
             has_overflowed: self.has_overflowed,
             ..Waiting::default()
         };

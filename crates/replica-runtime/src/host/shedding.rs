@@ -14,9 +14,9 @@ const MANY_REQUESTS: usize = 1 << 10;
 /// The inputs that may wait while a node sheds load. They keep it busy.
 const KEPT_INPUTS: usize = 1 << 8;
 
-/// A node sheds load until its queue has been short for this part of the request timeout. The
-/// protocol's room covers as much time, so it grows to fit bursts that are more frequent.
-const CALM_DIVISOR: u32 = 4;
+/// A node sheds load until it is idle, or until no more than so many requests have waited for room
+/// during half of the request timeout.
+const CALM_REQUESTS: usize = 16;
 
 /// More waiting requests than the node can start soon.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +36,8 @@ pub(super) struct Waiting {
     /// The requests in the protocol's queues.
     pub(super) for_room: usize,
     pub(super) longest: Duration,
+    /// Whether no request waits for room or for a reply.
+    pub(super) is_idle: bool,
     /// Whether a request has recently waited in vain.
     pub(super) has_refused: bool,
     /// Whether the backlog has overflowed since it was last empty.
@@ -62,10 +64,10 @@ impl Shedding {
     ) -> Option<Overload> {
         let requests = waiting.backlog + waiting.for_room;
         let is_late = waiting.longest > timeout / WAIT_DIVISOR || requests > capacity / 2;
-        self.until = self.until.filter(|until| now < *until);
+        self.until = self.until.filter(|until| now < *until && !waiting.is_idle);
         let begins = is_late && waiting.has_refused && requests > MANY_REQUESTS;
-        if begins || (self.until.is_some() && waiting.for_room > KEPT_INPUTS / 4) {
-            self.until = Some(now + timeout / CALM_DIVISOR);
+        if begins || (self.until.is_some() && waiting.for_room > CALM_REQUESTS) {
+            self.until = Some(now + timeout / 2);
         }
 
         let pending = requests + waiting.arrivals;
@@ -93,6 +95,7 @@ mod tests {
             let waiting = Waiting {
                 for_room,
                 longest: Duration::from_millis(for_room as u64),
+                is_idle: for_room == 0,
                 has_refused,
                 ..Waiting::default()
             };
@@ -114,9 +117,17 @@ mod tests {
             (500, 100, true),
             (1_000, 400, false),
             (2_000, 400, false),
-            (3_000, 100, false),
-            (4_000, 3_000, false),
+            (4_000, 400, false),
+            (6_000, 10, false),
+            (7_000, 3_000, false),
         ];
-        assert_eq!(rejections(steps), [true, false, true, true, false, false]);
+        let expected = [true, false, true, true, true, false, false];
+        assert_eq!(rejections(steps), expected);
+    }
+
+    #[test]
+    fn idle_node_takes_the_next_burst() {
+        let steps = [(0, 3_000, true), (100, 0, true), (200, 900, true)];
+        assert_eq!(rejections(steps), [true, false, false]);
     }
 }

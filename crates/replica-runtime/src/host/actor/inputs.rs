@@ -41,7 +41,8 @@ impl<M: Machine> Actor<M> {
         }
         // A signal that was sent before the first input takes effect before it.
         self.take_commands();
-        let began = Instant::now();
+        let mut time = Instant::now();
+        let end = time + BATCH_TIME;
         let mut inputs = 0;
         let mut bytes = 0;
         loop {
@@ -54,7 +55,7 @@ impl<M: Machine> Actor<M> {
                         inputs += 1;
                         bytes += weight;
                         self.saving.add_bytes(weight);
-                        self.handle(&mut machine, *input, now);
+                        self.handle(&mut machine, *input, now, time);
                         machine.lead(now);
                     }
                     Selected::Deferred => {}
@@ -64,7 +65,8 @@ impl<M: Machine> Actor<M> {
                         break;
                     }
                 }
-                if inputs >= BATCH_INPUTS || bytes >= BATCH_BYTES || began.elapsed() >= BATCH_TIME {
+                time = Instant::now();
+                if inputs >= BATCH_INPUTS || bytes >= BATCH_BYTES || time >= end {
                     self.full_batches += 1;
                     is_last = true;
                     break;
