@@ -154,6 +154,11 @@ fn first_write_after_a_pause_avoids_a_slow_replica() {
 }
 
 #[test]
+fn sloppy_write_leaves_a_replica_that_turns_out_to_be_slow() {
+    assert_all_pass([6_263, 6_640].map(|seed| Plan::draw(Store::Timestamped, seed)));
+}
+
+#[test]
 fn replica_that_is_slow_is_left_although_the_others_are_not_fast() {
     assert_all_pass([Plan {
         seed: 3_697,

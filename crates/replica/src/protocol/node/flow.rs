@@ -21,7 +21,7 @@ mod signal;
 mod traffic;
 mod windows;
 
-pub(super) use links::Links;
+pub(super) use links::{Links, SLOWER};
 pub(super) use queue::{LineId, Queue, Queued};
 pub use queue::{Patience, Pressure};
 pub(super) use room::{Rule, Size};

@@ -14,7 +14,7 @@ use crate::protocol::resending::Unacknowledged;
 use crate::protocol::{MessageOf, NodeOutput};
 
 /// A request does not wait for a replica that is this many times slower than its quorum.
-const SLOWER: u64 = 4;
+pub(crate) const SLOWER: u64 = 4;
 
 pub(crate) struct Links<P: Policy> {
     links: BTreeMap<NodeId, Link<P::Cell, P::Write>>,

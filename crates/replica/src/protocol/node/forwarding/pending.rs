@@ -88,12 +88,16 @@ impl<P: Policy> Pending<P> {
         now_ms: u64,
     ) -> bool {
         let replica = self.owners[self.asked];
+        let next = self.owners[self.next(replicas, config, now_ms)];
         if self.is_cut || delivery == Delivery::Stalled || replicas.is_avoided(replica) {
             false
         } else if self.forwarded.command.is_write() {
-            delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms)
+            // Only a sloppy write can complete elsewhere without a word from this replica.
+            let may_leave = self.forwarded.level == Level::Sloppy
+                && replicas.outruns(next, &self.stay, config, now_ms);
+            !may_leave && (delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms))
         } else {
-            replicas.is_congested(self.owners[self.next(replicas, config, now_ms)], now_ms)
+            replicas.is_congested(next, now_ms)
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::{Config, NodeId};
-use crate::protocol::node::flow::{Charge, Rule, Size, WindowId, Windows};
+use crate::protocol::node::flow::{Charge, Rule, SLOWER, Size, WindowId, Windows};
 
 /// Names the windows that count the large requests to all replicas together.
 ///
@@ -62,6 +62,13 @@ impl Replicas {
             .min(Rule::new(config).span_ms / 2)
             .max(config.resend_ms);
         delays_ms.position(|delay_ms| delay_ms.is_some_and(|ms| ms <= fastest_ms + margin_ms))
+    }
+
+    /// Returns whether `stay` has lasted for a span, and much longer than it would at `node`.
+    pub(super) fn outruns(&self, node: NodeId, stay: &Stay, config: &Config, now_ms: u64) -> bool {
+        let delay_ms = self.delay_ms(node, stay.charge.window.size, now_ms);
+        let limit_ms = Rule::new(config).span_ms.max(SLOWER * delay_ms);
+        !self.is_avoided(node) && now_ms > stay.since_ms + limit_ms
     }
 
     pub(super) fn latest_delay_ms(&self, node: NodeId, size: Size) -> u64 {
