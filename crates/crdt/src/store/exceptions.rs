@@ -121,22 +121,37 @@ impl<K: Ord + Clone> Exceptions<K> {
         if !self.named.intersects(base) {
             return;
         }
-        self.named = self.named.difference(base);
+        let gone = self.named.intersection(base);
+        self.named = self.named.difference(&gone);
         // The keys of a partial delta all have the same exception, so they share one result.
         let mut before = Arc::default();
         let mut after = Arc::default();
-        for step in self.steps.values_mut().filter(|step| !step.is_empty()) {
-            if !Arc::ptr_eq(step, &before) && *step != before {
-                if !step.intersects(base) {
-                    continue;
+        let mut previous: Option<&Arc<CausalContext>> = None;
+        let mut has_previous_changed = false;
+        let mut redundant = Vec::new();
+        for (cut, step) in &mut self.steps {
+            let has_changed = !step.is_empty() && step.intersects(&gone);
+            if has_changed {
+                if !Arc::ptr_eq(step, &before) && *step != before {
+                    before = Arc::clone(step);
+                    after = Arc::new(step.difference(&gone));
                 }
-                before = Arc::clone(step);
-                after = Arc::new(step.difference(base));
+                *step = Arc::clone(&after);
+                self.len -= usize::from(after.is_empty());
             }
-            *step = Arc::clone(&after);
-            self.len -= usize::from(after.is_empty());
+            // Two unchanged neighbours still differ.
+            if (has_changed || has_previous_changed)
+                && previous.map_or(step.is_empty(), |previous| previous == step)
+            {
+                redundant.push(cut.clone());
+                self.len -= usize::from(!step.is_empty());
+            }
+            previous = Some(step);
+            has_previous_changed = has_changed;
         }
-        self.unite_equal_neighbours(&Interval::all());
+        for cut in &redundant {
+            self.steps.remove(cut);
+        }
     }
 
     /// Returns the events that are in the additional context of every key, if there are any.

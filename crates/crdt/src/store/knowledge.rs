@@ -283,7 +283,7 @@ impl<K: Ord + Clone> Knowledge<K> {
     /// Restores the invariants: adds the events known for all keys to the base, and removes the
     /// base's events from the exceptions.
     fn settle(&mut self) {
-        if self.is_untidy {
+        if self.is_untidy || self.exceptions.is_empty() {
             return;
         }
         if let Some(meet) = self.exceptions.meet() {

@@ -32,9 +32,11 @@ impl<P: Policy> Partition<P> {
             } => self.handle_delta(from, dot, &requires, &listing, &operations),
             Message::Writes { first, listings } => {
                 cx.local.prefetch(&listings);
+                cx.local.defer_tidying(true);
                 for (dot, listing) in batch_dots(first, listings.len()).zip(&listings) {
                     self.handle_write(from, dot, listing, &[]);
                 }
+                self.cx.local.defer_tidying(false);
             }
             Message::Acknowledgements { first, count } => {
                 for dot in batch_dots(first, count.into()) {
