@@ -16,8 +16,16 @@ pub(crate) struct Range {
 
 /// A set of counters, stored as sorted ranges that are neither overlapping nor adjacent. Equal sets
 /// therefore have equal lists.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Ranges(SmallVec<[Range; 1]>);
+
+// The derived method would push the ranges one by one.
+impl Clone for Ranges {
+    #[inline]
+    fn clone(&self) -> Self {
+        Self(SmallVec::from_slice(&self.0))
+    }
+}
 
 /// The ranges that do not end before `counter`.
 fn reaching(ranges: &[Range], counter: u64) -> &[Range] {

@@ -321,9 +321,13 @@ impl Drop for Entry {
 
 /// The keys among the words of a command.
 pub(super) fn keys_of(spec: &Spec, words: &[Bytes]) -> KeyList {
-    let words = words.iter().enumerate();
-    let keys = words.filter(|(index, _)| spec.is_key(*index));
-    keys.map(|(_, key)| key.clone()).collect()
+    let mut keys = KeyList::new();
+    for (index, word) in words.iter().enumerate() {
+        if spec.is_key(index) {
+            keys.push(word.clone());
+        }
+    }
+    keys
 }
 
 /// Returns whether the connection's commands run one at a time.

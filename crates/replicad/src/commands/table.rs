@@ -338,6 +338,10 @@ static INDEX: LazyLock<Vec<(u128, &Spec)>> = LazyLock::new(|| {
     index
 });
 
+/// The position in [`INDEX`] of each packed name.
+static POSITIONS: LazyLock<hashbrown::HashMap<u128, usize>> =
+    LazyLock::new(|| INDEX.iter().map(|(name, _)| *name).zip(0..).collect());
+
 /// Iterates over all commands.
 pub(super) fn all() -> impl Iterator<Item = &'static Spec> {
     let of_types = TYPES.iter().map(|it| it.commands);
@@ -352,8 +356,7 @@ fn packed(name: &[u8]) -> Option<u128> {
 }
 
 fn position(name: &[u8]) -> Option<usize> {
-    let name = packed(name)?;
-    INDEX.binary_search_by_key(&name, |(name, _)| *name).ok()
+    POSITIONS.get(&packed(name)?).copied()
 }
 
 /// Starts timing the command with this name, in any case. Unknown commands are counted together.

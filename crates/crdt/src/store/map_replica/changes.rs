@@ -239,8 +239,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         events: RangeInclusive<Dot>,
     ) -> Listing<K, C> {
         let counters = events.start().counter..=events.end().counter;
-        let dots = counters.map(|counter| Dot::new(self.id, counter));
-        let mut dots: SmallVec<[Dot; 1]> = dots.collect();
+        let mut dots = SmallVec::<[Dot; 1]>::new();
+        for counter in counters {
+            dots.push(Dot::new(self.id, counter));
+        }
         // Removed events that were known for this key alone enter the base, as they affected no
         // other key. If their writer were closed later, the cell would no longer show that they
         // were replaced rather than lost.

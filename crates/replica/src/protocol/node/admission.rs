@@ -17,11 +17,16 @@ const REVIEW_DIVISOR: u64 = 10;
 /// replica, and no fresh measurement of that replica.
 const URGENT_DIVISOR: u64 = 3;
 
+type Peers = SmallVec<[NodeId; 8]>;
+
 /// The room that a request takes when it starts.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
-    /// The peers that get its messages, each with their size.
-    messages: SmallVec<[(NodeId, usize); 4]>,
+    /// The peers that get the request, and the bytes that each gets.
+    peers: Peers,
+    bytes: usize,
+    /// The node that gets the reply, and its bytes.
+    reply: Option<(NodeId, usize)>,
     /// Its place in a window, if this node coordinates it and waits for other replicas.
     charge: Option<Charge>,
 }
@@ -95,8 +100,7 @@ impl<P: Policy> Node<P> {
         if let Err(error) = self.queue.check_wait(&queued, &self.config, now.elapsed_ms) {
             return self.reply_to(origin, Err(error));
         }
-        let line = LineId::new(partition, &queued);
-        if !self.queue.is_behind(line, queued.request.command.key())
+        if !self.queue.is_behind(partition, &queued)
             && let Some(demand) = self.demand(partition, &queued, now.elapsed_ms)
         {
             return self.start_admitted(partition, queued, &demand, now);
@@ -107,7 +111,7 @@ impl<P: Policy> Node<P> {
         {
             return self.reply_to(origin, Err(error));
         }
-        self.queue.push(line, queued);
+        self.queue.push(LineId::new(partition, &queued), queued);
         let review_ms = now.elapsed_ms + self.config.resend_ms.div_ceil(REVIEW_DIVISOR);
         self.queue.due_ms.get_or_insert(review_ms);
     }
@@ -221,8 +225,11 @@ impl<P: Policy> Node<P> {
                 Err(RequestError::NodeFailed(self.config.node)),
             );
         }
-        for &(peer, bytes) in &demand.messages {
-            self.links.reserve(peer, bytes);
+        if let Some((reader, bytes)) = demand.reply {
+            self.links.reserve(reader, bytes);
+        }
+        for &peer in &demand.peers {
+            self.links.reserve(peer, demand.bytes);
         }
         let has_waited = queued.waited_ms(now.elapsed_ms) > 0;
         let mut request = queued.request;
@@ -262,7 +269,7 @@ impl<P: Policy> Node<P> {
             if !self.links.has_room(reader, Size::of(bytes), now_ms) {
                 return None;
             }
-            demand.messages.push((reader, bytes));
+            demand.reply = needs.reply;
         }
         if needs.replies == 0 {
             return Some(demand);
@@ -291,9 +298,8 @@ impl<P: Policy> Node<P> {
             self.links.note_wish(&needs.peers, (level, size), now_ms);
             return None;
         }
-        demand
-            .messages
-            .extend(needs.peers.iter().map(|peer| (*peer, needs.sent_bytes)));
+        demand.peers = needs.peers;
+        demand.bytes = needs.sent_bytes;
         Some(demand)
     }
 
@@ -349,7 +355,8 @@ impl<P: Policy> Node<P> {
         }
         let window = Charge::new(replica, level, queued.bytes).window;
         let rule = self.links.rule_for(&[replica]);
-        demand.messages.push((replica, queued.bytes));
+        demand.peers.push(replica);
+        demand.bytes = queued.bytes;
         let has_room = self
             .forwards
             .replicas
@@ -367,7 +374,7 @@ const fn is_urgent<W>(queued: &Queued<W>, now_ms: u64) -> bool {
 /// What a request needs from other nodes if this node coordinates it.
 struct Needs {
     /// The reachable other replicas, and the number that must reply.
-    peers: SmallVec<[NodeId; 8]>,
+    peers: Peers,
     replies: usize,
     /// The bytes that go to each of them.
     sent_bytes: usize,
@@ -404,7 +411,9 @@ impl Needs {
             reply,
         };
         if replies > 0 {
-            needs.peers.extend(partition.reachable_peers());
+            for peer in partition.reachable_peers() {
+                needs.peers.push(peer);
+            }
             if partition.fetches_value(request) {
                 needs.moved_bytes += stored_bytes();
             }

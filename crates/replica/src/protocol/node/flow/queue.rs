@@ -164,9 +164,11 @@ impl<W> Queue<W> {
         self.clients.contains(&id)
     }
 
-    /// Returns whether a request for `key` must follow one that waits, if it belongs in `line`.
-    pub(crate) fn is_behind(&self, line: LineId, key: &Bytes) -> bool {
-        !self.is_empty() && (self.lines.contains_key(&line) || self.keys.contains_key(key))
+    /// Returns whether a new request must follow one that waits.
+    pub(crate) fn is_behind(&self, partition: PartitionId, queued: &Queued<W>) -> bool {
+        !self.is_empty()
+            && (self.lines.contains_key(&LineId::new(partition, queued))
+                || self.keys.contains_key(queued.request.command.key()))
     }
 
     /// Iterates over the lines, with the turn of the first request in each.

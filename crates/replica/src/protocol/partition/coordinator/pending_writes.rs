@@ -427,7 +427,14 @@ impl<W, C: Clone> PendingWrites<W, C> {
         }
         let counts = requests.iter().map(|it| it.counted(attempt)).collect();
         self.count -= requests.len();
-        self.forget_idle(&key);
+        if waiting.is_empty() {
+            for attempt in &writes.attempts {
+                self.keys.remove(&attempt.dot);
+            }
+            self.by_key.remove(&key);
+        } else {
+            self.forget_idle(&key);
+        }
         Some(Completed {
             key,
             requests,
