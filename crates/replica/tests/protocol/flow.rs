@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use replica::api::{PartitionId, RequestId};
-use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now};
+use replica::protocol::{Message, MessageOf, Node, NodeMessage, NodeOutput, Now, Patience};
 use replica::storage::StorageError;
 use replica::{ClockKind, Command, Config, Level, Lww, NodeId, Request, RequestError};
 use std::collections::BTreeMap;
@@ -240,6 +240,24 @@ fn small_write_overtakes_large_ones_except_for_their_keys() {
     trio.run(1_000, arrives);
     trio.assert_all_succeeded();
     assert!((0..3).all(|node| trio.value(node, 9).map(Bytes::len) == Some(1)));
+}
+
+#[test]
+fn later_request_of_a_call_overtakes_new_calls() {
+    let mut trio = Trio::new(|_| Fate::Arrives);
+    for key in 0..200 {
+        trio.put(key, 16_000, Level::Quorum);
+    }
+    let put = Command::put("later".into(), vec![0; 16_000].into());
+    let (request, now) = (Request::new(put, Level::Quorum), trio.now);
+    trio.nodes[0].handle_delayed_request(RequestId(200), request, (0, Patience::Invested), now);
+    trio.requests += 1;
+    while !trio.results.contains_key(&200) {
+        trio.run(STEP_MS, |_| Fate::Arrives);
+    }
+    assert!(trio.results.len() < 20, "{} came first", trio.results.len());
+    trio.run(TIMEOUT_MS, |_| Fate::Arrives);
+    trio.assert_all_succeeded();
 }
 
 #[test]

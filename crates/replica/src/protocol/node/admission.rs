@@ -93,6 +93,7 @@ impl<P: Policy> Node<P> {
             origin,
             patience,
             bytes: HEADER_BYTES + key.len() + value_bytes.unwrap_or(0),
+            arrived_ms: now.elapsed_ms,
             timeout_ms,
             deadline_ms: now.elapsed_ms + timeout_ms.saturating_sub(waited_ms),
             request,

@@ -19,6 +19,9 @@ const KEPT_REQUESTS: usize = 1 << 10;
 /// Under overload, a request waits for at most this part of its timeout.
 const OVERLOADED_DIVISOR: u64 = 8;
 
+/// A call's later request precedes those that have waited for less than this part of its timeout.
+const HEAD_START_DIVISOR: u64 = 3;
+
 /// How long a request may wait for room. Only for `replica-runtime`.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,13 +60,8 @@ pub(crate) struct LineId {
     is_follow_up: bool,
 }
 
-/// The order in which lines get room, lowest first. A call finishes before another begins, or all
-/// calls of two requests would wait twice and run out of time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Turn {
-    is_first_of_call: bool,
-    number: u64,
-}
+/// The order in which lines get room, lowest first: by time, and then by arrival.
+type Turn = (i64, u64);
 
 /// The level and the size of requests.
 type Class = (u8, Size);
@@ -74,6 +72,7 @@ pub(crate) struct Queued<W> {
     pub(crate) patience: Patience,
     /// The size of the key and the value.
     pub(crate) bytes: usize,
+    pub(crate) arrived_ms: u64,
     pub(crate) timeout_ms: u64,
     pub(crate) deadline_ms: u64,
 }
@@ -113,15 +112,7 @@ impl LineId {
                 Origin::Peer((node, ..)) if !is_write => Some(node),
                 _ => None,
             },
-            is_follow_up: queued.patience == Patience::Invested
-                && matches!(queued.origin, Origin::Client(_)),
-        }
-    }
-
-    const fn turn(self, number: u64) -> Turn {
-        Turn {
-            is_first_of_call: !self.is_follow_up,
-            number,
+            is_follow_up: queued.is_follow_up(),
         }
     }
 
@@ -133,6 +124,24 @@ impl LineId {
 impl<W> Queued<W> {
     const fn class(&self) -> Class {
         (self.request.level as u8, Size::of(self.bytes))
+    }
+
+    const fn is_follow_up(&self) -> bool {
+        matches!(
+            (self.patience, self.origin),
+            (Patience::Invested, Origin::Client(_))
+        )
+    }
+
+    /// A call's later request gets a head start. Under overload, it would otherwise wait for as long
+    /// as the first did, and run out of time.
+    const fn turn(&self, number: u64) -> Turn {
+        let head_start_ms = if self.is_follow_up() {
+            self.timeout_ms / HEAD_START_DIVISOR
+        } else {
+            0
+        };
+        (self.arrived_ms as i64 - head_start_ms as i64, number)
     }
 
     pub(crate) const fn waited_ms(&self, now_ms: u64) -> u64 {
@@ -173,9 +182,8 @@ impl<W> Queue<W> {
 
     /// Iterates over the lines, with the turn of the first request in each.
     pub(crate) fn lines(&self) -> impl Iterator<Item = (Turn, LineId)> {
-        self.lines
-            .iter()
-            .filter_map(|(id, line)| Some((id.turn(line.front()?.0), *id)))
+        let ids = self.lines.keys();
+        ids.filter_map(|id| Some((self.first_of(*id)?, *id)))
     }
 
     pub(crate) fn pressure(&self, now_ms: u64) -> Pressure {
@@ -278,7 +286,8 @@ impl<W> Queue<W> {
 
     /// Returns the turn of the first request in a line.
     pub(crate) fn first_of(&self, line: LineId) -> Option<Turn> {
-        Some(line.turn(self.lines.get(&line)?.front()?.0))
+        let (number, first) = self.lines.get(&line)?.front()?;
+        Some(first.turn(*number))
     }
 
     /// Takes the first request of a line if `may_start` accepts it. Also returns the line that the
