@@ -248,9 +248,9 @@ impl<P: Policy> Forwards<P> {
         {
             let until_ms = now.elapsed_ms + Rule::new(config).span_ms;
             self.replicas.note_congestion(from, until_ms);
-            is_refusal = !pending.forwarded.command.is_write()
-                && (pending.owners[pending.asked] != from
-                    || pending.has_alternative(&self.replicas, config, now.elapsed_ms));
+            is_refusal = pending.owners[pending.asked] != from
+                || (!pending.forwarded.command.is_write()
+                    && pending.has_alternative(&self.replicas, config, now.elapsed_ms));
         }
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
             // The request has already moved on to another replica.

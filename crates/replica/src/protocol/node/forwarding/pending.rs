@@ -92,7 +92,7 @@ impl<P: Policy> Pending<P> {
         if self.is_cut || delivery == Delivery::Stalled || replicas.is_avoided(replica) {
             false
         } else if self.forwarded.command.is_write() {
-            // Only a sloppy write can complete elsewhere without a word from this replica.
+            // Only a sloppy write can complete elsewhere without a reply from this replica.
             let may_leave = self.forwarded.level == Level::Sloppy
                 && replicas.outruns(next, &self.stay, config, now_ms);
             !may_leave && (delivery == Delivery::InFlight || replicas.is_congested(replica, now_ms))

@@ -166,6 +166,21 @@ fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
     }
 }
 
+#[test]
+fn write_that_has_moved_on_outlasts_a_timeout_at_its_first_replica() {
+    let mut forwards = Forwards::<Lww>::new(7);
+    let mut sloppy = put();
+    sloppy.level = Level::Sloppy;
+    let (first, number, ..) = sent(ask(&mut forwards, 1, sloppy));
+    let mut due = forwards.expire(&Unacknowledged::default(), &config(), at(300));
+    let (second, ..) = sent(due.pop());
+    assert_ne!(first, second);
+    let next = forwards.note_answer(first, number, late(false), &config(), at(700));
+    assert!(next.is_none());
+    let last = forwards.note_answer(second, number, written(1), &config(), at(750));
+    assert_eq!(reply(last), (1, written(1)));
+}
+
 /// The first replica may have executed the write before it became unreachable.
 #[test]
 fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
