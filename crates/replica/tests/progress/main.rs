@@ -154,6 +154,11 @@ fn first_write_after_a_pause_avoids_a_slow_replica() {
 }
 
 #[test]
+fn writes_do_not_return_to_a_slow_replica_while_another_has_a_late_reply() {
+    assert_all_pass([Plan::draw(Store::Causal, 10_730)]);
+}
+
+#[test]
 fn sloppy_write_leaves_a_replica_that_turns_out_to_be_slow() {
     assert_all_pass([6_263, 6_640].map(|seed| Plan::draw(Store::Timestamped, seed)));
 }

@@ -13,7 +13,8 @@ use crate::api::{Config, Level, NodeId, Policy};
 use crate::protocol::resending::Unacknowledged;
 use crate::protocol::{MessageOf, NodeOutput};
 
-/// A request does not wait for a replica that is this many times slower than its quorum.
+/// A request does not wait for a replica that is this many times slower than its quorum, or than
+/// another that could coordinate it.
 pub(crate) const SLOWER: u64 = 4;
 
 pub(crate) struct Links<P: Policy> {

@@ -55,16 +55,23 @@ impl Replicas {
         config: &Config,
         now_ms: u64,
     ) -> Option<usize> {
-        let mut delays_ms = candidates
-            .map(|node| (!self.is_avoided(node)).then(|| self.delay_ms(node, size, now_ms)));
-        let fastest_ms = delays_ms.clone().flatten().min()?;
+        let mut delays = candidates.map(|node| {
+            let is_slow = self.reported_ms(node, now_ms).is_some();
+            (!self.is_avoided(node)).then(|| (self.delay_ms(node, size, now_ms), is_slow))
+        });
+        let (fastest_ms, is_fastest_slow) = delays.clone().flatten().min()?;
         let margin_ms = (2 * fastest_ms)
             .min(Rule::new(config).span_ms / 2)
             .max(config.resend_ms);
-        delays_ms.position(|delay_ms| delay_ms.is_some_and(|ms| ms <= fastest_ms + margin_ms))
+        // A replica's own report of slowness is no chance delay, so it gets no margin.
+        let is_near = |(ms, is_slow): (u64, bool)| {
+            ms <= fastest_ms + margin_ms && (is_fastest_slow || !is_slow)
+        };
+        delays.position(|delay| delay.is_some_and(is_near))
     }
 
-    /// Returns whether `stay` has lasted for a span, and much longer than it would at `node`.
+    /// Returns whether `node` is usable, and `stay` has lasted for a span and much longer than it
+    /// would there.
     pub(super) fn outruns(&self, node: NodeId, stay: &Stay, config: &Config, now_ms: u64) -> bool {
         let delay_ms = self.delay_ms(node, stay.charge.window.size, now_ms);
         let limit_ms = Rule::new(config).span_ms.max(SLOWER * delay_ms);
@@ -121,7 +128,8 @@ impl Replicas {
         self.reports.remove(&node);
     }
 
-    /// An urgent request needs no room in the shared window, which a slow replica may be holding.
+    /// Returns whether a further request fits into `window`. An urgent one needs no room in the shared
+    /// window, which a slow replica may be holding.
     pub(in crate::protocol::node) fn has_room(
         &mut self,
         (window, is_urgent): (WindowId, bool),
@@ -186,10 +194,12 @@ impl Replicas {
         let latest_ms = self
             .latest_delay_ms(node, Size::Small)
             .max(self.latest_delay_ms(node, size));
-        let report = self.reports.get(&node);
-        let reported_ms = report.filter(|(_, until_ms)| now_ms < *until_ms);
-        waited_ms
-            .max(latest_ms)
-            .max(reported_ms.map_or(0, |(ms, _)| *ms))
+        let reported_ms = self.reported_ms(node, now_ms).unwrap_or(0);
+        waited_ms.max(latest_ms).max(reported_ms)
+    }
+
+    fn reported_ms(&self, node: NodeId, now_ms: u64) -> Option<u64> {
+        let (delay_ms, until_ms) = self.reports.get(&node)?;
+        (now_ms < *until_ms).then_some(*delay_ms)
     }
 }
