@@ -263,6 +263,7 @@ impl<M: Machine> Actor<M> {
         self.publish_impairments();
         self.inbox.expire(self.node);
         self.take_inputs(first);
+        self.publish_overload();
         match self.commit().and_then(|()| self.upgrade_disk()) {
             Ok(()) => self.shared.set_durable(true),
             Err(error) => self.fail(&error),
@@ -274,17 +275,24 @@ impl<M: Machine> Actor<M> {
             blocking(|| self.disk.handle_up());
         }
         self.release();
-        self.publish_overload();
     }
 
     fn publish_overload(&mut self) {
         let now = now(self.started);
+        let has_clients = self.has_waiting_clients();
         let machine = self.shared.read();
         let pressures = machine.keyspaces().map(|keyspace| keyspace.pressure(now));
-        let overload =
-            self.inbox
-                .check_overload(pressures, !self.clients.is_empty(), self.request_timeout);
+        let overload = self
+            .inbox
+            .check_overload(pressures, has_clients, self.request_timeout);
         self.health.set_overload(overload);
+    }
+
+    /// Returns whether a client still waits after the current batch.
+    fn has_waiting_clients(&self) -> bool {
+        let outputs = &self.batch.outputs;
+        let replies = outputs.iter().filter(|it| matches!(it, Output::Reply(..)));
+        self.clients.len() > outputs.len() || self.clients.len() > replies.count()
     }
 
     fn publish_impairments(&self) {

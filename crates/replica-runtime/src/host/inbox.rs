@@ -68,7 +68,7 @@ impl<M: Machine> Inbox<M> {
     }
 
     /// Describes the requests that wait here or for room in a keyspace, if they are too many.
-    /// `has_clients` says that a keyspace has requests without a reply.
+    /// `has_clients` says that a client waits for a keyspace.
     pub(super) fn check_overload(
         &mut self,
         keyspaces: impl Iterator<Item = Pressure>,

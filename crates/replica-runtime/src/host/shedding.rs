@@ -14,8 +14,7 @@ const MANY_REQUESTS: usize = 1 << 10;
 /// The inputs that may wait while a node sheds load. They keep it busy.
 const KEPT_INPUTS: usize = 1 << 8;
 
-/// A node sheds load until it is idle, or until no more than so many requests have waited for room
-/// during half of the request timeout.
+/// A node stops shedding load if at most so many requests have waited at once for half a timeout.
 const CALM_REQUESTS: usize = 16;
 
 /// More waiting requests than the node can start soon.
@@ -36,7 +35,7 @@ pub(super) struct Waiting {
     /// The requests in the protocol's queues.
     pub(super) for_room: usize,
     pub(super) longest: Duration,
-    /// Whether no request waits for room or for a reply.
+    /// Whether every request that the node has seen has its reply.
     pub(super) is_idle: bool,
     /// Whether a request has recently waited in vain.
     pub(super) has_refused: bool,
@@ -46,12 +45,22 @@ pub(super) struct Waiting {
 
 #[derive(Debug)]
 pub(super) struct Shedding {
-    until: Option<Instant>,
+    period: Option<Period>,
+}
+
+/// The latest signs that an overload lasts.
+#[derive(Debug, Clone, Copy)]
+struct Period {
+    /// When many requests last waited.
+    crowded: Instant,
+    /// When the protocol last reported refusals. Only they prove an overload, because clients that
+    /// retry at once keep a short queue full too.
+    refused: Instant,
 }
 
 impl Shedding {
     pub(super) const fn new() -> Self {
-        Self { until: None }
+        Self { period: None }
     }
 
     /// Returns the overload of a node whose backlog holds `capacity` requests, if there is one.
@@ -64,14 +73,26 @@ impl Shedding {
     ) -> Option<Overload> {
         let requests = waiting.backlog + waiting.for_room;
         let is_late = waiting.longest > timeout / WAIT_DIVISOR || requests > capacity / 2;
-        self.until = self.until.filter(|until| now < *until && !waiting.is_idle);
-        let begins = is_late && waiting.has_refused && requests > MANY_REQUESTS;
-        if begins || (self.until.is_some() && waiting.for_room > CALM_REQUESTS) {
-            self.until = Some(now + timeout / 2);
+        self.period = self.period.filter(|period| {
+            !waiting.is_idle && now < period.crowded + timeout / 2 && now < period.refused + timeout
+        });
+        if is_late && waiting.has_refused && requests > MANY_REQUESTS {
+            self.period = Some(Period {
+                crowded: now,
+                refused: now,
+            });
+        }
+        if let Some(period) = &mut self.period {
+            if requests > CALM_REQUESTS {
+                period.crowded = now;
+            }
+            if waiting.has_refused {
+                period.refused = now;
+            }
         }
 
         let pending = requests + waiting.arrivals;
-        let is_full = self.until.is_some() && pending > KEPT_INPUTS;
+        let is_full = self.period.is_some() && pending > KEPT_INPUTS;
         (is_late || is_full).then_some(Overload {
             pending,
             limit: KEPT_INPUTS.min(capacity / 2),
@@ -111,18 +132,21 @@ mod tests {
     }
 
     #[test]
-    fn queue_stays_short_for_as_long_as_it_refills() {
+    fn queue_stays_short_until_it_stops_refilling() {
         let steps = [
             (0, 3_000, true),
             (500, 100, true),
             (1_000, 400, false),
-            (2_000, 400, false),
-            (4_000, 400, false),
-            (6_000, 10, false),
-            (7_000, 3_000, false),
+            (3_000, 10, true),
+            (4_000, 900, false),
         ];
-        let expected = [true, false, true, true, true, false, false];
-        assert_eq!(rejections(steps), expected);
+        assert_eq!(rejections(steps), [true, false, true, false, false]);
+    }
+
+    #[test]
+    fn clients_that_keep_the_queue_full_are_served_again_once_none_waits_in_vain() {
+        let steps = [0, 2_000, 4_000, 6_000].map(|ms| (ms, 1_100, ms == 0));
+        assert_eq!(rejections(steps), [true, true, true, false]);
     }
 
     #[test]
