@@ -216,7 +216,8 @@ impl<P: Policy> LocalState<P> {
         joined.knowledge_grew
     }
 
-    /// Lets a run of joins share one pass over the exceptions. It must end before any other use.
+    /// Lets a run of joins share one pass over the exceptions. Until it ends, the only other use
+    /// may be to read cells and the contexts of single keys.
     pub(super) fn defer_tidying(&mut self, is_deferred: bool) {
         self.replica.defer_tidying(is_deferred);
     }
