@@ -8,12 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::flow::{Charge, HEADER_BYTES, Rule, Size};
 use super::{Answer, MessageOf};
 use crate::api::panics::caught;
-use crate::api::{Config, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::api::{Config, NodeId, Outcome, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
 use crate::protocol::Now;
 use crate::protocol::resending::{Delivery, Resending, Unacknowledged};
 use pending::{Pending, is_sloppy_read};
 use replicas::{Replicas, Stay};
+
+/// The latest reply makes up this part of the average size of a reply.
+const REPLY_SAMPLES: usize = 4;
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
@@ -28,6 +31,8 @@ pub(super) struct Forwards<P: Policy> {
     pub(super) replicas: Replicas,
     /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
+    /// The moving average of the bytes in a reply to a read.
+    reply_bytes: usize,
     /// How often a request was sent again.
     sent_again: u64,
 }
@@ -61,6 +66,7 @@ impl<P: Policy> Forwards<P> {
             epochs: BTreeMap::new(),
             replicas: Replicas::default(),
             farewells: BTreeSet::new(),
+            reply_bytes: 0,
             sent_again: 0,
         }
     }
@@ -199,8 +205,13 @@ impl<P: Policy> Forwards<P> {
         self.next = self.next.wrapping_add(1);
         let epoch = self.epochs.get(&owners[asked]).copied();
         let resending = Resending::new(now.elapsed_ms, timeout_ms, config.resend_ms);
+        let mut charge = Charge::new(owners[asked], forwarded.level, charged_bytes);
+        if !forwarded.command.is_write() {
+            // Reads that are sent faster than their replies can return only time out at the replica.
+            charge.bytes += self.reply_bytes;
+        }
         let mut stay = Stay {
-            charge: Charge::new(owners[asked], forwarded.level, charged_bytes),
+            charge,
             share: None,
             number,
             since_ms: now.elapsed_ms,
@@ -239,6 +250,10 @@ impl<P: Policy> Forwards<P> {
         config: &Config,
         now: Now,
     ) -> Option<Next<P>> {
+        if let Ok(Outcome::Read { cell, .. }) = &result {
+            let bytes = caught::<P, _>(|| P::weight(cell)).unwrap_or(0);
+            self.reply_bytes = ((REPLY_SAMPLES - 1) * self.reply_bytes + bytes) / REPLY_SAMPLES;
+        }
         let pending = self.pending.get_mut(&number)?;
         let mut is_refusal = result.as_ref().is_err_and(RequestError::is_of_one_owner);
         if let Err(RequestError::Deadline {
