@@ -104,12 +104,6 @@ fn with_layouts(
     }
     config.partitions = pick(rng, &[1, 2, 2, 3, 4]);
     config.chunk_keys = pick(rng, &[1, 1, 2, 100]);
-    // A wiped node of such a cluster serves alone from layout 0 once its patience ends. The runs
-    // of devices are long enough to meet that limit of the design.
-    #[cfg(feature = "documents")]
-    if schedule.feature == Some(Feature::Documents) && replicas == 1 && config.nodes >= 3 {
-        config.restart_patience_ms = u64::MAX;
-    }
     // A change needs several sync intervals, and several changes must fit into a run.
     config.sync_interval_ms = config.sync_interval_ms.min(300);
     if schedule.seed.is_multiple_of(11) && campaign.loss.is_none() {

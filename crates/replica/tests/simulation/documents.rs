@@ -268,10 +268,9 @@ fn keystroke_into_500_kb_sends_at_most_twice_the_bytes_of_one_into_1_kb() {
     assert!(large <= 2 * small, "{large} bytes against {small}");
 }
 
-/// `docs/internals/design/layouts.md` states this limit of a cluster that has grown from one
-/// replica per key.
+/// The founder starts from the initial layout, in which it is the only replica.
 #[test]
-fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends() {
+fn wiped_and_isolated_founder_serves_no_empty_document() {
     for patience_ms in [1_000, u64::MAX] {
         let node = NodeId(1);
         let name = 1;
@@ -308,14 +307,7 @@ fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends
         ]);
         schedule.steps = (0..).step_by(1_000).zip(steps).collect();
         let report = schedule.run();
-        let misses_edits = report
-            .violations
-            .iter()
-            .any(|it| it.contains("lacks the edit"));
-        match patience_ms {
-            u64::MAX => assert!(report.violations.is_empty(), "{report}"),
-            _ => assert!(misses_edits, "{report}"),
-        }
+        assert!(report.violations.is_empty(), "{report}");
     }
 }
 

@@ -168,6 +168,32 @@ fn wiped_sole_node_waits_across_restarts_until_its_loss_is_accepted_once() {
     assert!(serves(&mut simulation));
 }
 
+/// The others may have moved its partitions, and would never fetch its writes.
+#[test]
+fn wiped_sole_replica_serves_only_once_a_member_has_reported_the_layout() {
+    let [one, two, three] = [1, 2, 3].map(NodeId);
+    let config = Config::new(one, 3).with_owners(1);
+    let wait_ms = 2 * config.restart_patience_ms;
+    let owner = config.placement().owners(config.partition)[0];
+    let others: Vec<NodeId> = [one, two, three]
+        .into_iter()
+        .filter(|it| *it != owner)
+        .collect();
+    let mut simulation = Simulation::shipped(SimConfig::new(config, 1));
+    let serves = |simulation: &mut Simulation| {
+        simulation.run_for(wait_ms);
+        let read = simulation.request(owner, Command::get("k".into()));
+        simulation.wait(read).is_ok()
+    };
+    simulation.fail(owner);
+    simulation.fail(others[0]);
+    simulation.network.partition(&[owner], &others);
+    simulation.recover(owner);
+    assert!(!serves(&mut simulation));
+    simulation.network.heal();
+    assert!(serves(&mut simulation));
+}
+
 #[test]
 fn sole_replica_of_the_layout_stores_no_partition_after_its_agreement_has_failed() {
     let [one, two, three] = [1, 2, 3].map(NodeId);
