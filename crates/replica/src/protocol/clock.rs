@@ -4,7 +4,7 @@ use crdt::Timestamp;
 use crdt::clock::{ClockError, HybridClock, LamportClock};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{ClockKind, Config};
+use crate::api::{ClockKind, Config, MAX_NODES};
 
 /// The current time, which the driver passes to the protocol with its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -18,6 +18,15 @@ pub struct Now {
 }
 
 impl Now {
+    /// Returns the least Lamport time of a gossip node that starts now: one tick per microsecond.
+    ///
+    /// The node serves before it has heard from any peer, and its writes must win over those from
+    /// before its start.
+    pub(crate) const fn gossip_time(self) -> Timestamp {
+        // A wild wall clock must not use up the ticks.
+        Timestamp((self.unix_ms % (1 << 43)) * 1_000)
+    }
+
     /// Returns whether a timer is set and has run out.
     pub(crate) fn has_reached(self, due_ms: Option<u64>) -> bool {
         due_ms.is_some_and(|ms| ms <= self.elapsed_ms)
@@ -39,9 +48,10 @@ impl Clock {
         match config.clock {
             ClockKind::Lamport => Self::Lamport(LamportClock::default()),
             ClockKind::Hybrid { drift_bound_ms } => {
-                let slot = u16::try_from(config.node.0).unwrap_or(u16::MAX);
-                let clock = HybridClock::new(slot, drift_bound_ms);
-                Self::Hybrid(clock.expect("a validated configuration has at most MAX_NODES nodes"))
+                // Gossip nodes can share a slot. Their values then break a tie.
+                let slot = config.node.0.saturating_sub(1) % MAX_NODES + 1;
+                let clock = HybridClock::new(slot as u16, drift_bound_ms);
+                Self::Hybrid(clock.expect("there are MAX_NODES slots"))
             }
             ClockKind::Caller => Self::Caller(Timestamp(0)),
         }

@@ -15,7 +15,7 @@ use crdt::ReplicaId;
 use super::State;
 use super::context::Context;
 use super::membership::Role;
-use crate::api::{Config, NodeId, Policy, RequestError};
+use crate::api::{ClockKind, Config, NodeId, Policy, RequestError};
 use crate::protocol::message::Message;
 use crate::storage::StorageError;
 use copied_id::CopiedId;
@@ -220,6 +220,9 @@ impl Lifecycle {
     ///
     /// The node asks no peer first, because the gossip store has no guarantee that counts replicas.
     pub(super) fn join_gossip<P: Policy>(&mut self, cx: &mut Context<P>) {
+        if cx.config.clock == ClockKind::Lamport {
+            cx.local.resume_clock(cx.now.gossip_time());
+        }
         let id = identity::random(cx);
         self.adopt(cx, id);
         self.enter(Phase::Ready, cx);

@@ -40,7 +40,11 @@ pub(super) fn check_limits<P: Policy>(
         clock_skew::check(cx)?;
     }
     if config.clock == ClockKind::Lamport {
-        let last = cx.local.clock().last();
+        let mut last = cx.local.clock().last();
+        if cx.is_gossip() {
+            // The token may come from a node that has just started.
+            last = last.max(cx.now.gossip_time());
+        }
         let lead = request.floor.time.0.saturating_sub(last.0);
         let limit = config.max_token_lead;
         if lead > limit {
