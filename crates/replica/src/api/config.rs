@@ -94,7 +94,7 @@ pub struct Config {
     /// `replication_factor` times this size.
     pub max_cell_bytes: usize,
     /// The maximum number of ticks by which a session token's timestamp may be ahead of the node's
-    /// Lamport clock.
+    /// Lamport clock. Under gossip, that clock counts as at least the Unix time in microseconds.
     ///
     /// The limit is meant to be out of reach of genuine tokens. It stops a forged token from
     /// advancing every node's clock arbitrarily.
@@ -179,6 +179,9 @@ pub struct Config {
 ///
 /// Gossip mode omits the parts of the protocol that need to hear from all replicas. Tombstones are
 /// therefore never removed, and the log of writes is trimmed only by size.
+///
+/// If [`Config::nodes`] is [`MAX_NODES`], a node may have any ID but 0. Versions up to 0.1.4 reject
+/// the higher IDs, and [`node_of`](crate::node_of) does not apply to them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gossip {
     /// The number of random peers with which a node runs anti-entropy in each
@@ -332,7 +335,7 @@ impl Config {
         if !(1..=MAX_NODES).contains(&nodes) {
             return Err(ConfigError::Nodes { nodes });
         }
-        if !(1..=nodes).contains(&node.0) {
+        if !self.is_valid_id(node) {
             return Err(ConfigError::UnknownNode { node, nodes });
         }
         if !(1..=nodes).contains(&owners) {
@@ -361,7 +364,7 @@ impl Config {
             if gossip.fanout == 0 {
                 return Err(ConfigError::Zero("fanout"));
             }
-            if let Some(&node) = gossip.peers.iter().find(|it| !(1..=nodes).contains(&it.0)) {
+            if let Some(&node) = gossip.peers.iter().find(|it| !self.is_valid_id(**it)) {
                 return Err(ConfigError::UnknownNode { node, nodes });
             }
         }
@@ -380,6 +383,11 @@ impl Config {
             return Err(ConfigError::Zero(name));
         }
         self.validate_intervals()
+    }
+
+    /// A gossip cluster without a limit of its own also has nodes whose IDs are no numbers.
+    const fn is_valid_id(&self, node: NodeId) -> bool {
+        node.0 > 0 && (node.0 <= self.nodes || (self.gossip.is_some() && self.nodes == MAX_NODES))
     }
 
     /// Returns the size in bytes to which a write may grow a cell.

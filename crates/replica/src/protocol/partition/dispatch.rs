@@ -13,11 +13,12 @@ use super::coordinator::{self, Query};
 use super::membership::{Admission, Role};
 use super::{Partition, State};
 use crate::api::identity::position_of;
-use crate::api::{NodeId, OperationId, Policy, node_of};
+use crate::api::{MAX_NODES, NodeId, OperationId, Policy};
 use crate::protocol::message::{Envelope, Message, StoreListing};
 
 /// What a message says about the sender of an anti-entropy reply.
 struct Origin<'m> {
+    from: NodeId,
     sender: ReplicaId,
     clock: Timestamp,
     view: &'m Arc<OwnerView>,
@@ -33,7 +34,9 @@ impl<P: Policy> Partition<P> {
         if cx.is_gossip() {
             // No node knows all members, so there is no view to merge and no sender to fence.
             cx.observe_clock(envelope.clock);
-            return envelope.from.is_some_and(|id| node_of(id) == from);
+            // A node without a number keeps its replica ID if it has to take another ID.
+            let fits = |id| from.0 > MAX_NODES || position_of(id) == from.0;
+            return envelope.from.is_some_and(fits);
         }
         if cx.members.role_of(from) == Some(Role::Learner) {
             // A learner only fetches data. Nothing that it knows reaches the replicas.
@@ -130,6 +133,7 @@ impl<P: Policy> Partition<P> {
             }
         }
         let origin = Origin {
+            from,
             sender,
             clock: envelope.clock,
             view: &envelope.view,
@@ -213,7 +217,7 @@ impl<P: Policy> Partition<P> {
                 life,
                 knowledge,
                 want_entries,
-            } => self.handle_sync_request(sender, life, &knowledge, want_entries),
+            } => self.handle_sync_request(&origin, life, &knowledge, want_entries),
             Message::SyncAnswer(answer) => {
                 self.handle_sync_answer(&origin, &answer);
             }

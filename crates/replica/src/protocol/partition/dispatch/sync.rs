@@ -23,11 +23,12 @@ impl<P: Policy> Partition<P> {
     /// Sends a peer what it lacks, and asks in turn if the peer has events that are missing here.
     pub(super) fn handle_sync_request(
         &mut self,
-        sender: ReplicaId,
+        origin: &Origin<'_>,
         boot_id: u64,
         remote: &Knowledge<Bytes>,
         want_entries: bool,
     ) {
+        let Origin { from, sender, .. } = *origin;
         if self.lacks_own_events_of(remote) {
             self.give_up_identity();
         }
@@ -36,7 +37,6 @@ impl<P: Policy> Partition<P> {
         {
             return;
         }
-        let from = node_of(sender);
         let is_learner = self.cx.members.role_of(from) == Some(Role::Learner);
         let (listings, extent) = if want_entries {
             self.entries_for(sender, remote, is_learner)
@@ -166,9 +166,8 @@ impl<P: Policy> Partition<P> {
 
     /// Merges an anti-entropy reply.
     pub(super) fn handle_sync_answer(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
-        let sender = origin.sender;
+        let Origin { from, sender, .. } = *origin;
         let cx = &mut self.cx;
-        let from = node_of(sender);
         if !cx.is_addressee(answer) {
             return;
         }
@@ -250,8 +249,7 @@ impl<P: Policy> Partition<P> {
             self.close_writers_that_others_closed();
         }
         let cx = &mut self.cx;
-        let sender = origin.sender;
-        let from = node_of(sender);
+        let Origin { from, sender, .. } = *origin;
         if let Some(promises) = &answer.promises {
             self.gc.merge(promises);
         }

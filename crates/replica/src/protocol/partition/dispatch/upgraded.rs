@@ -5,15 +5,19 @@ use crdt::store::Listing;
 use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};
-use crate::api::{NodeId, OperationId, Policy, node_of};
+use crate::api::{NodeId, OperationId, Policy};
 use crate::protocol::message::{Message, StoreListing, batch_dots};
 
 impl<P: Policy> Partition<P> {
     /// Handles a message that only an upgraded cluster uses.
     pub(super) fn dispatch_upgraded(&mut self, mut origin: Origin<'_>, message: Message<P::Cell>) {
-        let Origin { sender, clock, .. } = origin;
+        let Origin {
+            from,
+            sender,
+            clock,
+            ..
+        } = origin;
         let cx = &mut self.cx;
-        let from = node_of(sender);
         let state = self.lifecycle.state();
         let query = |read, key, held, with_knowledge, known| Query {
             read,
