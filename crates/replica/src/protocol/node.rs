@@ -32,9 +32,9 @@ use fetch_window::FetchWindow;
 use flow::{Charge, Links, Queue, Signal, Windows};
 pub use flow::{Patience, Pressure};
 use forwarding::Forwards;
-use history::Histories;
 pub use history::HistoryMessage;
 pub(crate) use history::Source;
+use history::{Baselines, Histories};
 use layouts::Layouts;
 pub use message::{Header, MessageOf, NodeMessage};
 pub(crate) use replication::is_for_stand_in;
@@ -91,6 +91,7 @@ pub struct Node<P: Policy = Lww> {
     serving: Serving<P>,
     stand_in: StandIn<P>,
     histories: Histories,
+    baselines: Baselines,
     window: FetchWindow,
     links: Links<P>,
     /// The room for the requests that the partitions coordinate.
@@ -272,6 +273,7 @@ impl<P: Policy> Node<P> {
                 .pass(&mut Vec::new(), self.now.elapsed_ms, outputs);
         }
         self.abbreviate(&mut outputs[first..]);
+        self.abbreviate_gossip(outputs, first);
     }
 
     fn take_full_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
@@ -430,7 +432,11 @@ impl<P: Policy> Node<P> {
     /// The report is a hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         self.now = now;
-        self.forwards.set_reachable(node, reachable);
+        // A gossip node forwards nothing, and must not remember every peer that it has lost.
+        if self.config.gossip.is_none() {
+            self.forwards.set_reachable(node, reachable);
+        }
+        self.baselines.forget(node);
         self.links.reset(node);
         if reachable && self.is_upgraded() {
             self.links.greet(node, now.elapsed_ms, &mut self.outputs);

@@ -5,6 +5,7 @@ mod busy_links;
 mod collections;
 mod flow;
 mod forwarding;
+mod gossip_churn;
 mod growing;
 mod histories;
 mod history_cost;

@@ -5,6 +5,7 @@
 //! messages that it sends, and the receiver restores it before any other code sees the message.
 //! `docs/internals/design/history.md` gives the reasons and the costs.
 
+mod baselines;
 mod contexts;
 mod forwarded;
 mod replication;
@@ -19,6 +20,7 @@ use twox_hash::XxHash3_128;
 use super::{Header, Layouts, MessageOf, Node, NodeMessage, NodeOutput};
 use crate::api::{NodeId, PartitionId, Placement, Policy, Request};
 use crate::protocol::{Envelope, Message, Partition};
+pub(super) use baselines::Baselines;
 use forwarded::{Received, Reference};
 use replication::History;
 pub(super) use replication::Tag;
@@ -26,6 +28,9 @@ pub(super) use replication::Tag;
 /// The most forwarded requests whose reference is remembered. A request that gets no reply leaves
 /// its entry behind, so all entries are dropped at this limit. Their replies are then sent in full.
 const MAX_SERVING: usize = 65_536;
+
+/// The only partition of a gossip store.
+const GOSSIP: PartitionId = PartitionId(0);
 
 /// The content of a [`NodeMessage::History`]. Drivers only carry it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +42,13 @@ enum Notice {
     Unknown(PartitionId),
     /// The surviving events of the partition's sealed incarnations, for a forwarding node.
     Survivors(PartitionId, CausalContext),
+    /// A gossip node's [baseline](baselines): the one with the digest `parent`, plus `events`.
+    Baseline {
+        parent: Option<Digest>,
+        events: CausalContext,
+    },
+    /// The sender has stored the baseline with this digest.
+    HasBaseline(Digest),
 }
 
 /// A hash of 124 bits. Each half has 62, so that both fit into one range of events.
@@ -87,8 +99,40 @@ impl<P: Policy> Node<P> {
         }
     }
 
+    /// Leaves the baseline out of a gossip node's `outputs` from the index `first` on, and adds the
+    /// notices that bring the peers' baselines up to date.
+    pub(super) fn abbreviate_gossip(&mut self, outputs: &mut Vec<NodeOutput<P>>, first: usize) {
+        let (Some(_), Some(partition)) = (&self.config.gossip, self.partitions.get(&GOSSIP)) else {
+            return;
+        };
+        let now_ms = self.now.elapsed_ms;
+        let base = partition.replica().knowledge().base();
+        self.baselines.update(base, &self.config, now_ms);
+        let mut offers = Vec::new();
+        for output in &mut outputs[first..] {
+            if let NodeOutput::Send { to, message } = output
+                && self.links.is_acknowledging(*to)
+            {
+                self.baselines.abbreviate(*to, message);
+                let offer = self.baselines.offer(*to, &self.config, now_ms);
+                offers.extend(offer.map(|notice| NodeOutput::Send {
+                    to: *to,
+                    message: NodeMessage::History(Box::new(HistoryMessage(notice))),
+                }));
+            }
+        }
+        outputs.append(&mut offers);
+    }
+
     /// Restores what `from` has left out of `message`. Returns `false` if that is impossible.
     pub(super) fn expand(&mut self, from: NodeId, message: &mut MessageOf<P>) -> bool {
+        if self.config.gossip.is_some() {
+            let is_restored = self.baselines.expand(from, message).is_ok();
+            if !is_restored {
+                self.send_notice(from, Notice::Unknown(GOSSIP));
+            }
+            return is_restored;
+        }
         let layouts = self.layouts.as_deref();
         let sources = |id| source(&self.partitions, layouts?, id);
         let Expanded { is_dropped, reply } = self.histories.expand(from, message, &sources);
@@ -99,7 +143,15 @@ impl<P: Policy> Node<P> {
     }
 
     pub(super) fn handle_history(&mut self, from: NodeId, message: HistoryMessage) {
-        self.histories.handle_notice(from, message.0);
+        if self.config.gossip.is_none() {
+            self.histories.handle_notice(from, message.0);
+        } else if let Some(reply) = self.baselines.handle_notice(from, message.0) {
+            self.send_notice(from, reply);
+        }
+    }
+
+    fn send_notice(&mut self, to: NodeId, notice: Notice) {
+        self.send(to, NodeMessage::History(Box::new(HistoryMessage(notice))));
     }
 }
 
@@ -270,6 +322,7 @@ impl Histories {
                     self.received.insert(from, partition, events);
                 }
             }
+            Notice::Baseline { .. } | Notice::HasBaseline(_) => {}
         }
     }
 

@@ -239,7 +239,7 @@ impl<P: Policy> Node<P> {
         let placement = config.placement();
         let mut partitions = BTreeMap::new();
         for partition in placement.partitions() {
-            if !placement.owners(partition).contains(&config.node) {
+            if config.gossip.is_none() && !placement.owners(partition).contains(&config.node) {
                 continue;
             }
             let (own, random) = of_partition(&config, partition, random);
@@ -259,6 +259,7 @@ impl<P: Policy> Node<P> {
             serving: Serving::new(forwards.boot_id(), config.max_kept_answers),
             forwards,
             stand_in: StandIn::new(&config, random),
+            baselines: super::Baselines::default(),
             histories: Histories::new(config.placement()),
             origins: hashbrown::HashMap::default(),
             next_request: 0,

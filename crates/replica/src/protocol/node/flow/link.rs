@@ -60,6 +60,10 @@ impl<C, W> Link<C, W> {
         }
     }
 
+    pub(super) fn is_acknowledging(&self) -> bool {
+        self.peer == Peer::Acknowledging
+    }
+
     pub(super) fn is_silent(&self) -> bool {
         self.peer == Peer::Silent
     }

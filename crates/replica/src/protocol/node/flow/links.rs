@@ -90,6 +90,11 @@ impl<P: Policy> Links<P> {
             .map_or(0, |link| link.delay_ms(size, now_ms))
     }
 
+    /// Returns whether `peer` takes part in flow control, and so runs version 0.1.5 or later.
+    pub(crate) fn is_acknowledging(&self, peer: NodeId) -> bool {
+        self.links.get(&peer).is_some_and(Link::is_acknowledging)
+    }
+
     pub(crate) fn is_stalled(&self, peer: NodeId, now_ms: u64) -> bool {
         self.links
             .get(&peer)

@@ -19,7 +19,7 @@ const PREVIOUS: usize = 3;
 const VIEW: u8 = 1;
 const CLOSED: u8 = 2;
 const RETIRED: u8 = 4;
-const CONTEXTS: u8 = 8;
+pub(super) const CONTEXTS: u8 = 8;
 
 /// The part of a message header that names the sender's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
