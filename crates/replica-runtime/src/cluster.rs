@@ -3,10 +3,13 @@
 mod formation;
 mod id;
 mod invitation;
+pub(crate) mod members;
+mod seed;
 mod terms;
 
 pub use formation::{ClusterStanding, Offer};
 pub(crate) use formation::{Formation, Step};
 pub use id::{ClusterId, ParseClusterIdError};
 pub use invitation::{Invitation, JoinError};
+pub(crate) use seed::{Seed, is_address};
 pub use terms::{ConflictPolicy, StoreTerms, TermsDifference};

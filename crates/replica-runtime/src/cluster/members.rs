@@ -1,0 +1,484 @@
+//! The members of a gossip cluster, and the links between them, as a sans-IO state machine.
+//!
+//! 1. The [list](list::List) of members is a CRDT. A changed record is passed on over all links,
+//!    and digests repair the losses.
+//! 2. A node keeps links to its successors in a few [rings], and suspects those that it cannot
+//!    reach. A suspected member refutes that with a higher version of its record.
+//! 3. Each node decides for itself that a member is down, once the suspicion has lasted.
+//! 4. A node keeps dialling former members, so that a partition heals without any seed.
+//!
+//! `docs/internals/design/members.md` gives the reasons.
+
+mod list;
+mod rings;
+#[cfg(test)]
+mod tests;
+
+use replica::NodeId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use list::{Buckets, List, Merge, Record, State};
+use rings::mix;
+
+/// How long a link may be missing before its peer is suspected. The transport has by then waited
+/// for heartbeats too.
+const SUSPECT_MS: u64 = 2_000;
+
+/// The longest pause between two suspicions of a member that others can reach.
+const LONGEST_DOUBT_MS: u64 = 64_000;
+
+/// How long a seed or a former member is dialled, and how long the resulting link stays.
+const CONTACT_MS: u64 = 3_000;
+
+/// The intervals between attempts to reach a former member, and between digests.
+const RETRY_MS: u64 = 5_000;
+const DIGEST_MS: u64 = 500;
+
+/// The interval at which the links follow the list. Each change costs four connections.
+const RELINK_MS: u64 = 300;
+
+/// The most time that counts between two ticks. A node that was paused must suspect nobody for that.
+const LONGEST_STEP_MS: u64 = 500;
+
+/// How long a node looks for a member that has synced, before it takes the cluster for new.
+const FOUNDING_MS: u64 = 5_000;
+
+/// The most links besides the rings' that get changed records. Some transports link all nodes.
+const MOST_FURTHER_LINKS: usize = 12;
+
+/// The most records in a message.
+const MOST_RECORDS: usize = 128;
+
+/// How often another process may overwrite this node's record before it counts as a twin. The
+/// node's previous process may have left a few higher versions behind.
+const MOST_RIVALRIES: u32 = 3;
+
+/// A message between two linked members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Message {
+    /// A hash of the sender's list. A receiver with another list replies with `Buckets`.
+    Digest(u32),
+    /// Hashes of the parts of the sender's list. The receiver sends the parts that differ, and its
+    /// own hashes if the sender `wants_reply`.
+    Buckets {
+        hashes: Box<Buckets>,
+        wants_reply: bool,
+    },
+    Records(Vec<(NodeId, Record)>),
+}
+
+/// What is known about the other end of a link.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Link {
+    /// The peer has yet to show which version it runs.
+    New,
+    Member,
+    /// The peer at this address runs version 0.1.4 or earlier, and so has no record of its own.
+    Released(Option<String>),
+}
+
+/// Where a node that has not synced yet finds the cluster's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Unknown,
+    Member(NodeId),
+    /// A peer that cannot tell what it has.
+    Released,
+    /// The node is the only member of a new cluster.
+    Nobody,
+}
+
+/// One node's part in the membership protocol.
+///
+/// The driver calls [`handle_tick`](Self::handle_tick) about ten times a second. After any input,
+/// it sends the [messages](Self::take_messages).
+#[derive(Debug)]
+pub(crate) struct Members {
+    own: NodeId,
+    record: Record,
+    list: List,
+    links: BTreeMap<NodeId, Link>,
+    /// The members that this node dials and watches.
+    watched: BTreeMap<NodeId, Watch>,
+    /// The other nodes that it dials, with their addresses, and until when.
+    contacts: BTreeMap<NodeId, (Option<String>, u64)>,
+    /// The changed records that have yet to be passed on, each with the peer that has sent it.
+    news: BTreeMap<NodeId, NodeId>,
+    messages: Vec<(NodeId, Message)>,
+    /// The time for which this node has run, and the driver's time at the latest tick.
+    now_ms: u64,
+    ticked_ms: u64,
+    due: Due,
+    /// The [revision](List::revision) and the number of failing links that `watched` follows from.
+    linked_for: Option<(u64, usize)>,
+    /// When the node first reached a seed or a peer.
+    contacted_ms: Option<u64>,
+    rivalries: u32,
+    random: u64,
+}
+
+#[derive(Debug, Default)]
+struct Due {
+    relink_ms: u64,
+    digest_ms: u64,
+    retry_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Watch {
+    /// When the link was last up, or first wanted.
+    seen_ms: u64,
+    /// The time without a link after which the member is suspected next.
+    patience_ms: u64,
+}
+
+impl Members {
+    /// Starts with a list of only this node. A wrong `unix_ms` merely costs a round trip.
+    pub(crate) fn new(own: NodeId, address: Option<String>, unix_ms: u64, random: u64) -> Self {
+        let record = Record {
+            version: unix_ms.max(1),
+            state: State::Alive,
+            boot_id: mix(random) as u32,
+            has_synced: false,
+            address,
+        };
+        let mut members = Self {
+            own,
+            record,
+            list: List::default(),
+            links: BTreeMap::new(),
+            watched: BTreeMap::new(),
+            contacts: BTreeMap::new(),
+            news: BTreeMap::new(),
+            messages: Vec::new(),
+            now_ms: 0,
+            ticked_ms: 0,
+            due: Due::default(),
+            linked_for: None,
+            contacted_ms: None,
+            rivalries: 0,
+            random,
+        };
+        members.publish();
+        members
+    }
+
+    pub(crate) const fn own(&self) -> NodeId {
+        self.own
+    }
+
+    pub(crate) fn address(&self) -> Option<&str> {
+        self.record.address.as_deref()
+    }
+
+    /// Returns a number that changes whenever [`members`](Self::members) does.
+    pub(crate) const fn revision(&self) -> u64 {
+        self.list.revision()
+    }
+
+    /// Iterates over the members that are not down, including this node, with their addresses.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (NodeId, Option<&str>)> {
+        let members = self.list.members();
+        members.map(|(id, record)| (id, record.address.as_deref()))
+    }
+
+    /// Iterates over the former members that have announced their departure.
+    pub(crate) fn departed(&self) -> impl Iterator<Item = NodeId> {
+        self.list.departed()
+    }
+
+    /// Returns the nodes that the transport must dial, with their addresses.
+    pub(crate) fn dialled(&self) -> Vec<(NodeId, Option<String>)> {
+        let address = |id| self.list.get(id).and_then(|it| it.address.clone());
+        let watched = self.watched.keys();
+        let watched = watched.filter(|id| !self.contacts.contains_key(id));
+        let contacts = self.contacts.iter();
+        watched
+            .map(|id| (*id, address(*id)))
+            .chain(contacts.map(|(id, (address, _))| (*id, address.clone())))
+            .collect()
+    }
+
+    /// Returns whether another running process has this node's ID.
+    pub(crate) const fn has_twin(&self) -> bool {
+        self.rivalries >= MOST_RIVALRIES
+    }
+
+    /// Returns where the cluster's data is.
+    ///
+    /// A peer that has not synced may be as empty as this node. It serves only if no member has
+    /// synced, as in a new cluster or after all nodes have restarted.
+    pub(crate) fn source(&self) -> Source {
+        let has_synced = |id: &NodeId| self.list.get(*id).is_some_and(|it| it.has_synced);
+        if let Some(peer) = self.linked_members().find(has_synced) {
+            return Source::Member(peer);
+        }
+        if self
+            .links
+            .values()
+            .any(|it| matches!(it, Link::Released(_)))
+        {
+            return Source::Released;
+        }
+        let has_waited = self
+            .contacted_ms
+            .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS);
+        if !has_waited || self.list.members().any(|(_, it)| it.has_synced) {
+            return Source::Unknown;
+        }
+        match self.linked_members().next() {
+            Some(peer) => Source::Member(peer),
+            // A node that has lost all members is cut off, and not the first.
+            None if self.list.len() == 1 => Source::Nobody,
+            None => Source::Unknown,
+        }
+    }
+
+    pub(crate) fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
+        std::mem::take(&mut self.messages)
+    }
+
+    /// Records that a link has opened, has shown its kind, or has closed (`None`).
+    pub(crate) fn handle_link(&mut self, peer: NodeId, link: Option<Link>) {
+        let Some(link) = link else {
+            self.links.remove(&peer);
+            return;
+        };
+        self.contacted_ms.get_or_insert(self.now_ms);
+        if let Some((_, until_ms)) = self.contacts.get_mut(&peer) {
+            *until_ms = self.now_ms + CONTACT_MS;
+        }
+        match &link {
+            Link::New => {}
+            Link::Member => self.send_digest(peer),
+            Link::Released(address) => self.list.adopt(peer, address.clone(), self.now_ms),
+        }
+        self.links.insert(peer, link);
+    }
+
+    /// Records a node that a seed or a released peer has named, which may be this node.
+    pub(crate) fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
+        self.contacted_ms.get_or_insert(self.now_ms);
+        if !self.list.is_alive(node) {
+            let until_ms = self.now_ms + CONTACT_MS;
+            self.contacts.insert(node, (address, until_ms));
+        }
+    }
+
+    pub(crate) fn handle_message(&mut self, from: NodeId, message: Message) {
+        match message {
+            Message::Digest(digest) if digest == self.list.digest() => {}
+            Message::Digest(_) => self.send_buckets(from, true),
+            Message::Buckets {
+                hashes,
+                wants_reply,
+            } => {
+                self.send_records(from, &self.list.differing(&hashes));
+                if wants_reply {
+                    self.send_buckets(from, false);
+                }
+            }
+            Message::Records(records) => self.merge_all(from, records),
+        }
+    }
+
+    /// Runs the timers. `elapsed_ms` is the time since [`new`](Self::new).
+    pub(crate) fn handle_tick(&mut self, elapsed_ms: u64) {
+        self.now_ms += (elapsed_ms - self.ticked_ms).min(LONGEST_STEP_MS);
+        self.ticked_ms = elapsed_ms;
+        let now_ms = self.now_ms;
+        self.list.expire(now_ms);
+        self.contacts.retain(|_, (_, until_ms)| now_ms < *until_ms);
+        self.suspect_silent();
+        if take_due(&mut self.due.relink_ms, RELINK_MS, now_ms) {
+            self.relink();
+        }
+        self.pass_on_news();
+        if take_due(&mut self.due.digest_ms, DIGEST_MS, now_ms) {
+            let choice = self.random() as usize % self.links.len().max(1);
+            let peer = self.linked_members().nth(choice);
+            peer.into_iter().for_each(|peer| self.send_digest(peer));
+        }
+        if take_due(&mut self.due.retry_ms, RETRY_MS, now_ms) {
+            let random = self.random();
+            if let Some((node, record)) = self.list.choose_lost(random) {
+                let contact = (record.address.clone(), now_ms + CONTACT_MS);
+                self.contacts.entry(node).or_insert(contact);
+            }
+        }
+    }
+
+    pub(crate) fn set_address(&mut self, address: String) {
+        self.record.address = Some(address);
+        self.raise_above(self.record.version);
+    }
+
+    /// Tells the others that this node has the cluster's data.
+    pub(crate) fn set_synced(&mut self) {
+        self.record.has_synced = true;
+        self.raise_above(self.record.version);
+    }
+
+    /// Continues under another ID, and leaves the previous one to the [twin](Self::has_twin).
+    pub(crate) fn rename(&mut self, own: NodeId) {
+        self.list.remove(self.own);
+        self.own = own;
+        self.rivalries = 0;
+        // The seed that has reported the twin says nothing about the cluster's age.
+        self.contacted_ms = None;
+        self.publish();
+    }
+
+    /// Announces this node's departure.
+    pub(crate) fn leave(&mut self) {
+        self.record.state = State::Left;
+        self.raise_above(self.record.version);
+        self.pass_on_news();
+    }
+
+    /// Merges a peer's records, and corrects those that are out of date.
+    fn merge_all(&mut self, from: NodeId, records: Vec<(NodeId, Record)>) {
+        let mut corrections = Vec::new();
+        for (id, record) in records {
+            if id == self.own && record > self.record {
+                self.refute(&record);
+            } else if record.is_valid() && !matches!(self.links.get(&id), Some(Link::Released(_))) {
+                match self.list.merge(id, record, self.now_ms) {
+                    Merge::Changed => drop(self.news.insert(id, from)),
+                    Merge::Outdated(newer) => corrections.push((id, newer)),
+                    Merge::Unchanged => {}
+                }
+            }
+        }
+        self.send_records(from, &corrections);
+    }
+
+    /// Overrides a suspicion of this node, or the record of its previous process.
+    fn refute(&mut self, record: &Record) {
+        let is_rival = record.state == State::Alive && record.boot_id != self.record.boot_id;
+        self.rivalries = self.rivalries.saturating_add(is_rival.into());
+        // Twins would outbid each other for ever.
+        if !(is_rival && self.has_twin()) && self.record.state == State::Alive {
+            self.raise_above(record.version);
+        }
+    }
+
+    fn raise_above(&mut self, version: u64) {
+        self.record.version = version.saturating_add(1);
+        self.publish();
+    }
+
+    fn publish(&mut self) {
+        self.list.set(self.own, self.record.clone(), self.now_ms);
+        self.news.insert(self.own, self.own);
+    }
+
+    fn suspect_silent(&mut self) {
+        for (id, watch) in &mut self.watched {
+            if self.links.contains_key(id) {
+                *watch = Watch::new(self.now_ms);
+            } else if self.now_ms >= watch.seen_ms + watch.patience_ms {
+                watch.patience_ms += watch.patience_ms.min(LONGEST_DOUBT_MS);
+                if self.list.suspect(*id, self.now_ms) {
+                    self.news.insert(*id, self.own);
+                }
+            }
+        }
+    }
+
+    /// Chooses the members to watch: the successors in the rings, and all released peers.
+    fn relink(&mut self) {
+        let is_failing = |id: NodeId| {
+            let watch = self.watched.get(&id);
+            watch.is_some_and(|it| self.now_ms >= it.seen_ms + SUSPECT_MS)
+        };
+        let failing = self.watched.keys().filter(|id| is_failing(**id)).count();
+        let state = Some((self.list.revision(), failing));
+        if state == self.linked_for {
+            return;
+        }
+
+        let others = self.list.members().filter(|(id, _)| *id != self.own);
+        let (released, others): (Vec<_>, Vec<_>) = others.partition(|(_, it)| it.is_adopted());
+        let others: Vec<NodeId> = others.into_iter().map(|(id, _)| id).collect();
+        let mut ids = rings::successors(self.own, &others, is_failing);
+        ids.extend(released.into_iter().map(|(id, _)| id));
+        let watch = |id| self.watched.get(&id).copied();
+        let watched = ids
+            .into_iter()
+            .map(|id| (id, watch(id).unwrap_or(Watch::new(self.now_ms))));
+        self.watched = watched.collect();
+        self.linked_for = state;
+    }
+
+    fn pass_on_news(&mut self) {
+        if self.news.is_empty() {
+            return;
+        }
+        let news = std::mem::take(&mut self.news);
+        let (mut peers, further): (Vec<_>, Vec<_>) = self
+            .linked_members()
+            .partition(|peer| self.watched.contains_key(peer));
+        peers.extend(further.into_iter().take(MOST_FURTHER_LINKS));
+        for peer in peers {
+            let unknown = news.iter().filter(|(_, source)| **source != peer);
+            let records: Vec<_> = unknown
+                .filter_map(|(id, _)| Some((*id, self.list.get(*id)?)))
+                .filter(|(_, record)| !record.is_adopted())
+                .map(|(id, record)| (id, record.clone()))
+                .collect();
+            self.send_records(peer, &records);
+        }
+    }
+
+    fn send_digest(&mut self, to: NodeId) {
+        let digest = Message::Digest(self.list.digest());
+        self.messages.push((to, digest));
+    }
+
+    fn send_buckets(&mut self, to: NodeId, wants_reply: bool) {
+        let hashes = Box::new(*self.list.buckets());
+        self.messages.push((
+            to,
+            Message::Buckets {
+                hashes,
+                wants_reply,
+            },
+        ));
+    }
+
+    fn send_records(&mut self, to: NodeId, records: &[(NodeId, Record)]) {
+        for part in records.chunks(MOST_RECORDS) {
+            self.messages.push((to, Message::Records(part.to_vec())));
+        }
+    }
+
+    fn linked_members(&self) -> impl Iterator<Item = NodeId> {
+        let links = self.links.iter();
+        links.filter_map(|(peer, link)| (*link == Link::Member).then_some(*peer))
+    }
+
+    const fn random(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(1);
+        mix(self.random)
+    }
+}
+
+impl Watch {
+    const fn new(now_ms: u64) -> Self {
+        Self {
+            seen_ms: now_ms,
+            patience_ms: SUSPECT_MS,
+        }
+    }
+}
+
+/// Returns whether a periodic timer has run out, and restarts it if so.
+const fn take_due(due_ms: &mut u64, interval_ms: u64, now_ms: u64) -> bool {
+    let is_due = now_ms >= *due_ms;
+    if is_due {
+        *due_ms = now_ms + interval_ms;
+    }
+    is_due
+}

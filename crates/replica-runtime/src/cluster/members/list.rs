@@ -1,0 +1,293 @@
+//! The replicated list of members, and this node's verdicts on them.
+
+use replica::NodeId;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::rings::mix;
+use crate::cluster::is_address;
+
+/// How long a member may be suspected before it counts as down.
+const DOWN_MS: u64 = 7_000;
+
+/// How long a former member is remembered. After a longer partition, only a seed joins the sides.
+const RETENTION_MS: u64 = 24 * 3_600_000;
+
+/// The most members that have failed, and the most that have left. The oldest are forgotten first.
+pub(super) const MOST_LOST: usize = 1_024;
+
+/// The most records. Further members are ignored.
+const MOST_RECORDS: usize = 16_384;
+
+const BUCKETS: usize = 32;
+
+/// For each part of the IDs, a hash of the records that are alive.
+pub(super) type Buckets = [u32; BUCKETS];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum State {
+    Alive,
+    Suspect,
+    Left,
+}
+
+/// What the cluster knows about one node. The greater of two records wins, so the order of the
+/// fields matters.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Record {
+    /// Only the node itself raises it. Zero marks an [adopted](List::adopt) record.
+    pub(super) version: u64,
+    pub(super) state: State,
+    /// Tells the processes with one ID apart.
+    pub(super) boot_id: u32,
+    pub(super) has_synced: bool,
+    pub(super) address: Option<String>,
+}
+
+/// The result of merging a record.
+#[derive(Debug)]
+pub(super) enum Merge {
+    Changed,
+    Unchanged,
+    /// The list has this greater record.
+    Outdated(Record),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct List {
+    entries: BTreeMap<NodeId, Entry>,
+    buckets: Buckets,
+    /// The nodes with each verdict but `Up`, by the time of that verdict.
+    suspected: Timeline,
+    failed: Timeline,
+    departed: Timeline,
+    revision: u64,
+}
+
+type Timeline = BTreeSet<(u64, NodeId)>;
+
+#[derive(Debug)]
+struct Entry {
+    record: Record,
+    verdict: Verdict,
+    since_ms: u64,
+}
+
+/// What this node concludes from a record. If verdicts were replicated, each side of a healed
+/// partition would learn from the other that its own members are down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Up,
+    Suspected,
+    Failed,
+    Departed,
+}
+
+impl Record {
+    pub(super) const fn is_adopted(&self) -> bool {
+        self.version == 0
+    }
+
+    /// Returns whether a peer may send this record.
+    pub(super) fn is_valid(&self) -> bool {
+        !self.is_adopted() && self.address.as_deref().is_none_or(is_address)
+    }
+
+    /// Returns whether digests cover the record. Others are forgotten at different times.
+    fn is_compared(&self) -> bool {
+        self.state == State::Alive && !self.is_adopted()
+    }
+}
+
+impl Entry {
+    const fn is_member(&self) -> bool {
+        matches!(self.verdict, Verdict::Up | Verdict::Suspected)
+    }
+}
+
+impl List {
+    /// Returns the number of records, including those of former members.
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns a number that changes with the members and their addresses.
+    pub(super) const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub(super) fn get(&self, id: NodeId) -> Option<&Record> {
+        Some(&self.entries.get(&id)?.record)
+    }
+
+    pub(super) fn is_alive(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(|it| it.state == State::Alive)
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &Record)> {
+        let members = self.entries.iter().filter(|(_, entry)| entry.is_member());
+        members.map(|(id, entry)| (*id, &entry.record))
+    }
+
+    pub(super) fn departed(&self) -> impl Iterator<Item = NodeId> {
+        self.departed.iter().map(|(_, id)| *id)
+    }
+
+    pub(super) const fn buckets(&self) -> &Buckets {
+        &self.buckets
+    }
+
+    pub(super) fn digest(&self) -> u32 {
+        self.buckets.iter().fold(0, |all, hash| all ^ hash)
+    }
+
+    /// Returns the records in the buckets that differ from `theirs`. The peer replies with those of
+    /// its records that are greater.
+    pub(super) fn differing(&self, theirs: &Buckets) -> Vec<(NodeId, Record)> {
+        let differs = |id| self.buckets[bucket(id)] != theirs[bucket(id)];
+        self.members()
+            .filter(|(id, record)| record.is_compared() && differs(*id))
+            .map(|(id, record)| (id, record.clone()))
+            .collect()
+    }
+
+    /// Chooses a former member to dial. Recent ones are more likely, because they are more likely
+    /// to run: the one of rank `r` is chosen about `r` times as rarely as the latest.
+    pub(super) fn choose_lost(&self, random: u64) -> Option<(NodeId, &Record)> {
+        let prefers_failed = !random.is_multiple_of(4) && !self.failed.is_empty();
+        let lost = if prefers_failed || self.departed.is_empty() {
+            &self.failed
+        } else {
+            &self.departed
+        };
+        let uniform = f64::from((random >> 32) as u32) / 2_f64.powi(32);
+        let rank = (lost.len() as f64 + 1.0).powf(uniform) as usize;
+        let (_, id) = lost.iter().nth_back(rank - 1)?;
+        Some((*id, self.get(*id)?))
+    }
+
+    /// Merges a peer's record. One that only says that an unknown node is gone is ignored, so
+    /// peers cannot hand a forgotten record back.
+    pub(super) fn merge(&mut self, id: NodeId, record: Record, now_ms: u64) -> Merge {
+        match self.get(id) {
+            Some(known) if *known > record => return Merge::Outdated(known.clone()),
+            Some(known) if *known == record => return Merge::Unchanged,
+            None if record.state != State::Alive || self.len() >= MOST_RECORDS => {
+                return Merge::Unchanged;
+            }
+            _ => {}
+        }
+        self.set(id, record, now_ms);
+        Merge::Changed
+    }
+
+    /// Lists a peer that publishes no record. That record stays on this node.
+    pub(super) fn adopt(&mut self, id: NodeId, address: Option<String>, now_ms: u64) {
+        let record = Record {
+            version: 0,
+            state: State::Alive,
+            boot_id: 0,
+            has_synced: true,
+            address,
+        };
+        self.set(id, record, now_ms);
+    }
+
+    /// Suspects a member. Returns whether that is news.
+    pub(super) fn suspect(&mut self, id: NodeId, now_ms: u64) -> bool {
+        let Some(alive) = self.get(id).filter(|it| it.state == State::Alive) else {
+            return false;
+        };
+        let record = Record {
+            state: State::Suspect,
+            ..alive.clone()
+        };
+        self.set(id, record, now_ms);
+        true
+    }
+
+    /// Replaces a record, whether or not the new one is greater.
+    pub(super) fn set(&mut self, id: NodeId, record: Record, now_ms: u64) {
+        let old = self.take(id);
+        let member = old.as_ref().filter(|it| it.is_member());
+        let verdict = match record.state {
+            State::Alive => Verdict::Up,
+            State::Suspect if member.is_some() => Verdict::Suspected,
+            State::Suspect => Verdict::Failed,
+            State::Left => Verdict::Departed,
+        };
+        let entry = Entry {
+            record,
+            verdict,
+            since_ms: now_ms,
+        };
+        let shown = |it: &Entry| (it.record.address.clone(), it.record.is_adopted());
+        let is_same = member.map(shown) == entry.is_member().then(|| shown(&entry));
+        self.revision += u64::from(!is_same);
+        self.put(id, entry);
+    }
+
+    pub(super) fn remove(&mut self, id: NodeId) {
+        self.take(id);
+        self.revision += 1;
+    }
+
+    /// Declares the members down that have long been suspected, and forgets old records.
+    pub(super) fn expire(&mut self, now_ms: u64) {
+        while let Some(&(since_ms, id)) = self.suspected.first()
+            && since_ms + DOWN_MS <= now_ms
+            && let Some(mut entry) = self.take(id)
+        {
+            entry.verdict = Verdict::Failed;
+            entry.since_ms = now_ms;
+            self.put(id, entry);
+            self.revision += 1;
+        }
+        for verdict in [Verdict::Failed, Verdict::Departed] {
+            while let Some(lost) = self.timeline(verdict)
+                && let Some(&(since_ms, id)) = lost.first()
+                && (since_ms + RETENTION_MS <= now_ms || lost.len() > MOST_LOST)
+            {
+                self.take(id);
+            }
+        }
+    }
+
+    fn put(&mut self, id: NodeId, entry: Entry) {
+        self.toggle_hash(id, &entry.record);
+        if let Some(timeline) = self.timeline(entry.verdict) {
+            timeline.insert((entry.since_ms, id));
+        }
+        let replaced = self.entries.insert(id, entry);
+        debug_assert!(replaced.is_none(), "the hashes still cover {id}");
+    }
+
+    fn take(&mut self, id: NodeId) -> Option<Entry> {
+        let entry = self.entries.remove(&id)?;
+        self.toggle_hash(id, &entry.record);
+        if let Some(timeline) = self.timeline(entry.verdict) {
+            timeline.remove(&(entry.since_ms, id));
+        }
+        Some(entry)
+    }
+
+    fn toggle_hash(&mut self, id: NodeId, record: &Record) {
+        if record.is_compared() {
+            let process = u64::from(id.0) << 32 | u64::from(record.boot_id);
+            self.buckets[bucket(id)] ^= mix(mix(record.version) ^ process) as u32;
+        }
+    }
+
+    const fn timeline(&mut self, verdict: Verdict) -> Option<&mut Timeline> {
+        match verdict {
+            Verdict::Up => None,
+            Verdict::Suspected => Some(&mut self.suspected),
+            Verdict::Failed => Some(&mut self.failed),
+            Verdict::Departed => Some(&mut self.departed),
+        }
+    }
+}
+
+const fn bucket(id: NodeId) -> usize {
+    id.0 as usize % BUCKETS
+}

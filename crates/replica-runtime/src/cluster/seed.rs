@@ -1,0 +1,22 @@
+//! The node at a seed's address.
+
+use replica::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The longest `host:port` address.
+const MAX_ADDRESS_BYTES: usize = 260;
+
+/// A gossip node's reply to the question of who it is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Seed {
+    pub(crate) node: NodeId,
+    /// The address that the node advertises.
+    pub(crate) address: String,
+    /// Whether the node is, or is connected to, another process with the ID of the node that asks.
+    pub(crate) knows_twin: bool,
+}
+
+/// Returns whether a peer's text is safe to keep and to log as an address.
+pub(crate) fn is_address(text: &str) -> bool {
+    text.len() <= MAX_ADDRESS_BYTES && !text.contains(char::is_control)
+}
