@@ -77,10 +77,12 @@ fn tcp_modules_import_only_from_lower_modules() {
         "resolver",
         "stream",
         "handshake",
+        "table",
         "shared",
         "lane",
         "peers",
         "joining",
+        "seeds",
         "accept",
     ];
     layers::assert_layers("net/tcp", &order);

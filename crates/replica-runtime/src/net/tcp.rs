@@ -52,6 +52,9 @@
 //! *guest*, and is dialled back for as long as it stays connected. A new node learns the members
 //! with [`join`].
 //!
+//! A gossip [`Node`](crate::Node) marks the connections with which it only dials back. A link then
+//! closes once neither end lists the other. Its idle lanes send a quarter of the heartbeats.
+//!
 //! # Limits
 //!
 //! Each lane to each peer has a queue with limits on frames and bytes, which include the bytes that
@@ -76,8 +79,10 @@ mod protocol;
 mod queue;
 mod receiving;
 mod resolver;
+mod seeds;
 mod shared;
 mod stream;
+mod table;
 
 #[cfg(test)]
 mod tests;
@@ -109,7 +114,9 @@ pub(crate) use protocol::LAYOUT_VERSION;
 pub use protocol::{Lane, MAX_GUESTS, VERSIONS, Versions};
 pub use receiving::OWN_BUFFER_BYTES;
 use resolver::Resolver;
-use shared::{Peers, Shared};
+pub(crate) use seeds::{Finder, SeedError};
+use shared::Shared;
+use table::Peers;
 
 /// The TCP connections between one node and its peers.
 pub struct TcpTransport {
@@ -117,6 +124,16 @@ pub struct TcpTransport {
     address: SocketAddr,
     stop: watch::Sender<bool>,
     tasks: Arc<Mutex<JoinSet<()>>>,
+}
+
+/// Which nodes a transport accepts. The last two roles announce an address.
+enum Role {
+    /// Only the listed ones.
+    Closed,
+    /// Also unlisted nodes with numbers.
+    Open(String),
+    /// Nodes with any IDs.
+    Gossip(String),
 }
 
 impl TcpTransport {
@@ -149,7 +166,7 @@ impl TcpTransport {
         options: TransportOptions,
         handler: Arc<dyn Handler>,
     ) -> Result<Self, TransportError> {
-        Self::start_with(listener, options, handler, Resolver::system(), None)
+        Self::start_with(listener, options, handler, Resolver::system(), Role::Closed)
     }
 
     /// Starts a transport like [`start_on`](Self::start_on) that also accepts nodes which are not
@@ -169,13 +186,23 @@ impl TcpTransport {
         handler: Arc<dyn Handler>,
         address: String,
     ) -> Result<Self, TransportError> {
-        Self::start_with(
-            listener,
-            options,
-            handler,
-            Resolver::system(),
-            Some(address),
-        )
+        let role = Role::Open(address);
+        Self::start_with(listener, options, handler, Resolver::system(), role)
+    }
+
+    /// Starts the transport of a gossip node like [`start_open`](Self::start_open).
+    pub(crate) fn start_gossip(
+        listener: TcpListener,
+        options: TransportOptions,
+        handler: Arc<dyn Handler>,
+        address: String,
+    ) -> Result<Self, TransportError> {
+        let role = Role::Gossip(address);
+        Self::start_with(listener, options, handler, Resolver::system(), role)
+    }
+
+    pub(crate) fn finder(&self) -> Finder {
+        Finder(Arc::clone(&self.shared))
     }
 
     fn start_with(
@@ -183,7 +210,7 @@ impl TcpTransport {
         options: TransportOptions,
         handler: Arc<dyn Handler>,
         resolver: Resolver,
-        own_address: Option<String>,
+        role: Role,
     ) -> Result<Self, TransportError> {
         options.validate()?;
         let process =
@@ -194,7 +221,7 @@ impl TcpTransport {
             .iter()
             .map(|(node, address)| {
                 let peer = Peer::new(Some(address.clone()), &options.limits, options.versions.min);
-                (*node, peer)
+                (*node, Arc::new(peer))
             })
             .collect();
         let (stop, stopped) = watch::channel(false);
@@ -202,11 +229,16 @@ impl TcpTransport {
         let shared = Arc::new(Shared {
             cluster: watch::Sender::new(options.cluster),
             versions: watch::Sender::new(options.versions),
+            node: watch::Sender::new(options.node),
+            is_gossip: matches!(role, Role::Gossip(_)),
             options,
             handler,
             resolver,
             peers: Peers::new(peers),
-            own_address,
+            own_address: match role {
+                Role::Closed => None,
+                Role::Open(address) | Role::Gossip(address) => Some(address),
+            },
             local_ip: Mutex::default(),
             tasks: Arc::downgrade(&tasks),
             runtime: Handle::current(),
@@ -217,8 +249,8 @@ impl TcpTransport {
             last_warning: AtomicU64::new(0),
         });
         lock(&tasks).spawn(accept::run(listener, Arc::clone(&shared)));
-        for (node, _) in &shared.options.peers {
-            shared.spawn_lanes(*node);
+        for (node, peer) in &shared.peers.configured {
+            shared.spawn_lanes(*node, peer);
         }
         Ok(Self {
             shared,
@@ -244,7 +276,10 @@ impl TcpTransport {
     /// closes, or the restarted peer discards it as malformed.
     pub fn version(&self, node: NodeId) -> u16 {
         let earliest = self.shared.options.versions.min;
-        self.shared.peers.get(node).map_or(earliest, Peer::version)
+        self.shared
+            .peers
+            .get(node)
+            .map_or(earliest, |peer| peer.version())
     }
 
     /// Returns the versions that `node` offered in its latest handshake.
@@ -252,7 +287,7 @@ impl TcpTransport {
     /// Returns `None` if `node` is connected in neither direction, because it may have restarted
     /// with another release since that handshake.
     pub fn offered_versions(&self, node: NodeId) -> Option<Versions> {
-        self.shared.peers.get(node).and_then(Peer::offered)
+        self.shared.peers.get(node)?.offered()
     }
 
     /// Returns the versions that this node offers.
@@ -299,7 +334,7 @@ impl TcpTransport {
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerCounters)> {
         self.shared
             .peers
-            .iter()
+            .permanent()
             .filter(|(_, peer)| self.shared.wants(peer))
             .map(|(node, peer)| (node, &peer.counters))
     }
@@ -309,7 +344,10 @@ impl TcpTransport {
     /// Sending can still work if this is false, because sending needs only the connections from
     /// this node to `node`.
     pub fn is_reachable(&self, node: NodeId) -> bool {
-        self.shared.peers.get(node).is_some_and(Peer::is_reachable)
+        self.shared
+            .peers
+            .get(node)
+            .is_some_and(|peer| peer.is_reachable())
     }
 
     /// Describes why `node` is unreachable.
@@ -317,7 +355,7 @@ impl TcpTransport {
     /// Returns `None` if the node is reachable, or if the first connection attempt has not
     /// finished.
     pub fn trouble(&self, node: NodeId) -> Option<String> {
-        self.shared.peers.get(node).and_then(Peer::trouble)
+        self.shared.peers.get(node)?.trouble()
     }
 
     /// Returns how long [`stop`](Self::stop) may take: [`TransportTimeouts::stop`].
@@ -384,7 +422,7 @@ impl Transport for TcpTransport {
 
     fn address_of(&self, node: NodeId) -> Option<String> {
         let shared = &self.shared;
-        if node != shared.options.node {
+        if node != shared.node() {
             let candidates = shared.peers.get(node)?.addresses().candidates();
             return candidates.into_iter().next();
         }
@@ -409,7 +447,7 @@ impl Transport for TcpTransport {
 impl std::fmt::Debug for TcpTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("TcpTransport")
-            .field("node", &self.shared.options.node)
+            .field("node", &self.shared.node())
             .field("address", &self.address)
             .finish_non_exhaustive()
     }

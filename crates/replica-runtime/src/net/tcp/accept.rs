@@ -15,12 +15,13 @@ use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 
 use super::error::{LinkError, Refusal};
-use super::handshake::{self, Answer, Hello, Welcome};
-use super::joining;
+use super::handshake::{self, Answer, Hello, Purpose, Welcome};
+use super::peer::Peer;
 use super::protocol::{Lane, Versions};
 use super::receiving::Receiving;
 use super::shared::{Shared, stopped};
 use super::stream::{Stream, read_frame, unless_dead, write_frame, write_heartbeat};
+use super::{joining, seeds};
 use crate::cluster::ClusterId;
 use crate::net::descriptors;
 use crate::net::tls::Identity;
@@ -37,6 +38,8 @@ type Current = Arc<Mutex<BTreeMap<(NodeId, Lane), oneshot::Sender<()>>>>;
 struct Incoming {
     stream: Stream,
     lane: IncomingLane,
+    /// The ID under which this node has accepted the connection.
+    node: NodeId,
     cluster: Option<ClusterId>,
     offered: Versions,
     identity: Option<Identity>,
@@ -51,22 +54,30 @@ struct Incoming {
 struct IncomingLane {
     shared: Arc<Shared>,
     from: NodeId,
+    peer: Arc<Peer>,
     lane: Lane,
+    is_wanted: bool,
 }
 
 impl IncomingLane {
-    fn new(shared: &Arc<Shared>, from: NodeId, lane: Lane) -> Self {
-        let changed = |reachable| shared.tell_reachable(from, reachable);
-        shared.peers[&from].lane_came(lane, changed);
-        let shared = Arc::clone(shared);
-        Self { shared, from, lane }
+    fn new(shared: &Arc<Shared>, peer: Arc<Peer>, hello: &Hello) -> Self {
+        let is_wanted = hello.purpose != Purpose::Return;
+        let changed = |reachable| shared.tell_reachable(hello.node, reachable);
+        peer.lane_came(hello.lane, is_wanted, changed);
+        Self {
+            shared: Arc::clone(shared),
+            from: hello.node,
+            peer,
+            lane: hello.lane,
+            is_wanted,
+        }
     }
 }
 
 impl Drop for IncomingLane {
     fn drop(&mut self) {
         let changed = |reachable| self.shared.tell_reachable(self.from, reachable);
-        self.shared.peers[&self.from].lane_went(self.lane, changed);
+        self.peer.lane_went(self.lane, self.is_wanted, changed);
     }
 }
 
@@ -158,8 +169,11 @@ async fn welcome(
         Ok(incoming) => incoming,
         Err(error) => {
             shared.counters.refused.fetch_add(1, Relaxed);
+            // Gossip nodes keep dialling former members, whose addresses others have taken over.
+            let is_usual =
+                shared.is_gossip && matches!(error, LinkError::Refused(Refusal::WrongNode { .. }));
             // Non-members must not be able to flood the log.
-            if shared.may_warn() {
+            if !is_usual && shared.may_warn() {
                 tracing::warn!(%address, %error, "a connection from a peer is not accepted");
             } else {
                 tracing::debug!(%address, %error, "a connection from a peer is not accepted");
@@ -199,23 +213,28 @@ async fn greet(
     };
     shared.note_local(local);
     if hello.to == joining::ANY_MEMBER {
-        let reply = joining::reply(shared, &hello, versions);
+        let reply = match hello.purpose {
+            Purpose::Seed => seeds::reply(shared, &hello, (address.ip(), local), versions),
+            _ => joining::reply(shared, &hello, versions),
+        };
         write_frame(&mut stream, &reply).await?;
         stream.shutdown().await?;
         return Ok(None);
     }
-    if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
+    let peer = shared.peer_or_new(hello.node);
+    let peer = peer.ok_or(Refusal::UnknownNode(hello.node))?;
+    if let Some(other) = peer.greeted_by(hello.process, address) {
         tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
     }
     let offered = handshake::offered_versions(&frame)?;
-    shared.peers[&hello.node].note_offered(offered);
+    peer.note_offered(offered);
     // Register the lane before replying, because the peer then closes the connection that this one
     // replaces.
-    let lane = IncomingLane::new(shared, hello.node, hello.lane);
+    let lane = IncomingLane::new(shared, peer, &hello);
     shared.handler.greeted(hello.node, offered);
     let ours = *shared.cluster.borrow();
     let answer = Answer::Welcome(Welcome {
-        node: options.node,
+        node: hello.to,
         cluster: ours,
         nonce: hello.nonce,
         idle_delay_ms: hello.idle_delay_ms,
@@ -229,6 +248,7 @@ async fn greet(
     Ok(Some(Incoming {
         stream,
         lane,
+        node: hello.to,
         cluster: hello.cluster,
         offered,
         identity,
@@ -266,7 +286,7 @@ fn admit(
     }
     let ours = *shared.cluster.borrow();
     if let Err(Refusal::Cluster { theirs, .. }) = handshake::same_cluster(ours, hello.cluster)
-        && hello.to == shared.options.node
+        && hello.to == shared.node()
         && hello.cluster_name == *name
         && hello.terms.is_some()
         && hello.terms == shared.options.terms
@@ -283,13 +303,14 @@ fn admit(
 /// Checks everything except the version and the certificate.
 fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     let options = &shared.options;
-    if hello.node == options.node {
+    let node = shared.node();
+    if hello.node == node {
         return Err(Refusal::OwnId(hello.node));
     }
     shared.check_listed(hello)?;
-    if hello.to != options.node {
+    if hello.to != node {
         return Err(Refusal::WrongNode {
-            is: options.node,
+            is: node,
             wanted: hello.to,
         });
     }
@@ -305,9 +326,14 @@ fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
     let (keep, mut replaced) = oneshot::channel();
     let IncomingLane { from, lane, .. } = incoming.lane;
-    let before = lock(current).insert((from, lane), keep);
-    drop(before);
-    shared.peers[&from].was_heard_of();
+    {
+        let mut current = lock(current);
+        current.retain(|_, keep| !keep.is_closed());
+        current.insert((from, lane), keep);
+    }
+    incoming.lane.peer.was_heard_of();
+    let accepted_as = incoming.node;
+    let mut node = shared.node.subscribe();
     let mut cluster = shared.cluster.subscribe();
     let mut versions = shared.versions.subscribe();
     let theirs = incoming.cluster;
@@ -317,6 +343,7 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
         tokio::select! {
             biased;
             _ = &mut replaced => return LinkError::Replaced,
+            Ok(_) = node.wait_for(|node| *node != accepted_as) => return LinkError::Renamed,
             another = cluster.wait_for(|ours| handshake::same_cluster(*ours, theirs).is_err()) => {
                 return match another.map(|ours| handshake::same_cluster(*ours, theirs)) {
                     Ok(Err(refusal)) => refusal.into(),
@@ -346,7 +373,7 @@ impl Incoming {
         if bytes == 0 {
             return Err(LinkError::Closed);
         }
-        if !shared.wants(&shared.peers[&from]) {
+        if !shared.wants(&self.lane.peer) {
             return Err(LinkError::Unlisted);
         }
         shared.handler.heard(from);
@@ -360,7 +387,7 @@ impl Incoming {
                 shared.handler.message(from, frame);
             }
         }
-        let counters = &shared.peers[&from].counters;
+        let counters = &self.lane.peer.counters;
         counters.frames_received.fetch_add(frames, Relaxed);
         counters.bytes_received.fetch_add(bytes as u64, Relaxed);
 

@@ -82,10 +82,24 @@ pub(super) enum LinkError {
     NoAddress,
     #[error("the peer is not a member of the cluster")]
     Unlisted,
+    #[error("this node has taken another ID")]
+    Renamed,
     #[error("replaced by a newer connection from the same peer")]
     Replaced,
     #[error("connection lost: {0}")]
     Io(#[from] io::Error),
+}
+
+impl LinkError {
+    /// Returns whether the other end runs, but does not accept this node or is not accepted.
+    pub(super) fn is_refusal(&self) -> bool {
+        match self {
+            // rustls reports a rejected certificate as invalid data.
+            Self::Tls(cause) | Self::Io(cause) => cause.kind() == io::ErrorKind::InvalidData,
+            Self::RefusedByPeer(_) | Self::Malformed(_) => true,
+            _ => false,
+        }
+    }
 }
 
 /// Why a connection is rejected.

@@ -26,8 +26,11 @@ const MAGIC: [u8; 8] = *b"replicad";
 /// Precedes the optional address at the end of a [`Hello`].
 const ADDRESS_TAG: [u8; 4] = *b"addr";
 
-/// Precedes the optional idle delay, which is the last field of a [`Hello`] or a [`Welcome`].
+/// Precedes the optional idle delay, which follows the address of a [`Hello`] or ends a [`Welcome`].
 const IDLE_TAG: [u8; 4] = *b"idle";
+
+/// Precedes the optional purpose, which is the last field of a [`Hello`].
+const PURPOSE_TAG: [u8; 4] = *b"goal";
 
 /// The start of every handshake frame, in all versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +62,21 @@ pub(super) struct Hello {
     /// zero, it is appended after [`IDLE_TAG`].
     #[serde(skip)]
     pub(super) idle_delay_ms: u32,
+    /// Unless it is the default, it is appended after [`PURPOSE_TAG`].
+    #[serde(skip)]
+    pub(super) purpose: Purpose,
+}
+
+/// Why a node dials. Only gossip nodes name a purpose, and release 0.1.4 and earlier ignore it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Purpose {
+    /// The sender wants a link, or an invitation.
+    #[default]
+    Own,
+    /// The sender only dials back. Otherwise each end would keep the link for the other's sake.
+    Return,
+    /// The sender asks who the receiver is.
+    Seed,
 }
 
 /// The accepting node's handshake message.
@@ -92,7 +110,11 @@ impl Hello {
             Some(address) => encode(versions, &(self, ADDRESS_TAG, address)),
             None => encode(versions, self),
         };
-        with_idle_delay(bytes, self.idle_delay_ms)
+        let bytes = with_idle_delay(bytes, self.idle_delay_ms);
+        match self.purpose {
+            Purpose::Own => bytes,
+            other => postcard::to_extend(&(PURPOSE_TAG, other), bytes).expect("it has an encoding"),
+        }
     }
 
     /// Returns the sender's address, with `source` in place of an unspecified IP address.
@@ -110,11 +132,13 @@ impl Hello {
             .map_err(|_| LinkError::Malformed("its handshake request cannot be decoded"))?;
         let address = take_tagged::<String>(&mut later, ADDRESS_TAG);
         let idle_delay_ms = take_tagged(&mut later, IDLE_TAG).unwrap_or(0);
+        let purpose = take_tagged(&mut later, PURPOSE_TAG).unwrap_or_default();
         // The address appears in log lines.
         let address = address.filter(|address| address.bytes().all(|byte| byte.is_ascii_graphic()));
         Ok(Self {
             address,
             idle_delay_ms,
+            purpose,
             ..hello
         })
     }
@@ -263,6 +287,7 @@ mod tests {
             process: 300,
             address: None,
             idle_delay_ms: 0,
+            purpose: Purpose::Own,
             terms: Some(StoreTerms {
                 conflict: ConflictPolicy::Caller,
                 nodes: 3,

@@ -14,6 +14,10 @@ use super::protocol::Lane;
 /// The number of peers whose heartbeats an idle node may cost, however many peers it has.
 const FULL_RATE_PEERS: usize = 8;
 
+/// A gossip node postpones its heartbeats as if it had at least so many peers. No request waits for
+/// its links, and their number changes often.
+pub(super) const GOSSIP_PEERS: usize = 32;
+
 /// Returns how long a node with `peers` postpones each heartbeat of an idle lane, in milliseconds.
 ///
 /// The result changes only with every eighth peer, because a change needs a new handshake.

@@ -6,19 +6,18 @@
 use bytes::BytesMut;
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
-use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{self, Instant};
 
 use super::error::LinkError;
-use super::handshake::{self, Answer, Hello, Welcome, printable};
+use super::handshake::{self, Answer, Hello, Purpose, Welcome, printable};
 use super::options::TransportOptions;
 use super::protocol::{LAYOUT_VERSION, Lane, VERSIONS, Versions};
 use super::resolver::Resolver;
 use super::shared::Shared;
 use super::stream::{Stream, connect_to_one, read_frame, write_frame};
-use crate::cluster::{Invitation, JoinError};
+use crate::cluster::{Invitation, JoinError, Seed};
 
 /// The addressee of a request to join. No node has this ID.
 pub(super) const ANY_MEMBER: NodeId = NodeId(0);
@@ -31,11 +30,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The reply to a request to join. The first two variants are those of [`Answer`].
 #[derive(Debug, Serialize, Deserialize)]
-enum Reply {
+pub(super) enum Reply {
     Welcome(Welcome),
     Refused(String),
     Invited(Invitation),
     Declined(JoinError),
+    /// The reply to [`Purpose::Seed`].
+    Seed(Seed),
 }
 
 /// Asks the member at the address `seed` for an invitation to its cluster. Changes nothing.
@@ -130,18 +131,6 @@ async fn ask(seed: &str, options: &TransportOptions) -> Result<BytesMut, LinkErr
     let times = &options.timeouts;
     let addresses = Resolver::system().resolve(seed).await?;
     let tcp = connect_to_one(seed, times.connect, addresses).await?;
-    let reply = time::timeout(times.handshake, exchange(tcp, options)).await;
-    reply.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))
-}
-
-async fn exchange(tcp: TcpStream, options: &TransportOptions) -> Result<BytesMut, LinkError> {
-    let mut stream: Stream = match &options.tls {
-        Some(tls) => {
-            let connected = tls.connect_to_any(tcp, &options.cluster_name).await;
-            Box::new(connected.map_err(LinkError::Tls)?)
-        }
-        None => Box::new(tcp),
-    };
     let hello = Hello {
         node: options.node,
         to: ANY_MEMBER,
@@ -153,6 +142,24 @@ async fn exchange(tcp: TcpStream, options: &TransportOptions) -> Result<BytesMut
         terms: None,
         address: None,
         idle_delay_ms: 0,
+        purpose: Purpose::Own,
+    };
+    let reply = time::timeout(times.handshake, exchange(tcp, options, &hello)).await;
+    reply.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))
+}
+
+/// Sends `hello` to a node with any ID, and returns its reply.
+pub(super) async fn exchange(
+    tcp: TcpStream,
+    options: &TransportOptions,
+    hello: &Hello,
+) -> Result<BytesMut, LinkError> {
+    let mut stream: Stream = match &options.tls {
+        Some(tls) => {
+            let connected = tls.connect_to_any(tcp, &options.cluster_name).await;
+            Box::new(connected.map_err(LinkError::Tls)?)
+        }
+        None => Box::new(tcp),
     };
     let versions = Versions {
         min: LAYOUT_VERSION,
@@ -165,13 +172,7 @@ async fn exchange(tcp: TcpStream, options: &TransportOptions) -> Result<BytesMut
 fn failure(seed: &str, error: &LinkError) -> JoinError {
     let seed = seed.to_owned();
     let text = error.to_string();
-    let is_refusal = match error {
-        // rustls reports a rejected certificate as invalid data.
-        LinkError::Tls(cause) | LinkError::Io(cause) => cause.kind() == io::ErrorKind::InvalidData,
-        LinkError::RefusedByPeer(_) | LinkError::Malformed(_) => true,
-        _ => false,
-    };
-    if is_refusal {
+    if error.is_refusal() {
         JoinError::Refused { seed, reason: text }
     } else {
         JoinError::Unreachable { seed, cause: text }

@@ -17,7 +17,7 @@ use tokio::time::{self, Instant};
 use super::backoff::Backoff;
 use super::batch::Batch;
 use super::error::LinkError;
-use super::handshake::{self, Answer, Hello};
+use super::handshake::{self, Answer, Hello, Purpose};
 use super::heartbeats::{self, Heartbeats};
 use super::peer::Peer;
 use super::protocol::{LAYOUT_VERSION, Lane, Versions};
@@ -39,7 +39,7 @@ const REPLY_BYTES: usize = 64;
 enum End {
     /// The transport is stopping, and all queued frames have been written.
     Stopped,
-    /// The cluster ID, the offered versions or the idle delay have changed since the handshake.
+    /// A field of the [`Hello`] has changed since the handshake.
     HelloChanged,
 }
 
@@ -50,41 +50,45 @@ type Greeted = (Stream, Versions);
 struct Dialler {
     shared: Arc<Shared>,
     to: NodeId,
+    peer: Arc<Peer>,
     lane: Lane,
+    node: watch::Receiver<NodeId>,
     cluster: watch::Receiver<Option<ClusterId>>,
     versions: watch::Receiver<Versions>,
     /// The name and the address of the last connection that completed its handshake.
     last_good: Option<(String, SocketAddr)>,
     /// The certificate of the latest TLS connection.
     identity: Option<Identity>,
-    /// The idle delay that this node requested in the latest handshake.
-    requested_delay_ms: u32,
+    /// The idle delay and the purpose that this node named in the latest handshake.
+    requested: (u32, Purpose),
     /// The idle delay that the peer accepted in the latest handshake.
     accepted_delay_ms: u32,
 }
 
-/// Keeps a lane connected until the transport stops.
-pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
+/// Keeps a lane connected until the transport stops or the peer is retired.
+pub(super) async fn run(shared: Arc<Shared>, (to, peer): (NodeId, Arc<Peer>), lane: Lane) {
     let mut stop = shared.stopped.clone();
     let times = shared.options.timeouts.clone();
     let mut backoff = Backoff::new(times.reconnect_min, times.reconnect_max);
     let mut dialler = Dialler {
+        node: shared.node.subscribe(),
         cluster: shared.cluster.subscribe(),
         versions: shared.versions.subscribe(),
         shared,
         to,
+        peer,
         lane,
         last_good: None,
         identity: None,
-        requested_delay_ms: 0,
+        requested: (0, Purpose::Own),
         accepted_delay_ms: 0,
     };
     let mut before = None;
-    loop {
+    while !dialler.peer.is_retired() {
         let connected = tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
-            connected = dialler.connect_when_wanted() => connected,
+            connected = dialler.connect_when_wanted(before.is_none()) => connected,
         };
         drop(before.take());
         let ended = match connected {
@@ -112,7 +116,7 @@ pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
             let long = time::sleep(backoff.wait());
             time::sleep(times.reconnect_min).await;
             tokio::select! {
-                () = dialler.peer().heard_of(lane) => {}
+                () = dialler.peer.heard_of(lane) => {}
                 () = long => {}
             }
         };
@@ -125,18 +129,23 @@ pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
 }
 
 impl Dialler {
-    fn peer(&self) -> &Peer {
-        &self.shared.peers[&self.to]
-    }
-
-    /// Returns the idle delay that suits the current list of peers.
-    fn idle_delay_ms(&self) -> u32 {
-        let peers = self.shared.peers.listed.load(Relaxed);
-        heartbeats::idle_delay_ms(&self.shared.options.timeouts, self.lane, peers)
+    /// Returns the idle delay and the purpose that suit the current list of peers.
+    fn request(&self) -> (u32, Purpose) {
+        let shared = &self.shared;
+        let mut peers = shared.peers.listed.load(Relaxed);
+        let mut purpose = Purpose::Own;
+        if shared.is_gossip {
+            peers = peers.max(heartbeats::GOSSIP_PEERS);
+            if !self.peer.is_listed() {
+                purpose = Purpose::Return;
+            }
+        }
+        let delay_ms = heartbeats::idle_delay_ms(&shared.options.timeouts, self.lane, peers);
+        (delay_ms, purpose)
     }
 
     fn is_up(&self) {
-        let peer = self.peer();
+        let peer = &self.peer;
         peer.counters.lane(self.lane).connects.fetch_add(1, Relaxed);
         let changed = |reachable| self.shared.tell_reachable(self.to, reachable);
         peer.lane_is_up(self.lane, changed);
@@ -144,29 +153,37 @@ impl Dialler {
 
     fn is_down(&self, error: &LinkError) {
         let Self { to, lane, .. } = *self;
-        let peer = self.peer();
+        let peer = &self.peer;
         peer.counters.lane(lane).failures.fetch_add(1, Relaxed);
         let changed = |reachable| self.shared.tell_reachable(to, reachable);
         let is_new = peer.lane_is_down(lane, error.to_string(), changed);
-        if is_new && peer.is_listed() {
+        if !peer.is_listed() {
+            peer.set_idle(lane, false, |is_idle| self.shared.handler.idle(to, is_idle));
+        }
+        // A gossip node reports a member that it has learned only once that is down.
+        let is_learned = self.shared.is_gossip && !self.shared.peers.configured.contains_key(&to);
+        if is_new && peer.is_listed() && !is_learned {
             tracing::warn!(node = to.0, %error, "not connected");
         } else {
             tracing::debug!(node = to.0, ?lane, %error, "not connected");
         }
     }
 
-    /// Waits until the peer is wanted, and tries each of its addresses. Returns the error of the
-    /// first.
-    async fn connect_when_wanted(&mut self) -> Result<Greeted, LinkError> {
-        while !self.shared.wants(self.peer()) {
-            self.peer().heard_of(self.lane).await;
+    /// Tries each of the peer's addresses, and returns the error of the first. Unless the lane is
+    /// still up, it `may_wait` until the peer is wanted.
+    async fn connect_when_wanted(&mut self, may_wait: bool) -> Result<Greeted, LinkError> {
+        while !self.shared.wants(&self.peer) {
+            if !may_wait || self.peer.is_retired() {
+                return Err(LinkError::Unlisted);
+            }
+            self.peer.heard_of(self.lane).await;
         }
-        let names = self.peer().addresses().candidates();
+        let names = self.peer.addresses().candidates();
         let mut failed = None;
         for name in names {
             match self.connect(&name).await {
                 Ok(greeted) => {
-                    self.peer().addresses().working = Some(name);
+                    self.peer.addresses().working = Some(name);
                     return Ok(greeted);
                 }
                 Err(error) => failed = failed.or(Some(error)),
@@ -237,9 +254,9 @@ impl Dialler {
         };
         let versions = *self.versions.borrow_and_update();
         let address = self.shared.own_address.clone();
-        let idle_delay_ms = self.idle_delay_ms();
+        let (idle_delay_ms, purpose) = self.request();
         let hello = Hello {
-            node: options.node,
+            node: *self.node.borrow_and_update(),
             to: self.to,
             lane: self.lane,
             cluster_name: options.cluster_name.clone(),
@@ -249,6 +266,7 @@ impl Dialler {
             terms: options.terms,
             address: address.filter(|_| versions.min >= LAYOUT_VERSION),
             idle_delay_ms,
+            purpose,
         };
         write_frame(&mut stream, &hello.encode(versions)).await?;
         let mut buffer = BytesMut::new();
@@ -261,12 +279,12 @@ impl Dialler {
             ));
         }
         let offered = handshake::offered_versions(&answer)?;
-        self.peer().note_offered(offered);
+        self.peer.note_offered(offered);
         if let (None, Some(theirs)) = (hello.cluster, welcome.cluster) {
             self.shared.handler.cluster(self.to, theirs);
         }
-        self.peer().note_version(self.lane, version);
-        self.requested_delay_ms = hello.idle_delay_ms;
+        self.peer.note_version(self.lane, version);
+        self.requested = (idle_delay_ms, purpose);
         self.accepted_delay_ms = hello.idle_delay_ms.min(welcome.idle_delay_ms);
         Ok((stream, offered))
     }
@@ -278,7 +296,7 @@ impl Dialler {
         stop: &mut watch::Receiver<bool>,
     ) -> Result<End, LinkError> {
         let shared = Arc::clone(&self.shared);
-        let peer = &shared.peers[&self.to];
+        let peer = &*Arc::clone(&self.peer);
         let timeouts = &shared.options.timeouts;
         let now = Instant::now();
         let mut writer = Writer {
@@ -312,6 +330,7 @@ impl Dialler {
                     return Ok(End::Stopped);
                 }
                 cause = Identity::rejected(&mut self.identity) => return Err(LinkError::Tls(cause)),
+                _ = self.node.changed() => return Err(LinkError::Renamed),
                 _ = self.cluster.changed() => return Ok(End::HelloChanged),
                 _ = self.versions.changed() => return Ok(End::HelloChanged),
                 () = &mut timer => {
@@ -321,7 +340,7 @@ impl Dialler {
                     if !shared.wants(peer) {
                         return Err(LinkError::Unlisted);
                     }
-                    if self.idle_delay_ms() != self.requested_delay_ms {
+                    if self.request() != self.requested {
                         return Ok(End::HelloChanged);
                     }
                     writer.write_batch(stream).await?;

@@ -47,6 +47,10 @@ struct Link {
     /// The number of incoming connections on each lane. A new one may arrive before the old one
     /// ends.
     incoming: [usize; 2],
+    /// The number of those that the peer has opened for its own sake, and not only in return.
+    wanted: usize,
+    /// Whether the peer has left the table. A new entry may then have the same ID.
+    is_retired: bool,
     /// Whether each outgoing lane is idle and postpones its heartbeats.
     idle: [bool; 2],
     trouble: Option<String>,
@@ -99,6 +103,25 @@ impl Peer {
     /// Returns whether the peer has a connection to this node.
     pub(super) fn has_incoming(&self) -> bool {
         lock(&self.link).incoming != [0; 2]
+    }
+
+    pub(super) fn wants_link(&self) -> bool {
+        let link = lock(&self.link);
+        link.wanted > 0 && !link.is_retired
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        lock(&self.link).is_retired
+    }
+
+    /// Ends the lanes of a peer that is neither listed nor connected. Returns whether it was so.
+    pub(super) fn retire_if_unused(&self) -> bool {
+        let mut link = lock(&self.link);
+        link.is_retired = !self.is_listed() && link.up == [false; 2] && link.incoming == [0; 2];
+        if link.is_retired {
+            self.was_heard_of();
+        }
+        link.is_retired
     }
 
     pub(super) const fn queue(&self, lane: Lane) -> &Queue {
@@ -206,14 +229,22 @@ impl Peer {
     }
 
     /// Records a new incoming lane. Calls `changed` if the peer has become reachable.
-    pub(super) fn lane_came(&self, lane: Lane, changed: impl FnOnce(bool)) {
-        self.change(|link| link.incoming[lane as usize] += 1, changed);
+    pub(super) fn lane_came(&self, lane: Lane, is_wanted: bool, changed: impl FnOnce(bool)) {
+        let add = |link: &mut Link| {
+            link.incoming[lane as usize] += 1;
+            link.wanted += usize::from(is_wanted);
+        };
+        self.change(add, changed);
     }
 
     /// Records the end of an [incoming lane](Self::lane_came). Calls `changed` if the peer has
     /// become unreachable.
-    pub(super) fn lane_went(&self, lane: Lane, changed: impl FnOnce(bool)) {
-        self.change(|link| link.incoming[lane as usize] -= 1, changed);
+    pub(super) fn lane_went(&self, lane: Lane, was_wanted: bool, changed: impl FnOnce(bool)) {
+        let remove = |link: &mut Link| {
+            link.incoming[lane as usize] -= 1;
+            link.wanted -= usize::from(was_wanted);
+        };
+        self.change(remove, changed);
     }
 
     /// Applies `change`, and calls `changed` if the reachability has changed. The call happens
@@ -245,7 +276,7 @@ impl Link {
     /// Returns whether messages flow in both directions. A peer replies on the lanes that it
     /// dialled.
     fn is_reachable(&self) -> bool {
-        self.up == [true; 2] && !self.incoming.contains(&0)
+        self.up == [true; 2] && !self.incoming.contains(&0) && !self.is_retired
     }
 }
 

@@ -1,6 +1,7 @@
 //! Changes the list of peers, and admits the nodes that introduce themselves.
 
 use replica::NodeId;
+use replica::api::MAX_NODES;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,14 +19,14 @@ impl Shared {
     pub(super) fn check_listed(&self, hello: &Hello) -> Result<(), Refusal> {
         let node = hello.node;
         let peers = &self.peers;
-        if peers.get(node).is_some_and(|peer| self.wants(peer)) {
+        if peers.get(node).is_some_and(|peer| self.wants(&peer)) {
             return Ok(());
         }
-        if self.own_address.is_none() || hello.address.is_none() || peers.slot(node).is_none() {
+        if self.own_address.is_none() || hello.address.is_none() || !self.is_valid_id(node) {
             return Err(Refusal::UnknownNode(node));
         }
         let is_guest = |(_, peer): &(_, &Peer)| !peer.is_listed() && peer.has_incoming();
-        let is_full = || peers.iter().filter(is_guest).count() >= MAX_GUESTS;
+        let is_full = || peers.permanent().filter(is_guest).count() >= MAX_GUESTS;
         if peers.is_complete.load(Relaxed) && is_full() {
             Err(Refusal::TooManyGuests(node))
         } else {
@@ -60,37 +61,43 @@ impl Shared {
     }
 
     fn list(self: &Arc<Self>, mut listed: BTreeMap<NodeId, Option<String>>) {
-        listed.remove(&self.options.node);
+        listed.remove(&self.node());
         self.peers.listed.store(listed.len(), Relaxed);
         for (node, address) in &listed {
             if let Some(peer) = self.peer_or_new(*node) {
                 peer.addresses().set_listed(address.clone());
             }
         }
-        for (node, peer) in self.peers.iter() {
-            peer.set_listed(listed.contains_key(&node));
-        }
+        self.peers.relist(|node| listed.contains_key(&node));
     }
 
     /// Starts the tasks that dial `node`, unless the transport has stopped.
-    pub(super) fn spawn_lanes(self: &Arc<Self>, node: NodeId) {
+    pub(super) fn spawn_lanes(self: &Arc<Self>, node: NodeId, peer: &Arc<Peer>) {
         let Some(tasks) = self.tasks.upgrade() else {
             return;
         };
+        let mut tasks = lock(&tasks);
+        while tasks.try_join_next().is_some() {}
         for lane in Lane::ALL {
-            let run = lane::run(Arc::clone(self), node, lane);
-            lock(&tasks).spawn_on(run, &self.runtime);
+            let run = lane::run(Arc::clone(self), (node, Arc::clone(peer)), lane);
+            tasks.spawn_on(run, &self.runtime);
         }
     }
 
     /// Returns the peer, which is unlisted if it is new, or `None` if the ID is out of range.
-    fn peer_or_new(self: &Arc<Self>, node: NodeId) -> Option<&Peer> {
-        if self.peers.get(node).is_none() {
-            let new = Peer::new(None, &self.options.limits, self.options.versions.min);
-            if self.peers.slot(node)?.set(Box::new(new)).is_ok() {
-                self.spawn_lanes(node);
-            }
+    pub(super) fn peer_or_new(self: &Arc<Self>, node: NodeId) -> Option<Arc<Peer>> {
+        if !self.is_valid_id(node) {
+            return self.peers.get(node);
         }
-        self.peers.get(node)
+        let create = || Peer::new(None, &self.options.limits, self.options.versions.min);
+        let (peer, is_new) = self.peers.get_or_insert(node, create);
+        if is_new {
+            self.spawn_lanes(node, &peer);
+        }
+        Some(peer)
+    }
+
+    const fn is_valid_id(&self, node: NodeId) -> bool {
+        node.0 > 0 && (node.0 <= MAX_NODES || self.is_gossip)
     }
 }

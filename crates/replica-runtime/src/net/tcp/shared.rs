@@ -1,13 +1,10 @@
 //! The state that the tasks of a transport share.
 
 use replica::NodeId;
-use replica::api::MAX_NODES;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::ops::Index;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -18,6 +15,7 @@ use super::options::TransportOptions;
 use super::peer::Peer;
 use super::protocol::Versions;
 use super::resolver::Resolver;
+use super::table::Peers;
 use crate::cluster::ClusterId;
 use crate::net::Handler;
 use crate::system::lock;
@@ -25,6 +23,10 @@ use crate::system::lock;
 /// The state that all tasks share.
 pub(super) struct Shared {
     pub(super) options: TransportOptions,
+    /// This node's ID. It differs from that in `options` if another process had the same.
+    pub(super) node: watch::Sender<NodeId>,
+    /// Whether the peers are the few and changing links of a gossip node, with any IDs.
+    pub(super) is_gossip: bool,
     pub(super) handler: Arc<dyn Handler>,
     pub(super) resolver: Resolver,
     pub(super) cluster: watch::Sender<Option<ClusterId>>,
@@ -49,10 +51,14 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    pub(super) fn node(&self) -> NodeId {
+        *self.node.borrow()
+    }
+
     /// Returns whether to keep connections with `peer`. An unlisted node is dialled only while it
-    /// keeps its own connections open.
+    /// keeps connections open for its own sake.
     pub(super) fn wants(&self, peer: &Peer) -> bool {
-        peer.is_listed() || self.own_address.is_some() && peer.has_incoming()
+        peer.is_listed() || self.own_address.is_some() && peer.wants_link()
     }
 
     /// Returns whether a warning that non-members can cause may be logged. The limit is one per
@@ -78,55 +84,6 @@ impl Shared {
             tracing::info!(target: "replica_runtime::net::tcp", node = node.0, "connected");
         }
         self.handler.reachable(node, reachable);
-    }
-}
-
-/// A set of peers that can only grow, so that references to them stay valid. The lanes of a peer
-/// that is no longer [wanted](Shared::wants) are idle.
-pub(super) struct Peers {
-    pub(super) configured: BTreeMap<NodeId, Peer>,
-    /// One slot for each node ID.
-    later: Vec<OnceLock<Box<Peer>>>,
-    /// Whether the list of peers names all members. In a gossip cluster it does not.
-    pub(super) is_complete: AtomicBool,
-    /// The number of listed peers.
-    pub(super) listed: AtomicUsize,
-}
-
-impl Peers {
-    pub(super) fn new(configured: BTreeMap<NodeId, Peer>) -> Self {
-        Self {
-            listed: AtomicUsize::new(configured.len()),
-            configured,
-            later: (0..MAX_NODES).map(|_| OnceLock::new()).collect(),
-            is_complete: AtomicBool::new(false),
-        }
-    }
-
-    pub(super) fn get(&self, node: NodeId) -> Option<&Peer> {
-        self.configured
-            .get(&node)
-            .or_else(|| Some(self.slot(node)?.get()?))
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
-        let later = (1..).map(NodeId).zip(&self.later);
-        let later = later.filter_map(|(node, slot)| Some((node, &**slot.get()?)));
-        let configured = self.configured.iter().map(|(node, peer)| (*node, peer));
-        configured.chain(later)
-    }
-
-    pub(super) fn slot(&self, node: NodeId) -> Option<&OnceLock<Box<Peer>>> {
-        self.later.get(node.0.checked_sub(1)? as usize)
-    }
-}
-
-impl Index<&NodeId> for Peers {
-    type Output = Peer;
-
-    fn index(&self, node: &NodeId) -> &Peer {
-        self.get(*node)
-            .expect("connections exist only for known peers")
     }
 }
 

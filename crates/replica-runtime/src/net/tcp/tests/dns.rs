@@ -22,7 +22,13 @@ async fn pair_by_name(
     by_name.timeouts.connect = CONNECT_TIMEOUT;
     let look_up = Box::new(move |_| look_up(address));
     let resolver = Resolver { look_up, timeout };
-    let one = TcpTransport::start_with(first, by_name, recorder().0, resolver, None);
+    let one = TcpTransport::start_with(
+        first,
+        by_name,
+        recorder().0,
+        resolver,
+        Role::Closed,
+    );
     let two = TcpTransport::start_on(second, options(2, &nodes), recorder().0);
     [one, two].map(|started| started.expect("it starts"))
 }
@@ -69,7 +75,7 @@ async fn node_reconnects_to_the_last_good_address_while_dns_fails() {
     .await;
     until("connected", || one.is_reachable(NodeId(2))).await;
     let connects = || {
-        let counters = &one.shared.peers[&NodeId(2)].counters;
+        let counters = &one.shared.peers.configured[&NodeId(2)].counters;
         Lane::ALL.map(|lane| counters.lane(lane).connects.load(Relaxed))
     };
     let before = connects();

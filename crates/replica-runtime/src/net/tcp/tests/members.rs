@@ -110,6 +110,7 @@ async fn guests_are_limited_and_one_that_disconnects_frees_its_place() {
     let connect = async |node| {
         let hello = Hello {
             idle_delay_ms: 0,
+            purpose: handshake::Purpose::Own,
             node: NodeId(node),
             to: ONE,
             lane: Lane::Small,

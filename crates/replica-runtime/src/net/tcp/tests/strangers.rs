@@ -29,6 +29,7 @@ pub(super) fn hello() -> Hello {
     Hello {
         address: None,
         idle_delay_ms: 0,
+        purpose: handshake::Purpose::Own,
         node: NodeId(2),
         to: NodeId(1),
         lane: Lane::Small,
