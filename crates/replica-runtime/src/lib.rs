@@ -41,6 +41,7 @@
 //! | Start a ready-made store of strings or bytes | [`stores`] |
 //! | Choose peers, storage, TLS, sharding or gossip | [`Builder`] |
 //! | Set a request's level, timeout, session or idempotency key | [`Call`] |
+//! | Run identical copies that find each other, and list them | [`Node::gossip`], [`Node::members`] |
 //! | Add, remove or replace nodes | [`Builder::join`], [`Node::plan`] |
 //! | Let browsers and other devices edit documents | `sync` (feature `websocket`) |
 //! | Watch keys for changes | [`Node::subscribe`] |
@@ -75,8 +76,8 @@ pub use {crdt, replica};
 
 pub use host::NodeState;
 pub use node::{
-    Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, Raw, SnapshotError,
-    StartError, Status, Subscription, SyncStatus, Value,
+    Builder, Call, Error, IdempotencyKey, Member, MemberEvent, MemberEvents, Mismatch, Node,
+    PeerStatus, Raw, SnapshotError, StartError, Status, Subscription, SyncStatus, Value,
 };
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,

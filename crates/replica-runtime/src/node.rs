@@ -11,6 +11,7 @@ mod horizon;
 mod identity;
 mod layouts;
 mod machine;
+mod members;
 mod notices;
 mod outdated;
 mod place;
@@ -42,6 +43,7 @@ pub(crate) use call::{Context, timed_out};
 pub(crate) use engine::Engine;
 pub use error::{Error, StartError};
 pub use identity::Mismatch;
+pub use members::{Member, MemberEvent, MemberEvents};
 pub use snapshot::SnapshotError;
 pub use status::{PeerStatus, Status, SyncStatus};
 pub use subscription::Subscription;
@@ -76,6 +78,34 @@ impl Node {
     pub fn builder(id: u32) -> Builder {
         Builder::new(NodeId(id))
     }
+
+    /// Returns a builder for a gossip node that needs no number. All nodes of the cluster can be
+    /// identical copies, which only need an address to [listen](Builder::listen) on.
+    ///
+    /// A *seed* is a `host:port` address at which the node looks for the cluster. The host may be a
+    /// name with many addresses, and is resolved again for each attempt. A seed may start later, be
+    /// this node itself, or go away: the members keep in touch without it.
+    ///
+    /// ```
+    /// use replica_runtime::{Node, stores::Gossip};
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    /// # let seed = listener.local_addr()?;
+    /// # let first = Node::gossip([seed]).listener(listener).start::<Gossip>().await?;
+    /// # first.put("sky", "blue").await?;
+    /// let node = Node::gossip([seed]).listen("127.0.0.1:0").start::<Gossip>().await?;
+    /// node.synced().await?;
+    /// assert_eq!(node.get("sky").await?.as_deref(), Some(&b"blue"[..]));
+    /// assert_eq!(node.members().len(), 2);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The node takes a random [ID](Self::id), or the one in its data directory or storage. It
+    /// needs TCP, and peers of version 0.1.5 or later. With [TLS](Builder::tls), its certificate must
+    /// name all nodes of the cluster, as one from `Authority::make_shared` does.
+    pub fn gossip(seeds: impl IntoIterator<Item = impl fmt::Display>) -> Builder {
+        Builder::with_seeds(seeds.into_iter().map(|it| it.to_string()).collect())
+    }
 }
 
 impl<V: Value> Node<V> {
@@ -87,8 +117,11 @@ impl<V: Value> Node<V> {
     }
 
     /// Returns this node's ID.
+    ///
+    /// It changes only if a node from [`Node::gossip`] finds another process with the same ID, for
+    /// example because their data directories are copies.
     pub fn id(&self) -> NodeId {
-        self.engine.config.node
+        self.engine.id()
     }
 
     /// Waits until this node serves requests and reaches a quorum of nodes.
@@ -102,6 +135,34 @@ impl<V: Value> Node<V> {
     /// its peers send.
     pub async fn ready(&self) -> Result<(), Error> {
         self.engine.ready().await
+    }
+
+    /// Waits until this gossip node has once caught up with its cluster. It then has all writes
+    /// that an established member had at some time after this node started. Without gossip, this
+    /// is [`ready`](Self::ready).
+    ///
+    /// The call waits for as long as no seed or listed peer replies. If no member has synced either,
+    /// as in a new cluster, the call takes 5 s, in which an established member could still appear.
+    ///
+    /// # Errors
+    /// Fails in the same cases as `ready`, and if the node's seed has a [`Mismatch`].
+    pub async fn synced(&self) -> Result<(), Error> {
+        self.engine.synced().await
+    }
+
+    /// Returns the members of the cluster in the order of their IDs, without contacting any.
+    ///
+    /// Under gossip, these are this node and all others that have neither left nor failed, as far as
+    /// it knows. Otherwise they are the members of the [layout](Self::layout), running or not.
+    pub fn members(&self) -> Vec<Member> {
+        let roster = Arc::clone(&self.engine.service.notices.rosters.borrow());
+        roster.members().collect()
+    }
+
+    /// Returns a stream of the changes of the [members](Self::members). It starts with a
+    /// [`Joined`](MemberEvent::Joined) for each current member.
+    pub fn member_events(&self) -> MemberEvents {
+        MemberEvents::new(self.engine.service.notices.rosters.clone())
     }
 
     /// Returns a snapshot of this node's state, without contacting its peers.
@@ -206,7 +267,8 @@ impl<V: Value> Node<V> {
     /// Stops the node, for all of its handles.
     ///
     /// The node replies to the requests that its peers have forwarded, syncs and closes its store, and
-    /// releases its directory and its port. Its own requests that still wait for peers fail.
+    /// releases its directory and its port. Its own requests that still wait for peers fail. A
+    /// gossip node first tells the other [members](Self::members) that it leaves.
     ///
     /// The call waits for the disk and for running [snapshots](Self::snapshot) as long as they make
     /// progress. If no disk operation completes for 5 s, or for the request timeout if that is

@@ -3,10 +3,13 @@
 pub mod transport;
 
 use replica::layout::Change;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::time::Duration;
+use tokio::time::{self, Instant};
 
-use crate::host::LayoutError;
+use crate::host::{LayoutError, NodeState};
 use crate::node::{Builder, Node, Value};
 
 /// A cluster in this process whose nodes talk over TCP on loopback ports.
@@ -94,6 +97,23 @@ impl<V: Value> Cluster<V> {
         Ok(())
     }
 
+    /// Waits until all running nodes serve, and the replicas of each key on them have seen the same
+    /// writes. Gossip nodes must also list the same members.
+    ///
+    /// # Panics
+    /// Panics if they still differ after `timeout`, for example because writes continue.
+    #[doc(alias = "converge")]
+    pub async fn wait_until_settled(&self, timeout: Duration) {
+        let started = Instant::now();
+        while let Some(difference) = self.difference().await {
+            assert!(
+                started.elapsed() < timeout,
+                "the cluster has not settled after {timeout:?}: {difference}"
+            );
+            time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Returns a running node. Panics if it is stopped.
     pub fn node(&self, id: u32) -> &Node<V> {
         self.nodes[self.index(id)]
@@ -154,6 +174,34 @@ impl<V: Value> Cluster<V> {
         for node in self.nodes() {
             node.shutdown().await;
         }
+    }
+
+    /// Describes one thing on which the running nodes do not agree yet.
+    async fn difference(&self) -> Option<String> {
+        let first = self.nodes().next()?;
+        let mut seen = BTreeMap::new();
+        for node in self.nodes() {
+            let id = node.id();
+            let contexts = node.inspect(|node| {
+                let partitions = node.partitions();
+                let contexts = partitions.map(|(id, it)| (id, it.replica().knowledge().clone()));
+                contexts.collect::<Vec<_>>()
+            });
+            let is_up = node.engine.state() == NodeState::Up;
+            let Some(contexts) = contexts.await.filter(|_| is_up) else {
+                return Some(format!("{id} does not serve"));
+            };
+            if node.engine.config.gossip.is_some() && node.members() != first.members() {
+                return Some(format!("{id} and {} list different members", first.id()));
+            }
+            for (partition, context) in contexts {
+                let (other, theirs) = seen.entry(partition).or_insert((id, context.clone()));
+                if *theirs != context {
+                    return Some(format!("{id} and {other} have seen different writes"));
+                }
+            }
+        }
+        None
     }
 
     /// Returns a running member other than the node `id`.

@@ -373,7 +373,8 @@ pub(super) fn write_restored(
     value_type: Option<String>,
 ) -> Result<(), NodeDirError> {
     // A node that was added later finds the members in the layout that its store holds.
-    let added_later = terms.filter(|terms| owner.node.0 > terms.nodes);
+    let added_later =
+        terms.filter(|terms| (terms.nodes + 1..=replica::MAX_NODES).contains(&owner.node.0));
     let invitation = added_later.map(|terms| Invitation {
         cluster: owner.cluster,
         terms,

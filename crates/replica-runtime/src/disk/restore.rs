@@ -181,7 +181,9 @@ fn check_fits(
     meant_for: NodeId,
 ) -> Result<(), RestoreError> {
     let made_of = manifest.owner.node;
-    let Some(terms) = manifest.terms.filter(|_| meant_for != made_of) else {
+    // Only gossip nodes have IDs above the numbers, and each of them has all keys.
+    let may_differ = meant_for != made_of && made_of.0 <= replica::MAX_NODES;
+    let Some(terms) = manifest.terms.filter(|_| may_differ) else {
         return Ok(());
     };
     let mut config = Config::new(made_of, terms.nodes);

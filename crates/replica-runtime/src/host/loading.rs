@@ -236,7 +236,9 @@ fn report_lost(node: u32, keyspaces: &[(Space, Config)], store: &Store, aside: &
             .layout(config)
             .unwrap_or_else(|_| Layout::first(config));
         let partitions = layout.partitions();
-        let is_owned = move |id: &PartitionId| layout.owners(*id).contains(&config.node);
+        let is_owned = move |id: &PartitionId| {
+            config.gossip.is_some() || layout.owners(*id).contains(&config.node)
+        };
         partitions.filter(is_owned).map(|id| (*space, id))
     });
     let lost: Vec<_> = owned.filter(|place| !aside.saved.contains(place)).collect();

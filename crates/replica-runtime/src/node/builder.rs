@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use super::notices::random_id;
 use super::place::Place;
 use crate::cluster::Invitation;
 use crate::disk::StoreSettings;
@@ -19,7 +20,8 @@ use crate::net::{Handler, Transport};
 type Configure = Box<dyn FnOnce(&mut Config) + Send>;
 type StartTransport = Box<dyn FnOnce(Arc<dyn Handler>) -> io::Result<Arc<dyn Transport>> + Send>;
 
-/// Configures and starts a [`Node`](super::Node). Created by [`Node::builder`](super::Node::builder).
+/// Configures and starts a [`Node`](super::Node). Created by [`Node::builder`](super::Node::builder),
+/// or by [`Node::gossip`](super::Node::gossip) for a node without a number.
 ///
 /// By default every node stores every key, requests use majority quorums, the nodes talk over plain
 /// TCP, and the data is kept in memory only. All nodes of a cluster need the same value type, cluster
@@ -32,6 +34,10 @@ type StartTransport = Box<dyn FnOnce(Arc<dyn Handler>) -> io::Result<Arc<dyn Tra
 pub struct Builder {
     node: NodeId,
     peers: Vec<(NodeId, String)>,
+    /// The seeds of a node without a number.
+    seeds: Option<Vec<String>>,
+    /// A setting that such a node cannot have.
+    needs_number: Option<&'static str>,
     join: Option<Join>,
     advertise: Option<String>,
     listen: Option<String>,
@@ -61,6 +67,8 @@ impl Builder {
         Self {
             node,
             peers: Vec::new(),
+            seeds: None,
+            needs_number: None,
             join: None,
             advertise: None,
             listen: None,
@@ -77,6 +85,14 @@ impl Builder {
             value_name: None,
             drops_unknown_fields: false,
             tombstone_age: None,
+        }
+    }
+
+    pub(super) fn with_seeds(seeds: Vec<String>) -> Self {
+        Self {
+            seeds: Some(seeds),
+            fanout: Some(presets::GOSSIP_FANOUT),
+            ..Self::new(random_id())
         }
     }
 
@@ -196,6 +212,7 @@ impl Builder {
         peers: impl IntoIterator<Item = u32>,
         start: impl FnOnce(Arc<dyn Handler>) -> io::Result<T> + Send + 'static,
     ) -> Self {
+        self.needs_number = Some("a custom transport");
         self.transport = Some(Box::new(|handler| Ok(Arc::new(start(handler)?))));
         self.peers(peers.into_iter().map(|id| (id, "")))
     }
@@ -221,10 +238,10 @@ impl Builder {
 
     /// Replicates by gossip, with `fanout` random peers in each round. Requests then complete locally.
     ///
-    /// A node serves as soon as it starts, and [`peers`](Self::peers) needs to list only some nodes. A
-    /// node also accepts nodes that it does not list, and replies to the address that they give for
-    /// themselves. It learns up to 8 further peers from its peers. The IDs can be any distinct numbers
-    /// from 1 to [`MAX_NODES`](replica::MAX_NODES).
+    /// A node serves as soon as it starts, and [`peers`](Self::peers) needs to list only some nodes.
+    /// It keeps links to those, and to about eight other [members](super::Node::members). The IDs can
+    /// be any distinct numbers from 1 to [`MAX_NODES`](replica::MAX_NODES). A node from
+    /// [`Node::gossip`](super::Node::gossip) needs none, and has a fanout of 5 by default.
     pub const fn gossip(mut self, fanout: u32) -> Self {
         self.fanout = Some(fanout);
         self

@@ -1,7 +1,7 @@
 //! The state that all handles of a node share, and the execution of one protocol request.
 
 use crdt::clock::SharedHybridClock;
-use replica::{Command, Config, Level, Outcome, Policy, Request, RequestError};
+use replica::{Command, Config, Level, NodeId, Outcome, Policy, Request, RequestError};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -39,6 +39,15 @@ pub(crate) struct Engine<P: Policy> {
 }
 
 impl<P: Policy> Engine<P> {
+    pub(super) fn id(&self) -> NodeId {
+        let new_id = self.service.notices.standing.borrow().new_id;
+        new_id.unwrap_or(self.config.node)
+    }
+
+    pub(crate) fn state(&self) -> NodeState {
+        self.host.state()
+    }
+
     /// Returns the mailbox, or the reason why the node takes no requests.
     pub(crate) fn mailbox(&self) -> Result<&Mailbox<Single<P>>, Error> {
         if let Some(cause) = self.start_error.get() {
@@ -95,6 +104,20 @@ impl<P: Policy> Engine<P> {
             }
             time::sleep(FIRST_PAUSE).await;
         }
+    }
+
+    pub(super) async fn synced(&self) -> Result<(), Error> {
+        self.ready().await?;
+        while self.config.gossip.is_some() {
+            let standing = self.service.notices.standing.borrow().clone();
+            match (standing.has_synced, standing.mismatch) {
+                (true, _) => break,
+                (false, Some((peer, cause))) => return Err(Error::Mismatch { peer, cause }),
+                (false, None) => time::sleep(FIRST_PAUSE).await,
+            }
+            self.ready().await?;
+        }
+        Ok(())
     }
 
     /// Waits until the disk stalls, and returns the error for that.
@@ -206,6 +229,9 @@ impl<P: Policy> Engine<P> {
 
     /// Returns whether this node is a replica of `key` in its latest layout.
     pub(crate) fn replicates(&self, key: &[u8]) -> bool {
+        if self.config.gossip.is_some() {
+            return true;
+        }
         let placement = self.service.placement();
         let partition = placement.partition_of(key);
         let owners = match self.host.layout() {

@@ -150,6 +150,12 @@ pub enum StartError {
     /// The builder was given no address for this node.
     #[error("{0} has no address to listen on: call `listen`, or include it in `peers`")]
     NoAddress(NodeId),
+    /// A seed is no `host:port` address.
+    #[error("the seed {0:?} must be a host and a port, such as \"registry:7000\"")]
+    InvalidSeed(String),
+    /// A node from [`Node::gossip`](super::Node::gossip) has a setting that needs a number.
+    #[error("{0} needs a node with a number: start it with `Node::builder`")]
+    NeedsNumber(&'static str),
     /// The node cannot join the cluster of the given member.
     #[error(transparent)]
     Join(#[from] JoinError),

@@ -4,27 +4,34 @@
 //! packet of another cluster, and replies with a hello. A node sends a peer only [`Notice::Probe`]
 //! until it has received a notice from that peer. This needs no help from the transport.
 
-mod discovery;
 mod feeds;
+mod gossip;
 mod polls;
+mod seeds;
+mod syncing;
 
+use crdt::causal::CausalContext;
 use replica::{Config, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{self, MissedTickBehavior};
 
 use super::changes::{Changes, Cursor, Page};
 use super::identity::Stamp;
+use super::members::{Roster, Rosters};
 use super::service::PACKET;
+use crate::cluster::{Seed, is_address, members};
 use crate::host::{Control, Host};
 use crate::net::Frame;
 use crate::system::lock;
-use discovery::Discovery;
 use feeds::Feeds;
+use gossip::Gossip;
+pub(super) use gossip::{Local, Standing, random_id};
 use polls::Polls;
+pub(super) use seeds::Seeds;
 
 /// The interval of heartbeats and retransmissions.
 const TICK: Duration = Duration::from_millis(250);
@@ -32,8 +39,8 @@ const TICK: Duration = Duration::from_millis(250);
 /// The most queued events. Further events are dropped, and their senders repeat them.
 const MAX_EVENTS: usize = 1 << 12;
 
-/// The longest `host:port` address.
-const MAX_ADDRESS_BYTES: usize = 260;
+/// How long a node that shuts down waits for the task to announce that.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Notice {
@@ -43,16 +50,27 @@ pub(super) enum Notice {
     /// Asks for the changes after a cursor, or only for a cursor.
     AskChanges(Option<Cursor>),
     Changes(Option<Cursor>, Page),
-    /// Asks for some of the nodes that the receiver reaches, with their addresses.
+    /// Asks for some of the nodes that the receiver reaches, with their addresses. It is how gossip
+    /// nodes up to version 0.1.4 find each other.
     AskPeers,
     Peers(Vec<(NodeId, Option<String>)>),
-    /// Asks for the address of a node. The receiver replies only if it reaches that node.
+    /// Asks for the address of a node. The receiver replies only if it reaches that node. See also
+    /// [`gossip::OFFER`].
     AskAddress(NodeId),
     Address(NodeId, String),
-    /// The presence of devices in the named document. A later variant must not change its index
-    /// with the feature.
+    /// The presence of devices in the named document.
     #[cfg(feature = "documents")]
     Presence(String, crdt::document::cluster::internal::Announcement),
+    /// Keeps the indexes of the later variants, which go only to a peer that has made or taken the
+    /// [offer](gossip::OFFER).
+    #[cfg(not(feature = "documents"))]
+    Presence,
+    Members(members::Message),
+    /// Asks which events the receiver has for all keys.
+    AskEvents,
+    Events(CausalContext),
+    /// Asks the receiver to take another ID.
+    IdTaken,
 }
 
 pub(super) enum Event {
@@ -62,48 +80,99 @@ pub(super) enum Event {
     /// The peer has sent a hello, so it has restarted or has not understood a notice.
     Greeted(NodeId),
     Locate(NodeId, oneshot::Sender<String>),
+    Seed(Seed),
+    /// The node shuts down. The sender is dropped once that is announced.
+    Leave(oneshot::Sender<()>),
 }
 
 /// A handle to the task. It queues events until the task starts.
 pub(super) struct Notices {
     events: mpsc::Sender<Event>,
-    inbox: Mutex<Option<mpsc::Receiver<Event>>>,
-    learned_peers: Arc<Mutex<Vec<NodeId>>>,
+    /// `None` once the task has started, or will never start.
+    unstarted: Mutex<Option<Unstarted>>,
+    pub(super) rosters: Rosters,
+    pub(super) standing: watch::Receiver<Standing>,
+}
+
+/// The task's ends of the channels, and the seeds.
+struct Unstarted {
+    inbox: mpsc::Receiver<Event>,
+    roster: watch::Sender<Arc<Roster>>,
+    standing: watch::Sender<Standing>,
+    seeds: Option<Seeds>,
 }
 
 impl Notices {
     pub(super) fn new() -> Self {
         let (events, inbox) = mpsc::channel(MAX_EVENTS);
+        let (roster, rosters) = watch::channel(Arc::default());
+        let (standing, standings) = watch::channel(Standing::default());
         Self {
             events,
-            inbox: Mutex::new(Some(inbox)),
-            learned_peers: Arc::default(),
+            unstarted: Mutex::new(Some(Unstarted {
+                inbox,
+                roster,
+                standing,
+                seeds: None,
+            })),
+            rosters,
+            standing: standings,
+        }
+    }
+
+    pub(super) fn set_seeds(&self, seeds: Seeds) {
+        if let Some(unstarted) = &mut *lock(&self.unstarted) {
+            unstarted.seeds = Some(seeds);
         }
     }
 
     /// Starts the task, which ends with the actor.
     pub(super) fn start(
         &self,
-        host: Weak<Host>,
-        control: Control,
+        host: &Arc<Host>,
+        (local, control): (Box<dyn Local>, Control),
         stamp: Stamp,
         config: &Config,
         changes: Arc<Changes>,
     ) {
-        let discovery = Discovery::new(control.clone(), Arc::clone(&self.learned_peers));
+        let Some(ends) = lock(&self.unstarted).take() else {
+            return;
+        };
+        let gossip = config.gossip.is_some().then(|| {
+            let start = |seeds: Seeds| {
+                (
+                    seeds.finder.clone(),
+                    seeds.start(&self.rosters, &self.events),
+                )
+            };
+            let shown = (ends.standing, ends.roster.clone());
+            Gossip::new(host, (local, control.clone()), ends.seeds.map(start), shown)
+        });
         let task = Task {
             outbox: Outbox {
-                host,
+                host: Arc::downgrade(host),
                 stamp,
                 understanding: BTreeSet::new(),
             },
             feeds: Feeds::new(config.node, Arc::clone(&changes.cluster)),
             polls: Polls::new(Arc::clone(&changes), config.placement()),
-            discovery: config.gossip.is_some().then_some(discovery),
+            roster: gossip.is_none().then_some(ends.roster),
+            gossip,
             lookups: Vec::new(),
         };
-        if let Some(inbox) = lock(&self.inbox).take() {
-            tokio::spawn(task.run(inbox, control, changes));
+        task.publish_layout(host);
+        tokio::spawn(task.run(ends.inbox, control, changes));
+    }
+
+    /// Tells the other members of a gossip cluster that this node shuts down.
+    pub(super) async fn leave(&self) {
+        if lock(&self.unstarted).take().is_none() {
+            let (done, announced) = oneshot::channel();
+            let leave = async {
+                let _ended = self.events.send(Event::Leave(done)).await;
+                let _dropped = announced.await;
+            };
+            let _late = time::timeout(LEAVE_TIMEOUT, leave).await;
         }
     }
 
@@ -120,10 +189,6 @@ impl Notices {
             () = time::sleep(TICK) => None,
         }
     }
-
-    pub(super) fn learned_peers(&self) -> Vec<NodeId> {
-        lock(&self.learned_peers).clone()
-    }
 }
 
 /// Returns the stamp of notices, given that of packets.
@@ -135,10 +200,6 @@ pub(super) fn inverted(stamp: Stamp) -> Stamp {
 pub(super) fn encode(stamp: Stamp, notice: &Notice) -> Frame {
     let frame = postcard::to_stdvec(&(PACKET, inverted(stamp), notice));
     frame.expect("plain data serialises").into()
-}
-
-fn is_address(text: &str) -> bool {
-    text.len() <= MAX_ADDRESS_BYTES && !text.contains(char::is_control)
 }
 
 struct Outbox {
@@ -156,8 +217,13 @@ impl Outbox {
         } else {
             Notice::Probe
         };
+        self.send_understood(to, &notice);
+    }
+
+    /// Sends a notice that the peer is known to understand.
+    fn send_understood(&self, to: NodeId, notice: &Notice) {
         if let Some(host) = self.host.upgrade() {
-            host.send(to, encode(self.stamp, &notice));
+            host.send(to, encode(self.stamp, notice));
         }
     }
 }
@@ -166,7 +232,9 @@ struct Task {
     outbox: Outbox,
     feeds: Feeds,
     polls: Polls,
-    discovery: Option<Discovery>,
+    gossip: Option<Gossip>,
+    /// The members, unless `gossip` publishes them.
+    roster: Option<watch::Sender<Arc<Roster>>>,
     lookups: Vec<(NodeId, oneshot::Sender<String>)>,
 }
 
@@ -177,7 +245,8 @@ impl Task {
         control: Control,
         changes: Arc<Changes>,
     ) {
-        let mut ticks = time::interval(TICK);
+        // A gossip node has no layout, and so no feeds whose timing depends on the tick.
+        let mut ticks = time::interval(self.gossip.as_ref().map_or(TICK, |_| gossip::TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let (event, is_tick) = tokio::select! {
@@ -198,8 +267,9 @@ impl Task {
             if is_tick {
                 self.feeds.tick(&self.outbox);
                 self.lookups.retain(|(_, found)| !found.is_closed());
-                if let Some(discovery) = &mut self.discovery {
-                    discovery.tick(&host, &self.outbox);
+                self.publish_layout(&host);
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.tick(&host, &mut self.outbox);
                 }
             }
         }
@@ -210,7 +280,20 @@ impl Task {
             Event::Received(from, notice) => self.receive(host, from, notice),
             Event::Connected(peer) => {
                 self.outbox.understanding.remove(&peer);
-                self.ask(host, peer);
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.handle_connected(host, peer);
+                }
+                self.ask(peer);
+            }
+            Event::Seed(seed) => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.handle_seed(host, seed);
+                }
+            }
+            Event::Leave(_done) => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.leave(&self.outbox);
+                }
             }
             Event::Greeted(peer) => {
                 self.outbox.understanding.remove(&peer);
@@ -227,13 +310,11 @@ impl Task {
     fn receive(&mut self, host: &Host, from: NodeId, notice: Notice) {
         self.outbox.understanding.insert(from);
         let outbox = &self.outbox;
-        match (notice, &mut self.discovery) {
+        match (notice, &mut self.gossip) {
             (Notice::Probe, _) => outbox.send(from, Notice::Understood),
-            (Notice::Understood, _) => self.ask(host, from),
+            (Notice::Understood, _) => self.ask(from),
             (Notice::AskChanges(after), _) => self.polls.add(from, after, outbox),
             (Notice::Changes(after, page), _) => self.feeds.receive(from, after, page, outbox),
-            (Notice::AskPeers, Some(discovery)) => discovery.reply(host, from, outbox),
-            (Notice::Peers(peers), Some(discovery)) => discovery.learn(host, peers),
             (Notice::AskAddress(node), _) if host.is_reachable(node) => {
                 if let Some(address) = host.address_of(node) {
                     outbox.send(from, Notice::Address(node, address));
@@ -244,19 +325,37 @@ impl Task {
                     let _cancelled = found.send(address.clone());
                 }
             }
-            _ => {}
+            (notice, Some(gossip)) => gossip.receive(host, from, notice, outbox),
+            (_, None) => {}
         }
     }
 
     /// Sends a peer the requests that would otherwise wait for a tick.
-    fn ask(&self, host: &Host, peer: NodeId) {
+    fn ask(&self, peer: NodeId) {
         self.feeds.ask(peer, &self.outbox);
-        if self
-            .discovery
-            .as_ref()
-            .is_some_and(|it| it.knows(host, peer))
-        {
-            self.outbox.send(peer, Notice::AskPeers);
+        if self.gossip.is_some() {
+            self.outbox.send(peer, Notice::AskAddress(gossip::OFFER));
+        }
+    }
+
+    /// Shows the members of the layout, or the founding nodes until there is one.
+    fn publish_layout(&self, host: &Host) {
+        let Some(sender) = &self.roster else {
+            return;
+        };
+        let ids: Vec<NodeId> = match host.layout() {
+            Some(layout) => layout.members().map(|(id, _)| id).collect(),
+            None => [&[host.node()], host.peers()].concat(),
+        };
+        let roster = Roster {
+            addresses: ids
+                .into_iter()
+                .map(|id| (id, host.address_of(id)))
+                .collect(),
+            departed: None,
+        };
+        if **sender.borrow() != roster {
+            sender.send_replace(Arc::new(roster));
         }
     }
 }
@@ -273,7 +372,7 @@ mod tests {
             time_ns: 9,
         };
         let keys = Some(vec!["k".into()]);
-        let notices: [(_, &[u8]); 8] = [
+        let notices: [(_, &[u8]); 12] = [
             (Notice::Probe, b"\0"),
             (Notice::Understood, b"\x01"),
             (Notice::AskChanges(Some(next)), b"\x02\x01\x08\x09"),
@@ -285,6 +384,10 @@ mod tests {
             (Notice::Peers(vec![(node, None)]), b"\x05\x01\x07\0"),
             (Notice::AskAddress(node), b"\x06\x07"),
             (Notice::Address(node, "h".into()), b"\x07\x07\x01h"),
+            (Notice::Members(members::Message::Digest(5)), b"\x09\0\x05"),
+            (Notice::AskEvents, b"\x0a"),
+            (Notice::Events(CausalContext::default()), b"\x0b\0"),
+            (Notice::IdTaken, b"\x0c"),
         ];
         for (notice, bytes) in notices {
             assert_eq!(postcard::to_stdvec(&notice).as_deref(), Ok(bytes));

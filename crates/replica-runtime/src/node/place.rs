@@ -34,6 +34,15 @@ impl Place {
         }
     }
 
+    /// Returns the node whose data the place holds, if any. This may block.
+    pub(super) fn owner(&self) -> Result<Option<NodeId>, StartError> {
+        Ok(match self {
+            Self::Memory => None,
+            Self::Storage(storage) => Stored::owner(&**storage)?,
+            Self::Directory(path) => NodeDir::node_at(path)?,
+        })
+    }
+
     /// Locks the place and reads its membership. This may block.
     pub(super) fn open(self, node: NodeId) -> Result<Opened, StartError> {
         Ok(match self {

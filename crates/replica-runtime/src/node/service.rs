@@ -5,6 +5,7 @@
 //! further kind of packet.
 
 use bytes::Bytes;
+use crdt::causal::CausalContext;
 use replica::api::Placement;
 use replica::protocol::{MessageOf, map_values, visit_values};
 use replica::{Config, NodeId, Policy};
@@ -15,7 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use super::changes::Changes;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
-use super::notices::{self, Event, Notices};
+use super::notices::{self, Event, Local, Notices};
 use super::outdated::Outdated;
 use crate::cluster::{ClusterId, ClusterStanding};
 use crate::disk::{StoreReader, caught};
@@ -47,6 +48,14 @@ struct Packet<P: Policy> {
     message: MessageOf<P>,
 }
 
+type Mismatches = Arc<Mutex<BTreeMap<NodeId, Mismatch>>>;
+
+/// What the task for notices reads of a running node.
+struct Running<P: Policy> {
+    mailbox: Mailbox<Single<P>>,
+    mismatches: Mismatches,
+}
+
 /// The [`Service`] of a node with one keyspace.
 pub(crate) struct NodeService<P: Policy> {
     config: Config,
@@ -57,9 +66,9 @@ pub(crate) struct NodeService<P: Policy> {
     partitions: OnceLock<u32>,
     running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
     /// The peers whose latest frame did not fit this node.
-    mismatches: Mutex<BTreeMap<NodeId, Mismatch>>,
+    mismatches: Mismatches,
     pub(super) changes: Arc<Changes>,
-    pub(super) notices: Notices,
+    pub(super) notices: Arc<Notices>,
     #[cfg(feature = "documents")]
     pub(super) documents: super::documents::Registry,
 }
@@ -68,7 +77,7 @@ impl<P: Policy> NodeService<P> {
     pub(super) fn new(config: Config, identity: Identity) -> Self {
         Self {
             changes: Arc::new(Changes::new(config.node)),
-            notices: Notices::new(),
+            notices: Arc::new(Notices::new()),
             #[cfg(feature = "documents")]
             documents: super::documents::Registry::default(),
             outdated: Outdated::new(&config),
@@ -76,7 +85,7 @@ impl<P: Policy> NodeService<P> {
             identity,
             partitions: OnceLock::new(),
             running: OnceLock::new(),
-            mismatches: Mutex::default(),
+            mismatches: Arc::default(),
         }
     }
 
@@ -202,10 +211,14 @@ impl<P: Policy> Service for NodeService<P> {
             .spawn()
             .map_err(|error| BeginError::Interrupted(error.to_string()))?;
         let control = mailbox.control().clone();
+        let running = Running {
+            mailbox: mailbox.clone(),
+            mismatches: Arc::clone(&self.mismatches),
+        };
         self.running.get_or_init(|| (stamp, mailbox));
         self.notices.start(
-            Arc::downgrade(host),
-            control.clone(),
+            host,
+            (Box::new(running), control.clone()),
             stamp,
             &config,
             Arc::clone(&self.changes),
@@ -265,6 +278,34 @@ impl<P: Policy> Service for NodeService<P> {
         postcard::to_stdvec(&hello)
             .expect("plain data serialises")
             .into()
+    }
+}
+
+impl<P: Policy> Local for Running<P> {
+    fn events(&self) -> CausalContext {
+        // A gossip node has one partition.
+        let machine = self.mailbox.read();
+        let partition = machine.node.partitions().next();
+        let events = partition.map(|(_, it)| it.replica().knowledge().base().clone());
+        events.unwrap_or_default()
+    }
+
+    fn is_catching_up(&self) -> bool {
+        let machine = self.mailbox.read();
+        let mut partitions = machine.node.partitions();
+        partitions.any(|(_, it)| it.status().is_catching_up)
+    }
+
+    fn mismatch(&self, peer: NodeId) -> Option<Mismatch> {
+        lock(&self.mismatches).get(&peer).cloned()
+    }
+
+    fn retain_mismatches(&self, is_kept: &dyn Fn(NodeId) -> bool) {
+        // `is_kept` takes another lock.
+        let peers: Vec<NodeId> = lock(&self.mismatches).keys().copied().collect();
+        for peer in peers.into_iter().filter(|peer| !is_kept(*peer)) {
+            lock(&self.mismatches).remove(&peer);
+        }
     }
 }
 

@@ -48,7 +48,8 @@ pub struct Status {
     pub is_clock_ahead: bool,
     /// The other members of the current layout. In a gossip cluster, the configured peers.
     pub peers: Vec<PeerStatus>,
-    /// The further reachable peers that a gossip node has learned from other nodes.
+    /// The further peers to which a gossip node has links, usually up to eight. See also
+    /// [`Node::members`](super::Node::members).
     pub learned_peers: Vec<NodeId>,
     /// The open documents and the devices, on a node whose value type is `Documents`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -129,7 +130,7 @@ impl Status {
         };
         let sync = SyncStatus::of(engine);
         Self {
-            node: host.node(),
+            node: engine.id(),
             state: engine
                 .start_error
                 .get()
@@ -149,7 +150,7 @@ impl Status {
             is_disk_stalled: host.control().and_then(Control::disk_stall).is_some(),
             is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
             peers: host.current_peers().iter().map(peer).collect(),
-            learned_peers: service.notices.learned_peers(),
+            learned_peers: service.notices.standing.borrow().learned_peers.clone(),
             sync,
         }
     }

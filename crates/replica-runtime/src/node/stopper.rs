@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::changes::Changes;
+use super::notices::Notices;
 use crate::host::Host;
 
 /// How long a node that shuts down waits to reply to forwarded requests.
@@ -23,18 +24,24 @@ pub(super) struct Stopper {
 struct Running {
     host: Arc<Host>,
     changes: Arc<Changes>,
+    notices: Arc<Notices>,
     stall_limit: Duration,
     _done: DropGuard,
 }
 
 impl Stopper {
     /// Spawns the task on the current runtime.
-    pub(super) fn spawn(host: Arc<Host>, changes: Arc<Changes>, request_timeout: Duration) -> Self {
+    pub(super) fn spawn(
+        host: Arc<Host>,
+        (changes, notices): (Arc<Changes>, Arc<Notices>),
+        request_timeout: Duration,
+    ) -> Self {
         let requested = CancellationToken::new();
         let done = CancellationToken::new();
         let running = Running {
             host,
             changes,
+            notices,
             stall_limit: request_timeout.max(MIN_STALL_LIMIT),
             _done: done.clone().drop_guard(),
         };
@@ -59,6 +66,7 @@ impl Drop for Stopper {
 impl Running {
     async fn stop_when(self, requested: CancellationToken) {
         requested.cancelled().await;
+        self.notices.leave().await;
         self.host.stop_within(LEAVE_TIMEOUT, self.stall_limit).await;
     }
 }

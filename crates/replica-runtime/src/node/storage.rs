@@ -50,9 +50,17 @@ impl Stored {
         storage: Option<Box<dyn Storage>>,
         node: NodeId,
     ) -> Result<Self, BeginError> {
-        let record = storage.as_deref().map(|it| read_record(it, node));
-        let record = record.transpose()?.flatten();
-        Ok(Self { storage, record })
+        let record = storage.as_deref().map(read_record).transpose()?.flatten();
+        match record {
+            Some(Record { node: owner, .. }) if owner != node => {
+                Err(unusable(format!("it belongs to {owner}, not to {node}")).into())
+            }
+            record => Ok(Self { storage, record }),
+        }
+    }
+
+    pub(super) fn owner(storage: &dyn Storage) -> Result<Option<NodeId>, BeginError> {
+        Ok(read_record(storage)?.map(|record| record.node))
     }
 
     pub(super) fn cluster(&self) -> Option<ClusterId> {
@@ -202,7 +210,7 @@ impl Disk for StorageDisk {
 }
 
 /// Returns the record, or `None` if the storage is empty.
-fn read_record(storage: &dyn Storage, node: NodeId) -> Result<Option<Record>, StorageError> {
+fn read_record(storage: &dyn Storage) -> Result<Option<Record>, StorageError> {
     let mut record = None::<Record>;
     let mut is_empty = true;
     storage.scan(Table::Meta, &mut |key, value| {
@@ -213,10 +221,6 @@ fn read_record(storage: &dyn Storage, node: NodeId) -> Result<Option<Record>, St
         Ok(())
     })?;
     match record {
-        Some(record) if record.node != node => Err(unusable(format!(
-            "it belongs to {}, not to {node}",
-            record.node
-        ))),
         None if !is_empty => Err(unusable("it holds data that no `Node` has written")),
         record => Ok(record),
     }

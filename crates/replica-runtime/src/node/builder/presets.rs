@@ -5,7 +5,7 @@ use replica::{ClockKind, Config};
 use super::Builder;
 
 const CAUSAL_REPLICAS: u32 = 3;
-const GOSSIP_FANOUT: u32 = 5;
+pub(super) const GOSSIP_FANOUT: u32 = 5;
 
 impl Builder {
     pub(crate) fn for_majority_store(self) -> Self {
@@ -30,6 +30,7 @@ impl Builder {
     }
 
     pub(crate) fn for_sibling_store(mut self) -> Self {
+        self.needs_number = Some("the sibling store, whose clocks have an entry for each number,");
         let nodes = self.ids().len() as u32;
         // A node counts its updates per partition.
         if self.replication_factor.is_none_or(|copies| copies == nodes) {

@@ -17,6 +17,7 @@ use crate::host::{BeginError, Home, Host, NodeState};
 use crate::net::tcp::{self, TcpTransport, TransportLimits, TransportOptions};
 use crate::net::{Handler, listen};
 use crate::node::identity::{Identity, without_paths};
+use crate::node::notices::Seeds;
 use crate::node::place::{Opened, Place};
 use crate::node::service::NodeService;
 use crate::node::stopper::Stopper;
@@ -54,6 +55,7 @@ impl Builder {
     /// has another value type or other settings, or the node cannot join.
     pub async fn start<V: Value>(mut self) -> Result<Node<V>, StartError> {
         self = V::preset(self);
+        self.check_seeds()?;
         let Prepared {
             config,
             identity,
@@ -69,7 +71,8 @@ impl Builder {
         let detector = PhiAccrual::new(PhiConfig::default())
             .ok()
             .filter(|_| self.transport.is_none());
-        let clock = HybridClock::new(self.node.0 as u16, DRIFT_BOUND_MS)
+        let slot = (self.node.0 - 1) % MAX_NODES + 1;
+        let clock = HybridClock::new(slot as u16, DRIFT_BOUND_MS)
             .map_err(|_| JoinError::InvalidId(self.node))?;
         let is_timestamped = config.clock == ClockKind::Caller;
         let tombstone_age = self.tombstone_age.filter(|_| is_timestamped);
@@ -77,7 +80,11 @@ impl Builder {
         let timeout = Duration::from_millis(config.request_timeout_ms);
         let engine = Engine {
             clock: SharedHybridClock::new(clock),
-            stopper: Stopper::spawn(Arc::clone(&host), Arc::clone(&service.changes), timeout),
+            stopper: Stopper::spawn(
+                Arc::clone(&host),
+                (Arc::clone(&service.changes), Arc::clone(&service.notices)),
+                timeout,
+            ),
             host,
             writers: Writers::new(config.placement()),
             drops_unknown_fields: self.drops_unknown_fields,
@@ -106,6 +113,9 @@ impl Builder {
 
     /// Opens the node's home, and takes the cluster-wide settings from its invitation if it has one.
     async fn prepare<V: Value>(&mut self) -> Result<Prepared, StartError> {
+        if self.seeds.is_some() {
+            self.take_stored_id().await?;
+        }
         let node = self.node;
         let by_time = V::Policy::BY_TIME;
         let mut config = self.config(by_time || V::Policy::EXPIRES);
@@ -158,6 +168,34 @@ impl Builder {
             identity,
             peers,
         })
+    }
+
+    fn check_seeds(&self) -> Result<(), StartError> {
+        let Some(seeds) = &self.seeds else {
+            return Ok(());
+        };
+        if let Some(setting) = self.needs_number {
+            return Err(StartError::NeedsNumber(setting));
+        }
+        let is_valid = |seed: &str| {
+            let (host, port) = seed.rsplit_once(':').unwrap_or_default();
+            let is_host =
+                !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || "/,".contains(c));
+            is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
+        };
+        match seeds.iter().find(|seed| !is_valid(seed)) {
+            Some(seed) => Err(StartError::InvalidSeed(seed.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces the random ID with that of the stored data, if there is any.
+    async fn take_stored_id(&mut self) -> Result<(), StartError> {
+        let place = std::mem::replace(&mut self.place, Place::Memory);
+        let (owner, place) = blocking(move || Ok((place.owner()?, place))).await?;
+        self.place = place;
+        self.node = owner.unwrap_or(self.node);
+        Ok(())
     }
 
     /// Returns a new or the stored invitation, or `None` for a founding node that never needed one.
@@ -272,6 +310,14 @@ impl Builder {
             ..config.clone()
         }
         .validate()?;
+        // A number that the caller has chosen must suit all releases and transports.
+        let chosen = ids
+            .iter()
+            .filter(|id| self.seeds.is_none() || **id != self.node.0);
+        if let Some(&id) = chosen.max().filter(|id| **id > MAX_NODES) {
+            let (node, nodes) = (NodeId(id), MAX_NODES);
+            return Err(replica::ConfigError::UnknownNode { node, nodes }.into());
+        }
         if config.clock == ClockKind::Caller && !by_time {
             return Err(replica::ConfigError::TimestampsDecideNothing.into());
         }
@@ -282,7 +328,15 @@ impl Builder {
         let handler = engine.host.handler();
         let transport = match self.transport.take() {
             Some(start) => start(handler).map_err(StartError::Transport)?,
-            None => Arc::new(self.start_tcp(handler, &engine.config).await?),
+            None => {
+                let seeds = self.seeds.take();
+                let tcp = self.start_tcp(handler, &engine.config).await?;
+                if let Some(names) = seeds {
+                    let finder = tcp.finder();
+                    engine.service.notices.set_seeds(Seeds { names, finder });
+                }
+                Arc::new(tcp)
+            }
         };
         engine.host.connect(transport);
         Ok(())
@@ -327,7 +381,10 @@ impl Builder {
         options.limits.max_frame_bytes = frame_bytes(config);
         let own = self.advertise.or(listed);
         let own = own.unwrap_or_else(|| local.to_string());
-        Ok(TcpTransport::start_open(listener, options, handler, own)?)
+        Ok(match config.gossip {
+            Some(_) => TcpTransport::start_gossip(listener, options, handler, own)?,
+            None => TcpTransport::start_open(listener, options, handler, own)?,
+        })
     }
 }
 

@@ -1,0 +1,358 @@
+//! Drives a gossip node's [`Members`]: it connects them to the transport, the protocol and the handle.
+
+use crdt::causal::CausalContext;
+use replica::NodeId;
+use replica::api::MAX_NODES;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::syncing::Syncing;
+use super::{Notice, Outbox};
+use crate::cluster::members::{Link, Members};
+use crate::cluster::{Seed, is_address};
+use crate::host::{Control, Host, Signal};
+use crate::net::tcp::Finder;
+use crate::node::identity::Mismatch;
+use crate::node::members::{MemberEvent, Roster};
+use crate::system::{milliseconds, random, unix_ms};
+
+/// The interval of [`Gossip::tick`].
+pub(super) const TICK: Duration = Duration::from_millis(100);
+
+/// Offers the membership protocol. No node has this ID, so earlier releases ignore the notice.
+pub(super) const OFFER: NodeId = NodeId(0);
+
+/// The ticks between two offers, and those after which a peer that takes none counts as released.
+const OFFER_TICKS: u64 = 5;
+const RELEASED_TICKS: u64 = 20;
+
+/// The ticks after which the transport gets an unchanged list of peers again. It then frees those
+/// whose connections have closed.
+const RELIST_TICKS: u64 = 50;
+
+/// The most peers in a reply to a released node, and the most released peers that a node seeks.
+const RELEASED_PEERS: usize = 8;
+
+/// The node's data, and what it knows about its peers' settings.
+pub(in crate::node) trait Local: Send + Sync {
+    /// Returns the events that the node has for all keys.
+    fn events(&self) -> CausalContext;
+    fn is_catching_up(&self) -> bool;
+    fn mismatch(&self, peer: NodeId) -> Option<Mismatch>;
+    /// Forgets the mismatches of the peers that are not `is_kept`.
+    fn retain_mismatches(&self, is_kept: &dyn Fn(NodeId) -> bool);
+}
+
+/// What a gossip node's handle shows besides the members.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::node) struct Standing {
+    /// The ID that the node has taken instead of one that was in use.
+    pub(in crate::node) new_id: Option<NodeId>,
+    /// The linked peers that the configuration does not list.
+    pub(in crate::node) learned_peers: Vec<NodeId>,
+    pub(in crate::node) has_synced: bool,
+    /// Why the node cannot replicate with its latest seed, while it has no other peer.
+    pub(in crate::node) mismatch: Option<(NodeId, Mismatch)>,
+}
+
+pub(super) struct Gossip {
+    members: Members,
+    local: Box<dyn Local>,
+    control: Control,
+    /// The means to take another ID, and the tasks that ask the seeds, on a node without a number.
+    seeds: Option<(Finder, JoinSet<()>)>,
+    latest_seed: Option<NodeId>,
+    /// The linked peers, each with the tick at which it connected.
+    links: BTreeMap<NodeId, (Link, u64)>,
+    /// `None` once the node has synced.
+    syncing: Option<Syncing>,
+    /// What the transport was last told to dial, and what the handle was last told.
+    dialled: Vec<(NodeId, Option<String>)>,
+    revision: Option<u64>,
+    standing: watch::Sender<Standing>,
+    roster: watch::Sender<Arc<Roster>>,
+    started: Instant,
+    ticks: u64,
+}
+
+impl Gossip {
+    pub(super) fn new(
+        host: &Host,
+        (local, control): (Box<dyn Local>, Control),
+        seeds: Option<(Finder, JoinSet<()>)>,
+        (standing, roster): (watch::Sender<Standing>, watch::Sender<Arc<Roster>>),
+    ) -> Self {
+        let own = host.node();
+        let mut members = Members::new(own, host.address_of(own), unix_ms(), random());
+        if host.peers().is_empty() && seeds.as_ref().is_none_or(|(_, tasks)| tasks.is_empty()) {
+            members.handle_contact(own, None);
+        }
+        let mut gossip = Self {
+            members,
+            local,
+            control,
+            seeds,
+            latest_seed: None,
+            links: BTreeMap::new(),
+            syncing: Some(Syncing::default()),
+            dialled: Vec::new(),
+            revision: None,
+            standing,
+            roster,
+            started: Instant::now(),
+            ticks: 0,
+        };
+        gossip.publish(host);
+        gossip
+    }
+
+    pub(super) fn tick(&mut self, host: &Host, outbox: &mut Outbox) {
+        self.ticks += 1;
+        self.follow_address(host);
+        self.follow_links(host, outbox);
+        self.members
+            .handle_tick(milliseconds(self.started.elapsed()));
+        if self.members.has_twin() {
+            self.rename();
+        }
+        if let Some(syncing) = &mut self.syncing
+            && syncing.advance(self.members.source(), self.ticks, &*self.local, outbox)
+        {
+            self.syncing = None;
+            self.members.set_synced();
+        }
+        self.flush(outbox);
+        self.dial(host);
+        self.publish(host);
+    }
+
+    /// Starts afresh with a peer that has just connected, and may run another version than before.
+    pub(super) fn handle_connected(&mut self, host: &Host, peer: NodeId) {
+        if host.is_reachable(peer) && self.local.mismatch(peer).is_none() {
+            self.follow_address(host);
+            if self.links.insert(peer, (Link::New, self.ticks)).is_none() {
+                self.tell_protocol(host, peer, true);
+            }
+            self.members.handle_link(peer, Some(Link::New));
+        }
+    }
+
+    pub(super) fn handle_seed(&mut self, host: &Host, seed: Seed) {
+        if seed.knows_twin {
+            self.rename();
+        } else {
+            self.latest_seed = Some(seed.node).filter(|it| *it != self.members.own());
+            self.members.handle_contact(seed.node, Some(seed.address));
+            self.dial(host);
+        }
+    }
+
+    pub(super) fn receive(&mut self, host: &Host, from: NodeId, notice: Notice, outbox: &Outbox) {
+        match notice {
+            Notice::AskAddress(OFFER) => self.accept(host, from, outbox),
+            Notice::Members(message) => {
+                if !matches!(self.links.get(&from), Some((Link::Member, _))) {
+                    self.accept(host, from, outbox);
+                }
+                self.members.handle_message(from, message);
+            }
+            Notice::IdTaken => self.rename(),
+            Notice::AskEvents => outbox.send_understood(from, &Notice::Events(self.local.events())),
+            Notice::Events(events) => {
+                if let Some(syncing) = &mut self.syncing {
+                    syncing.handle_events(from, events);
+                }
+            }
+            Notice::AskPeers => outbox.send(from, Notice::Peers(self.sample(host, from))),
+            Notice::Peers(peers) => {
+                for (node, address) in peers.into_iter().take(RELEASED_PEERS) {
+                    if is_numbered(node) && address.as_deref().is_none_or(is_address) {
+                        self.members.handle_contact(node, address);
+                    }
+                }
+            }
+            _ => {}
+        }
+        self.flush(outbox);
+    }
+
+    /// Announces the node's departure.
+    pub(super) fn leave(&mut self, outbox: &Outbox) {
+        self.members.leave();
+        self.flush(outbox);
+    }
+
+    /// Starts the membership protocol with a peer that has shown that it takes part.
+    fn accept(&mut self, host: &Host, peer: NodeId, outbox: &Outbox) {
+        if let Some((link, _)) = self.links.get_mut(&peer) {
+            *link = Link::Member;
+            self.members.handle_link(peer, Some(Link::Member));
+            // The replication protocol still has the first ID, and would take the peer for itself.
+            if peer == host.node() {
+                outbox.send_understood(peer, &Notice::IdTaken);
+            }
+        }
+    }
+
+    /// Publishes the node's address once the transport knows it. A node on `0.0.0.0` learns it from
+    /// the connections that it accepts, and keeps the first that other machines can use.
+    fn follow_address(&mut self, host: &Host) {
+        let is_local = |address: &str| {
+            let parsed = address.parse::<std::net::SocketAddr>();
+            parsed.is_ok_and(|it| it.ip().is_loopback())
+        };
+        let published = self.members.address();
+        if published.is_none_or(is_local)
+            && let Some(address) = host.address_of(self.members.own())
+            && Some(&*address) != published
+        {
+            self.members.set_address(address);
+        }
+    }
+
+    /// Brings the links up to date with the transport, and finds out which version each peer runs.
+    fn follow_links(&mut self, host: &Host, outbox: &mut Outbox) {
+        let mut reachable = host.reachable_nodes();
+        outbox.understanding.retain(|it| reachable.contains(it));
+        reachable.retain(|peer| self.local.mismatch(*peer).is_none());
+        let linked = self.links.keys().copied();
+        let closed: Vec<_> = linked.filter(|it| !reachable.contains(it)).collect();
+        for peer in closed {
+            self.links.remove(&peer);
+            self.members.handle_link(peer, None);
+            self.tell_protocol(host, peer, false);
+            if let Some(syncing) = &mut self.syncing {
+                syncing.handle_closed(peer);
+            }
+        }
+        for peer in reachable {
+            if !self.links.contains_key(&peer) {
+                self.handle_connected(host, peer);
+            }
+        }
+
+        let mut released = Vec::new();
+        for (&peer, (link, since)) in &mut self.links {
+            let age = self.ticks - *since;
+            if *link == Link::New && age >= RELEASED_TICKS && is_numbered(peer) {
+                *link = Link::Released(host.address_of(peer));
+                self.members.handle_link(peer, Some(link.clone()));
+            }
+            if *link != Link::Member && age.is_multiple_of(OFFER_TICKS) {
+                outbox.send(peer, Notice::AskAddress(OFFER));
+            }
+            released.extend(matches!(link, Link::Released(_)).then_some(peer));
+        }
+        // Released nodes publish no records, so a node learns of them by asking.
+        if (1..RELEASED_PEERS).contains(&released.len())
+            && self.ticks.is_multiple_of(RELEASED_TICKS)
+        {
+            let peer = released[random() as usize % released.len()];
+            outbox.send(peer, Notice::AskPeers);
+        }
+    }
+
+    /// Lets the replication protocol gossip with a linked peer. It always has the listed ones.
+    fn tell_protocol(&self, host: &Host, peer: NodeId, is_linked: bool) {
+        if !host.peers().contains(&peer) {
+            self.control.send(Signal::GossipPeer(peer, is_linked));
+        }
+    }
+
+    /// Returns some linked peers for the released node `to`, which accepts only numbers.
+    fn sample(&self, host: &Host, to: NodeId) -> Vec<(NodeId, Option<String>)> {
+        let linked = self.links.keys().copied();
+        let mut peers: Vec<_> = linked.filter(|it| *it != to && is_numbered(*it)).collect();
+        peers.sort_by_cached_key(|_| random());
+        peers.truncate(RELEASED_PEERS);
+        let with_address = |peer| (peer, host.address_of(peer));
+        peers.into_iter().map(with_address).collect()
+    }
+
+    /// Takes another ID, because another process has this node's. A numbered node keeps its number.
+    fn rename(&mut self) {
+        if let Some((finder, _)) = &self.seeds {
+            let (old, new) = (self.members.own(), random_id());
+            tracing::warn!(
+                old = old.0,
+                new = new.0,
+                "another node has this node's ID; taking a new one"
+            );
+            finder.rename(new);
+            self.members.rename(new);
+        }
+    }
+
+    fn flush(&mut self, outbox: &Outbox) {
+        for (to, message) in self.members.take_messages() {
+            outbox.send_understood(to, &Notice::Members(message));
+        }
+    }
+
+    fn dial(&mut self, host: &Host) {
+        let dialled = self.members.dialled();
+        if dialled != self.dialled || self.ticks.is_multiple_of(RELIST_TICKS) {
+            host.set_learned_peers(&dialled);
+            self.dialled = dialled;
+            self.local.retain_mismatches(&|peer| {
+                host.is_reachable(peer)
+                    || host.peers().contains(&peer)
+                    || self.latest_seed == Some(peer)
+            });
+        }
+    }
+
+    fn publish(&mut self, host: &Host) {
+        let own = self.members.own();
+        let linked = self.links.keys().copied();
+        let seed = self.latest_seed.filter(|_| self.links.is_empty());
+        let standing = Standing {
+            new_id: Some(own).filter(|own| *own != host.node()),
+            learned_peers: linked.filter(|it| !host.peers().contains(it)).collect(),
+            has_synced: self.syncing.is_none(),
+            mismatch: seed.and_then(|seed| Some((seed, self.local.mismatch(seed)?))),
+        };
+        if *self.standing.borrow() != standing {
+            self.standing.send_replace(standing);
+        }
+
+        if self.revision.replace(self.members.revision()) != self.revision {
+            let members = self.members.members();
+            let roster = Arc::new(Roster {
+                addresses: members.map(|(id, it)| (id, it.map(Into::into))).collect(),
+                departed: Some(self.members.departed().collect()),
+            });
+            let before = self.roster.send_replace(Arc::clone(&roster));
+            roster.events_since(&before).for_each(|event| log(&event));
+        }
+    }
+}
+
+/// Returns an ID that is no number of a node.
+pub(in crate::node) fn random_id() -> NodeId {
+    NodeId(MAX_NODES + 1 + (random() % u64::from(u32::MAX - MAX_NODES)) as u32)
+}
+
+const fn is_numbered(node: NodeId) -> bool {
+    matches!(node.0, 1..=MAX_NODES)
+}
+
+fn log(event: &MemberEvent) {
+    match event {
+        MemberEvent::Joined(it) => tracing::info!(
+            member = it.id.0,
+            address = it.address,
+            "a member has joined"
+        ),
+        MemberEvent::Left(it) => {
+            tracing::info!(member = it.id.0, address = it.address, "a member has left")
+        }
+        MemberEvent::Failed(it) => {
+            tracing::warn!(member = it.id.0, address = it.address, "a member is down")
+        }
+    }
+}
