@@ -61,9 +61,9 @@ use replica::{ClockKind, Config};
 use rounds::play;
 use scenarios::{play_on_processes, play_with};
 use stores::{
-    empty_node_catches_up_under_writes, overload_completes_work_and_ends_with_its_cause,
-    pipelining_client_outlasts_a_stall, rolling_upgrade_of_stores_loses_nothing,
-    slow_node_fails_no_request_through_the_others, stores,
+    empty_node_catches_up_under_writes, gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
+    overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
+    rolling_upgrade_of_stores_loses_nothing, slow_node_fails_no_request_through_the_others, stores,
 };
 use system_tests::scenario::config;
 use system_tests::scenarios as data;
@@ -116,6 +116,7 @@ const LONG: &[(&str, fn())] = tests![
     empty_node_catches_up_under_writes,
     pipelining_client_outlasts_a_stall,
     rolling_upgrade_of_stores_loses_nothing,
+    gossip_cluster_forms_heals_and_outlasts_all_its_nodes,
 ];
 
 /// These tests set the clocks of nodes.

@@ -8,6 +8,7 @@ mod checks;
 mod cluster;
 mod history;
 mod load;
+mod members;
 #[path = "../../../../tests/node/src/messages.rs"]
 mod messages;
 pub(crate) mod model;
@@ -27,6 +28,7 @@ use crate::world::lock;
 use messages::Store;
 
 pub(crate) use catch_up::empty_node_catches_up_under_writes;
+pub(crate) use members::gossip_cluster_forms_heals_and_outlasts_all_its_nodes;
 pub(crate) use progress::{
     overload_completes_work_and_ends_with_its_cause, pipelining_client_outlasts_a_stall,
     slow_node_fails_no_request_through_the_others,

@@ -1,0 +1,80 @@
+//! One gossip node without a number, for `tests/faults`: `member-node LISTEN SEED`.
+//!
+//! The program writes each line of its standard input as a key, and shuts down when the input ends.
+//! It prints `joined`, `left` or `failed` with a member's address, `has` with each key that it gets,
+//! and `synced` once.
+
+use replica_runtime::stores::Gossip;
+use replica_runtime::{Bytes, MemberEvent, Node};
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::io::Write as _;
+use tokio::sync::mpsc;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .init();
+    let (keys, input) = mpsc::unbounded_channel();
+    std::thread::spawn(move || {
+        let mut lines = std::io::stdin().lines().map_while(Result::ok);
+        lines.try_for_each(|line| keys.send(line))
+    });
+    tokio::runtime::Runtime::new()?.block_on(serve(input))
+}
+
+async fn serve(mut input: mpsc::UnboundedReceiver<String>) -> Result<(), Box<dyn Error>> {
+    let mut arguments = std::env::args().skip(1);
+    let listen = arguments.next().ok_or("an address to listen on")?;
+    let node = Node::gossip(arguments).listen(listen);
+    let node = node.start::<Gossip>().await?;
+    let mut members = node.member_events();
+    let mut changes = node.subscribe("");
+    let mut synced = std::pin::pin!(node.synced());
+    let mut has_synced = false;
+    let mut printed = BTreeSet::new();
+    loop {
+        tokio::select! {
+            key = input.recv() => match key {
+                Some(key) => node.put(key, "value").await?,
+                None => break,
+            },
+            Some(event) = members.recv() => print_event(event),
+            Some(_) = changes.recv() => print_keys(&node, &mut printed).await?,
+            result = &mut synced, if !has_synced => {
+                result?;
+                has_synced = true;
+                print_keys(&node, &mut printed).await?;
+                print("synced", "");
+            }
+        }
+    }
+    node.shutdown().await;
+    Ok(())
+}
+
+fn print_event(event: MemberEvent) {
+    let (kind, member) = match event {
+        MemberEvent::Joined(member) => ("joined", member),
+        MemberEvent::Left(member) => ("left", member),
+        MemberEvent::Failed(member) => ("failed", member),
+        _ => return,
+    };
+    print(kind, &member.address.unwrap_or_default());
+}
+
+async fn print_keys(
+    node: &Node<Gossip>,
+    printed: &mut BTreeSet<Bytes>,
+) -> Result<(), Box<dyn Error>> {
+    for key in node.local_keys("").await? {
+        if printed.insert(key.clone()) {
+            print("has", &String::from_utf8_lossy(&key));
+        }
+    }
+    Ok(())
+}
+
+fn print(kind: &str, subject: &str) {
+    let _test_has_ended = writeln!(std::io::stdout(), "{kind} {subject}");
+}
