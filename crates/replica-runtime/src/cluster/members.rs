@@ -79,10 +79,11 @@ pub(crate) enum Link {
 }
 
 /// Where a node that has not synced yet finds the cluster's data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Source {
     Unknown,
-    Member(NodeId),
+    /// Any of these peers.
+    Members(Vec<NodeId>),
     /// A peer that cannot tell what it has.
     Released,
     /// The node is the only member of a new cluster.
@@ -112,8 +113,9 @@ pub(crate) struct Members {
     due: Due,
     /// The [revision](List::revision) and the number of failing links that `watched` follows from.
     linked_for: Option<(u64, usize)>,
-    /// When the node first reached a seed or a peer.
+    /// When the node first reached a seed or a peer, or last heard of a node that is not on the list.
     contacted_ms: Option<u64>,
+    is_own_seed: bool,
     rivalries: u32,
     random: u64,
 }
@@ -157,6 +159,7 @@ impl Members {
             due: Due::default(),
             linked_for: None,
             contacted_ms: None,
+            is_own_seed: false,
             rivalries: 0,
             random,
         };
@@ -211,8 +214,9 @@ impl Members {
     /// synced, as in a new cluster or after all nodes have restarted.
     pub(crate) fn source(&self) -> Source {
         let has_synced = |id: &NodeId| self.list.get(*id).is_some_and(|it| it.has_synced);
-        if let Some(peer) = self.linked_members().find(has_synced) {
-            return Source::Member(peer);
+        let synced: Vec<NodeId> = self.linked_members().filter(has_synced).collect();
+        if !synced.is_empty() {
+            return Source::Members(synced);
         }
         if self
             .links
@@ -221,17 +225,19 @@ impl Members {
         {
             return Source::Released;
         }
+        // A node that has yet to send its record may be loading the cluster's data.
         let has_waited = self
             .contacted_ms
-            .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS);
+            .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS)
+            && !self.links.values().any(|it| *it == Link::New);
         if !has_waited || self.list.members().any(|(_, it)| it.has_synced) {
-            return Source::Unknown;
-        }
-        match self.linked_members().next() {
-            Some(peer) => Source::Member(peer),
-            // A node that has lost all members is cut off, and not the first.
-            None if self.list.len() == 1 => Source::Nobody,
-            None => Source::Unknown,
+            Source::Unknown
+        } else if !self.links.is_empty() {
+            Source::Members(self.linked_members().collect())
+        } else if self.is_own_seed && !self.list.records().any(|it| it.has_synced) {
+            Source::Nobody
+        } else {
+            Source::Unknown
         }
     }
 
@@ -260,7 +266,9 @@ impl Members {
     /// Records a node that a seed or a released peer has named, which may be this node.
     pub(crate) fn handle_contact(&mut self, node: NodeId, address: Option<String>) {
         self.contacted_ms.get_or_insert(self.now_ms);
+        self.is_own_seed |= node == self.own;
         if !self.list.is_alive(node) {
+            self.contacted_ms = Some(self.now_ms);
             let until_ms = self.now_ms + CONTACT_MS;
             self.contacts.insert(node, (address, until_ms));
         }

@@ -296,6 +296,9 @@ impl Task {
                 }
             }
             Event::Greeted(peer) => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.handle_heard(peer);
+                }
                 self.outbox.understanding.remove(&peer);
             }
             Event::Locate(node, found) => {
@@ -309,6 +312,9 @@ impl Task {
 
     fn receive(&mut self, host: &Host, from: NodeId, notice: Notice) {
         self.outbox.understanding.insert(from);
+        if let Some(gossip) = &mut self.gossip {
+            gossip.handle_heard(from);
+        }
         let outbox = &self.outbox;
         match (notice, &mut self.gossip) {
             (Notice::Probe, _) => outbox.send(from, Notice::Understood),

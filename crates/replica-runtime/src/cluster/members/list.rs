@@ -129,6 +129,10 @@ impl List {
         members.map(|(id, entry)| (*id, &entry.record))
     }
 
+    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
+        self.entries.values().map(|entry| &entry.record)
+    }
+
     pub(super) fn departed(&self) -> impl Iterator<Item = NodeId> {
         self.departed.iter().map(|(_, id)| *id)
     }

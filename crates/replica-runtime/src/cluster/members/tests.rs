@@ -220,11 +220,11 @@ fn new_node_takes_no_other_new_node_for_the_cluster() {
     connect(&mut old, &mut near);
     connect(&mut near, &mut far);
     run_for(&mut far, 6_000);
-    assert_eq!(near.source(), Source::Member(NodeId(1)));
+    assert_eq!(near.source(), Source::Members(vec![NodeId(1)]));
     assert_eq!(far.source(), Source::Unknown);
     near.set_synced();
     connect(&mut near, &mut far);
-    assert_eq!(far.source(), Source::Member(NodeId(2)));
+    assert_eq!(far.source(), Source::Members(vec![NodeId(2)]));
 }
 
 #[test]
@@ -234,6 +234,35 @@ fn node_founds_a_cluster_only_after_it_has_reached_a_seed_and_waited() {
     assert_eq!(first.source(), Source::Unknown);
     first.handle_contact(NodeId(1), None);
     assert_eq!(first.source(), Source::Unknown);
+    run_for(&mut first, 5_000);
+    assert_eq!(first.source(), Source::Nobody);
+}
+
+#[test]
+fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself() {
+    for is_own_seed in [false, true] {
+        let mut new = node(1);
+        if is_own_seed {
+            new.handle_contact(NodeId(1), None);
+        }
+        for _ in 0..20 {
+            new.handle_contact(NodeId(2), None);
+            run_for(&mut new, 1_000);
+            assert_eq!(new.source(), Source::Unknown);
+        }
+        run_for(&mut new, 5_000);
+        assert_eq!(new.source() == Source::Nobody, is_own_seed);
+    }
+}
+
+#[test]
+fn first_node_founds_the_cluster_after_a_short_visit() {
+    let (mut first, mut visitor) = (node(1), node(2));
+    first.handle_contact(NodeId(1), None);
+    connect(&mut first, &mut visitor);
+    visitor.leave();
+    exchange(&mut first, &mut visitor);
+    first.handle_link(NodeId(2), None);
     run_for(&mut first, 5_000);
     assert_eq!(first.source(), Source::Nobody);
 }

@@ -66,8 +66,8 @@ pub(super) struct Gossip {
     /// The means to take another ID, and the tasks that ask the seeds, on a node without a number.
     seeds: Option<(Finder, JoinSet<()>)>,
     latest_seed: Option<NodeId>,
-    /// The linked peers, each with the tick at which it connected.
-    links: BTreeMap<NodeId, (Link, u64)>,
+    /// The linked peers, each with the tick of its first frame. A peer that loads its data sends none.
+    links: BTreeMap<NodeId, (Link, Option<u64>)>,
     /// `None` once the node has synced.
     syncing: Option<Syncing>,
     /// What the transport was last told to dial, and what the handle was last told.
@@ -134,10 +134,16 @@ impl Gossip {
     pub(super) fn handle_connected(&mut self, host: &Host, peer: NodeId) {
         if host.is_reachable(peer) && self.local.mismatch(peer).is_none() {
             self.follow_address(host);
-            if self.links.insert(peer, (Link::New, self.ticks)).is_none() {
+            if self.links.insert(peer, (Link::New, None)).is_none() {
                 self.tell_protocol(host, peer, true);
             }
             self.members.handle_link(peer, Some(Link::New));
+        }
+    }
+
+    pub(super) fn handle_heard(&mut self, peer: NodeId) {
+        if let Some((_, heard)) = self.links.get_mut(&peer) {
+            heard.get_or_insert(self.ticks);
         }
     }
 
@@ -236,13 +242,13 @@ impl Gossip {
         }
 
         let mut released = Vec::new();
-        for (&peer, (link, since)) in &mut self.links {
-            let age = self.ticks - *since;
-            if *link == Link::New && age >= RELEASED_TICKS && is_numbered(peer) {
+        for (&peer, (link, heard)) in &mut self.links {
+            let has_declined = heard.is_some_and(|tick| self.ticks >= tick + RELEASED_TICKS);
+            if *link == Link::New && has_declined && is_numbered(peer) {
                 *link = Link::Released(host.address_of(peer));
                 self.members.handle_link(peer, Some(link.clone()));
             }
-            if *link != Link::Member && age.is_multiple_of(OFFER_TICKS) {
+            if *link != Link::Member && self.ticks.is_multiple_of(OFFER_TICKS) {
                 outbox.send(peer, Notice::AskAddress(OFFER));
             }
             released.extend(matches!(link, Link::Released(_)).then_some(peer));

@@ -1,38 +1,42 @@
 //! Finds out when a gossip node has first caught up with its cluster.
 //!
-//! The node asks a suitable peer which events that has, and waits until it has them too. Unlike
+//! The node asks suitable peers which events they have, and waits until it has those of one. Unlike
 //! equal digests, this comes true under constant writes.
 
 use crdt::causal::CausalContext;
 use replica::NodeId;
+use std::collections::BTreeMap;
 
 use super::gossip::Local;
 use super::{Notice, Outbox};
 use crate::cluster::members::Source;
+use crate::system::random;
 
 /// The ticks between two requests for a peer's events.
 const ASK_TICKS: u64 = 5;
 
+/// The ticks for which a node with a released peer must have had nothing to fetch.
+const QUIET_TICKS: u64 = 20;
+
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
-    /// The peer that was asked, and the tick from which it is asked again.
-    asked: Option<(NodeId, u64)>,
-    /// That peer's reply.
-    target: Option<CausalContext>,
+    /// The first reply of each asked peer. One peer is not enough, because it may have the only
+    /// copy of an event and a disk that has failed.
+    targets: BTreeMap<NodeId, Option<CausalContext>>,
+    /// The tick of the next request.
+    due: u64,
+    quiet_ticks: u64,
 }
 
 impl Syncing {
     pub(super) fn handle_events(&mut self, from: NodeId, events: CausalContext) {
-        if self.asked.is_some_and(|(peer, _)| peer == from) {
-            self.target.get_or_insert(events);
+        if let Some(target) = self.targets.get_mut(&from) {
+            target.get_or_insert(events);
         }
     }
 
-    /// Starts again if the asked peer is gone, because it may have had the only copy of an event.
     pub(super) fn handle_closed(&mut self, peer: NodeId) {
-        if self.asked.is_some_and(|(asked, _)| asked == peer) {
-            *self = Self::default();
-        }
+        self.targets.remove(&peer);
     }
 
     /// Takes the next step, and returns whether the node has synced.
@@ -43,18 +47,22 @@ impl Syncing {
         local: &dyn Local,
         outbox: &Outbox,
     ) -> bool {
-        if let Some(target) = &self.target {
-            return local.events().includes(target);
-        }
+        let is_quiet = source == Source::Released && !local.is_catching_up();
+        self.quiet_ticks = if is_quiet { self.quiet_ticks + 1 } else { 0 };
         match source {
-            Source::Member(peer) if self.asked.is_none_or(|(_, due)| tick >= due) => {
-                self.asked = Some((peer, tick + ASK_TICKS));
-                outbox.send_understood(peer, &Notice::AskEvents);
-                false
+            Source::Nobody => return true,
+            Source::Members(mut peers) if tick >= self.due => {
+                peers.retain(|peer| self.targets.get(peer).is_none_or(Option::is_none));
+                if let Some(&peer) = peers.get(random() as usize % peers.len().max(1)) {
+                    self.due = tick + ASK_TICKS;
+                    self.targets.insert(peer, None);
+                    outbox.send_understood(peer, &Notice::AskEvents);
+                }
             }
-            Source::Member(_) | Source::Unknown => false,
-            Source::Released => !local.is_catching_up(),
-            Source::Nobody => true,
+            _ => {}
         }
+        let events = local.events();
+        let mut targets = self.targets.values().flatten();
+        self.quiet_ticks >= QUIET_TICKS || targets.any(|target| events.includes(target))
     }
 }

@@ -22,13 +22,7 @@ async fn pair_by_name(
     by_name.timeouts.connect = CONNECT_TIMEOUT;
     let look_up = Box::new(move |_| look_up(address));
     let resolver = Resolver { look_up, timeout };
-    let one = TcpTransport::start_with(
-        first,
-        by_name,
-        recorder().0,
-        resolver,
-        Role::Closed,
-    );
+    let one = TcpTransport::start_with(first, by_name, recorder().0, resolver, Role::Closed);
     let two = TcpTransport::start_on(second, options(2, &nodes), recorder().0);
     [one, two].map(|started| started.expect("it starts"))
 }
