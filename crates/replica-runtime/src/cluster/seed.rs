@@ -12,8 +12,8 @@ pub(crate) struct Seed {
     pub(crate) node: NodeId,
     /// The address that the node advertises.
     pub(crate) address: String,
-    /// Whether the node is, or is connected to, another process with the ID of the node that asks.
-    pub(crate) knows_twin: bool,
+    /// The ID of the node that asks, if this one is, or is connected to, another process with that ID.
+    pub(crate) twin: Option<NodeId>,
 }
 
 /// Returns whether a peer's text is safe to keep and to log as an address.

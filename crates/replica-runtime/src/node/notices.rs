@@ -69,8 +69,6 @@ pub(super) enum Notice {
     /// Asks which events the receiver has for all keys.
     AskEvents,
     Events(CausalContext),
-    /// Asks the receiver to take another ID.
-    IdTaken,
 }
 
 pub(super) enum Event {
@@ -378,7 +376,7 @@ mod tests {
             time_ns: 9,
         };
         let keys = Some(vec!["k".into()]);
-        let notices: [(_, &[u8]); 12] = [
+        let notices: [(_, &[u8]); 11] = [
             (Notice::Probe, b"\0"),
             (Notice::Understood, b"\x01"),
             (Notice::AskChanges(Some(next)), b"\x02\x01\x08\x09"),
@@ -393,7 +391,6 @@ mod tests {
             (Notice::Members(members::Message::Digest(5)), b"\x09\0\x05"),
             (Notice::AskEvents, b"\x0a"),
             (Notice::Events(CausalContext::default()), b"\x0b\0"),
-            (Notice::IdTaken, b"\x0c"),
         ];
         for (notice, bytes) in notices {
             assert_eq!(postcard::to_stdvec(&notice).as_deref(), Ok(bytes));

@@ -84,11 +84,11 @@ pub(super) fn reply(
         let address = hello.address_from(source)?;
         peer.addresses().rival_of(&address, hello.process)
     };
+    let has_twin = hello.process != shared.process && (hello.node == node || has_rival().is_some());
     let seed = Seed {
         node,
         address: handshake::with_host(own, local),
-        knows_twin: hello.process != shared.process
-            && (hello.node == node || has_rival().is_some()),
+        twin: has_twin.then_some(hello.node),
     };
     handshake::encode(versions, &Reply::Seed(seed))
 }

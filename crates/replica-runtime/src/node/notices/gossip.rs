@@ -148,9 +148,9 @@ impl Gossip {
     }
 
     pub(super) fn handle_seed(&mut self, host: &Host, seed: Seed) {
-        if seed.knows_twin {
+        if seed.twin == Some(self.members.own()) {
             self.rename();
-        } else {
+        } else if seed.twin.is_none() {
             self.latest_seed = Some(seed.node).filter(|it| *it != self.members.own());
             self.members.handle_contact(seed.node, Some(seed.address));
             self.dial(host);
@@ -159,14 +159,13 @@ impl Gossip {
 
     pub(super) fn receive(&mut self, host: &Host, from: NodeId, notice: Notice, outbox: &Outbox) {
         match notice {
-            Notice::AskAddress(OFFER) => self.accept(host, from, outbox),
+            Notice::AskAddress(OFFER) => self.accept(from),
             Notice::Members(message) => {
                 if !matches!(self.links.get(&from), Some((Link::Member, _))) {
-                    self.accept(host, from, outbox);
+                    self.accept(from);
                 }
                 self.members.handle_message(from, message);
             }
-            Notice::IdTaken => self.rename(),
             Notice::AskEvents => outbox.send_understood(from, &Notice::Events(self.local.events())),
             Notice::Events(events) => {
                 if let Some(syncing) = &mut self.syncing {
@@ -193,14 +192,10 @@ impl Gossip {
     }
 
     /// Starts the membership protocol with a peer that has shown that it takes part.
-    fn accept(&mut self, host: &Host, peer: NodeId, outbox: &Outbox) {
+    fn accept(&mut self, peer: NodeId) {
         if let Some((link, _)) = self.links.get_mut(&peer) {
             *link = Link::Member;
             self.members.handle_link(peer, Some(Link::Member));
-            // The replication protocol still has the first ID, and would take the peer for itself.
-            if peer == host.node() {
-                outbox.send_understood(peer, &Notice::IdTaken);
-            }
         }
     }
 

@@ -88,7 +88,9 @@ impl<P: Policy> Node<P> {
             let mut batches = OpenBatches::default();
             for output in taken.drain(..) {
                 match output {
-                    Output::Send { to, envelope } if to == self.config.node => {
+                    Output::Send { to, envelope }
+                        if to == self.config.node && self.config.gossip.is_none() =>
+                    {
                         self.stand_in.handle_message(to, envelope, self.now);
                     }
                     Output::Send { to, envelope } => {

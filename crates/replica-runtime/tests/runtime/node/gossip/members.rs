@@ -137,6 +137,7 @@ async fn node_keeps_its_id_in_its_directory_and_a_copy_takes_another() -> TestRe
     until_all_list_each_other(&nodes).await;
     nodes.push(start(2).await?);
     until_all_list_each_other(&nodes).await;
+    assert_eq!(nodes[1].id(), id);
     // The twins must also replicate without a third node.
     nodes.remove(0).shutdown().await;
     until_all_list_each_other(&nodes).await;
