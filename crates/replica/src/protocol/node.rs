@@ -432,10 +432,7 @@ impl<P: Policy> Node<P> {
     /// The report is a hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         self.now = now;
-        // A gossip node forwards nothing, and must not remember every peer that it has lost.
-        if self.config.gossip.is_none() {
-            self.forwards.set_reachable(node, reachable);
-        }
+        self.forwards.set_reachable(node, reachable);
         self.baselines.forget(node);
         self.links.reset(node);
         if reachable && self.is_upgraded() {
@@ -471,6 +468,14 @@ impl<P: Policy> Node<P> {
     pub fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
         for partition in self.partitions.values_mut() {
             partition.handle_gossip_peer(node, is_peer);
+        }
+        // A late message may have brought back the state of any former peer.
+        let partition = self.partitions.values().next();
+        if let Some(partition) = partition.filter(|_| !is_peer && self.config.gossip.is_some()) {
+            self.links.retain(|peer| partition.has_peer(peer));
+            self.baselines.retain(|peer| partition.has_peer(peer));
+            // A gossip node forwards nothing.
+            self.forwards.forget_replicas();
         }
     }
 

@@ -157,7 +157,8 @@ impl Dialler {
         peer.counters.lane(lane).failures.fetch_add(1, Relaxed);
         let changed = |reachable| self.shared.tell_reachable(to, reachable);
         let is_new = peer.lane_is_down(lane, error.to_string(), changed);
-        if !peer.is_listed() {
+        if self.shared.is_gossip {
+            // The handler must not remember the peer, which may never come back.
             peer.set_idle(lane, false, |is_idle| self.shared.handler.idle(to, is_idle));
         }
         // A gossip node reports a member that it has learned only once that is down.

@@ -90,6 +90,11 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
+    pub(super) fn forget_replicas(&mut self) {
+        debug_assert!(self.pending.is_empty(), "a request still has its room");
+        self.replicas = Replicas::default();
+    }
+
     pub(super) const fn unreachable(&self) -> &BTreeSet<NodeId> {
         &self.replicas.unreachable
     }

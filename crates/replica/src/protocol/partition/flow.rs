@@ -37,6 +37,10 @@ impl<P: Policy> Partition<P> {
         P::BY_TIME && (reads || request.level == Level::Linearizable)
     }
 
+    pub(crate) fn has_peer(&self, node: NodeId) -> bool {
+        self.cx.peers().contains(node)
+    }
+
     pub(crate) fn reachable_peers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.cx.peers().reachable()
     }

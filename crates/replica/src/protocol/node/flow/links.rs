@@ -208,6 +208,13 @@ impl<P: Policy> Links<P> {
         self.silent.remove(&peer);
     }
 
+    /// Forgets the links to the nodes that are not `is_kept`.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(NodeId) -> bool) {
+        let peers = self.links.keys().copied();
+        let gone: Vec<NodeId> = peers.filter(|peer| !is_kept(*peer)).collect();
+        gone.into_iter().for_each(|peer| self.reset(peer));
+    }
+
     /// Sends a bare mark, whose acknowledgement shows that the peer takes part.
     pub(crate) fn greet(&mut self, peer: NodeId, now_ms: u64, outputs: &mut Vec<NodeOutput<P>>) {
         self.touch(peer)

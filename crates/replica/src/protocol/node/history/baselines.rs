@@ -66,6 +66,11 @@ impl Baselines {
         self.received.remove(&peer);
     }
 
+    pub(in crate::protocol::node) fn retain(&mut self, is_kept: impl Fn(NodeId) -> bool) {
+        self.sent.retain(|peer, _| is_kept(*peer));
+        self.received.retain(|peer, _| is_kept(*peer));
+    }
+
     /// Adds the writers that have become quiet to the baseline, if it is time to look for them.
     pub(super) fn update(&mut self, base: &CausalContext, config: &Config, now_ms: u64) {
         if now_ms < self.next_ms {
