@@ -153,7 +153,8 @@ impl<V: Value> Node<V> {
     /// Returns the members of the cluster in the order of their IDs, without contacting any.
     ///
     /// Under gossip, these are this node and all others that have neither left nor failed, as far as
-    /// it knows. Otherwise they are the members of the [layout](Self::layout), running or not.
+    /// it knows. Otherwise they are the members of the [layout](Self::layout), running or not, and
+    /// none until the cluster has formed.
     pub fn members(&self) -> Vec<Member> {
         let roster = Arc::clone(&self.engine.service.notices.rosters.borrow());
         roster.members().collect()
