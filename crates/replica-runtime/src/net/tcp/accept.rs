@@ -16,12 +16,13 @@ use tokio::time::{self, Instant};
 
 use super::error::{LinkError, Refusal};
 use super::handshake::{self, Answer, Hello, Purpose, Welcome};
+use super::joining;
 use super::peer::Peer;
 use super::protocol::{Lane, Versions};
 use super::receiving::Receiving;
+use super::seeds;
 use super::shared::{Shared, stopped};
 use super::stream::{Stream, read_frame, unless_dead, write_frame, write_heartbeat};
-use super::{joining, seeds};
 use crate::cluster::ClusterId;
 use crate::net::descriptors;
 use crate::net::tls::Identity;
