@@ -342,6 +342,10 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
         submit_to_busy(&mut actor, &log, (Stage::FollowUp, None), 100).try_recv(),
         Ok(Ok(_))
     ));
+    // A batch has a time limit, so it may have left some of the backlog.
+    while actor.inbox.has_backlog() {
+        actor.run_batch(None);
+    }
     assert!(log.mailbox().control().rejection().is_none());
 
     let request = Request::new(put("b"), Level::One);
