@@ -230,7 +230,7 @@ async fn sibling_store_keeps_its_clocks_across_restarts() -> TestResult {
 
 /// E1.
 #[tokio::test]
-async fn gossip_store_gives_a_tie_to_the_smaller_value() -> TestResult {
+async fn gossip_store_prefers_the_write_of_the_node_that_started_later() -> TestResult {
     let directory = tempfile::tempdir()?;
     let mut cluster = Cluster::<Gossip>::start_with(2, on_disk(directory.path())).await;
     cluster.stop(2).await;
@@ -239,7 +239,7 @@ async fn gossip_store_gives_a_tie_to_the_smaller_value() -> TestResult {
     cluster.restart(2).await;
     cluster.node(2).put("k", "pear").await?;
     cluster.restart(1).await;
-    until(async || cluster.node(2).get("k").await == Ok(Some("apple".into()))).await;
+    until(async || cluster.node(1).get("k").await == Ok(Some("pear".into()))).await;
     cluster.node(2).delete("k").await?;
     until(async || cluster.node(1).get("k").await == Ok(None)).await;
     cluster.shutdown().await;

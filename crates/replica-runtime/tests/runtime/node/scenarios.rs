@@ -111,6 +111,8 @@ fn sibling_store_shows_the_values_and_clocks_of_the_in_process_store() {
 #[test]
 fn gossip_store_converges() {
     for steps in scenarios::gossip() {
-        play_with::<Gossip>(6, &steps, |_, builder| builder);
+        let mut driver = Registers::new(Nodes::<Gossip>::start(6, |_, builder| builder));
+        driver.level_clocks();
+        scenario::play(&mut driver, &steps).unwrap_or_else(|error| panic!("{error}"));
     }
 }

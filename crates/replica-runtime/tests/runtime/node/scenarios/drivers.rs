@@ -22,6 +22,8 @@ pub(super) struct Registers<V: Value> {
     /// The pairs of nodes that know that they are cut off from each other.
     parted: Vec<(NodeId, NodeId)>,
     timeout: Duration,
+    /// The Lamport time that scenarios call 0.
+    epoch: u64,
 }
 
 impl<V: Value<Policy = Lww>> Registers<V> {
@@ -31,7 +33,20 @@ impl<V: Value<Policy = Lww>> Registers<V> {
             sessions: BTreeMap::new(),
             parted: Vec::new(),
             timeout: LIMIT,
+            epoch: 0,
         }
+    }
+
+    /// Brings all clocks to the same time, and counts from there. Those of gossip nodes start from
+    /// the wall clock.
+    pub(super) fn level_clocks(&mut self) {
+        for node in self.nodes.running() {
+            let put = Command::put("epoch".into(), Bytes::new());
+            self.execute(node, put).expect("a local write");
+        }
+        assert!(self.nodes.settle());
+        let latest = scenario::Driver::holds(self, NodeId(1), "epoch");
+        self.epoch = latest.and_then(|it| it.time).expect("it was written");
     }
 
     fn session(&mut self, name: &'static str) -> &mut Session {
@@ -177,7 +192,7 @@ impl<V: Value<Policy = Lww>> scenario::Driver for Registers<V> {
         let cell = map.get(key.as_bytes()).cloned().unwrap_or_default();
         Some(Held {
             value: cell.value().map(lossy),
-            time: cell.timestamp().map(|time| time.0),
+            time: cell.timestamp().map(|time| time.0 - self.epoch),
         })
     }
 
