@@ -225,20 +225,25 @@ impl Members {
         {
             return Source::Released;
         }
-        // A node that has yet to send its record may be loading the cluster's data.
         let has_waited = self
             .contacted_ms
             .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS)
-            && !self.links.values().any(|it| *it == Link::New);
+            && !self.awaits_record();
+        let may_return = |it: &Record| it.has_synced && it.state != State::Left;
         if !has_waited || self.list.members().any(|(_, it)| it.has_synced) {
             Source::Unknown
         } else if !self.links.is_empty() {
             Source::Members(self.linked_members().collect())
-        } else if self.is_own_seed && !self.list.records().any(|it| it.has_synced) {
+        } else if self.is_own_seed && !self.list.records().any(may_return) {
             Source::Nobody
         } else {
             Source::Unknown
         }
+    }
+
+    /// Returns whether a linked node has yet to send its record. It may be loading the cluster's data.
+    pub(crate) fn awaits_record(&self) -> bool {
+        self.links.values().any(|it| *it == Link::New)
     }
 
     pub(crate) fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
@@ -297,7 +302,9 @@ impl Members {
         self.ticked_ms = elapsed_ms;
         let now_ms = self.now_ms;
         self.list.expire(now_ms);
-        self.contacts.retain(|_, (_, until_ms)| now_ms < *until_ms);
+        let is_loading = |id: &NodeId| self.links.get(id) == Some(&Link::New);
+        self.contacts
+            .retain(|id, (_, until_ms)| now_ms < *until_ms || is_loading(id));
         self.suspect_silent();
         if take_due(&mut self.due.relink_ms, RELINK_MS, now_ms) {
             self.relink();

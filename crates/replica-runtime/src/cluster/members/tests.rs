@@ -256,15 +256,31 @@ fn node_founds_no_cluster_while_another_seed_replies_or_if_it_is_no_seed_itself(
 }
 
 #[test]
+fn new_nodes_stay_linked_to_a_seed_that_loads_its_data() {
+    let (mut new, mut other) = (node(1), node(2));
+    connect(&mut new, &mut other);
+    new.handle_contact(NodeId(3), None);
+    new.handle_link(NodeId(3), Some(Link::New));
+    run_for(&mut new, 30_000);
+    assert!(new.dialled().contains(&(NodeId(3), None)));
+    assert_eq!(new.source(), Source::Unknown);
+}
+
+#[test]
 fn first_node_founds_the_cluster_after_a_short_visit() {
-    let (mut first, mut visitor) = (node(1), node(2));
-    first.handle_contact(NodeId(1), None);
-    connect(&mut first, &mut visitor);
-    visitor.leave();
-    exchange(&mut first, &mut visitor);
-    first.handle_link(NodeId(2), None);
-    run_for(&mut first, 5_000);
-    assert_eq!(first.source(), Source::Nobody);
+    for has_synced in [false, true] {
+        let (mut first, mut visitor) = (node(1), node(2));
+        if has_synced {
+            visitor.set_synced();
+        }
+        first.handle_contact(NodeId(1), None);
+        connect(&mut first, &mut visitor);
+        visitor.leave();
+        exchange(&mut first, &mut visitor);
+        first.handle_link(NodeId(2), None);
+        run_for(&mut first, 5_000);
+        assert_eq!(first.source(), Source::Nobody);
+    }
 }
 
 #[test]
