@@ -145,7 +145,8 @@ impl<V: Value> Node<V> {
     /// as in a new cluster, the call takes 5 s, in which an established member could still appear.
     ///
     /// # Errors
-    /// Fails in the same cases as `ready`, and if the node's seed has a [`Mismatch`].
+    /// Fails in the same cases as `ready`, and if the node has no peer because a seed refuses it or
+    /// has a [`Mismatch`].
     pub async fn synced(&self) -> Result<(), Error> {
         self.engine.synced().await
     }

@@ -2,6 +2,7 @@
 
 pub mod transport;
 
+use replica::NodeId;
 use replica::layout::Change;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,7 +27,7 @@ use crate::node::{Builder, Node, Value};
 /// ```
 ///
 /// The nodes keep their data in memory, so a restarted node recovers from the others. Give them
-/// directories with [`start_with`](Self::start_with).
+/// directories with [`start_with`](Self::start_with), which can also turn on [`Builder::gossip`].
 ///
 /// # Panics
 /// The methods panic if a node cannot start, and if an ID is not in the cluster.
@@ -36,6 +37,7 @@ pub struct Cluster<V: Value> {
     nodes: Vec<Option<Node<V>>>,
     /// The number of nodes that the cluster was started with.
     founders: u32,
+    is_gossip: bool,
     configure: Box<dyn Fn(u32, Builder) -> Builder + Send + Sync>,
 }
 
@@ -54,12 +56,15 @@ impl<V: Value> Cluster<V> {
         let mut cluster = Self {
             listeners: (0..nodes).map(|_| bind()).collect(),
             founders: nodes,
+            is_gossip: false,
             nodes: (0..nodes).map(|_| None).collect(),
             configure: Box::new(configure),
         };
         for id in 1..=nodes {
             cluster.restart(id).await;
         }
+        let is_gossip = cluster.nodes().any(|it| it.engine.config.gossip.is_some());
+        cluster.is_gossip = is_gossip;
         for node in cluster.nodes() {
             node.ready()
                 .await
@@ -70,7 +75,7 @@ impl<V: Value> Cluster<V> {
 
     /// Starts a node with the next ID, waits until it is ready, and returns the ID. The node
     /// forwards all requests to the members until a [layout change](Self::change) makes it a
-    /// member.
+    /// member. Under gossip, it becomes a member by itself.
     pub async fn join(&mut self) -> u32 {
         self.listeners.push(bind());
         self.nodes.push(None);
@@ -98,7 +103,7 @@ impl<V: Value> Cluster<V> {
     }
 
     /// Waits until all running nodes serve, and the replicas of each key on them have seen the same
-    /// writes. Gossip nodes must also list the same members.
+    /// writes. Gossip nodes must also list the same members, and no stopped node.
     ///
     /// # Panics
     /// Panics if they still differ after `timeout`, for example because writes continue.
@@ -142,7 +147,7 @@ impl<V: Value> Cluster<V> {
             .try_clone()
             .expect("a socket can be shared");
         let mut builder = Node::builder(id).listener(listener);
-        if id <= self.founders {
+        if id <= self.founders || self.is_gossip {
             builder = builder.peers((1..=self.founders).map(|id| (id, self.address(id))));
         }
         let has_grown = self.nodes.len() as u32 > self.founders;
@@ -179,6 +184,11 @@ impl<V: Value> Cluster<V> {
     /// Describes one thing on which the running nodes do not agree yet.
     async fn difference(&self) -> Option<String> {
         let first = self.nodes().next()?;
+        let is_stopped = |id: &NodeId| matches!(self.nodes.get(id.0 as usize - 1), Some(None));
+        let mut members = first.members().into_iter().map(|member| member.id);
+        if let Some(id) = members.find(is_stopped).filter(|_| self.is_gossip) {
+            return Some(format!("{id} is stopped, but still listed"));
+        }
         let mut seen = BTreeMap::new();
         for node in self.nodes() {
             let id = node.id();
@@ -191,7 +201,7 @@ impl<V: Value> Cluster<V> {
             let Some(contexts) = contexts.await.filter(|_| is_up) else {
                 return Some(format!("{id} does not serve"));
             };
-            if node.engine.config.gossip.is_some() && node.members() != first.members() {
+            if self.is_gossip && node.members() != first.members() {
                 return Some(format!("{id} and {} list different members", first.id()));
             }
             for (partition, context) in contexts {

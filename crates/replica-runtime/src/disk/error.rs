@@ -57,7 +57,8 @@ pub enum StoreError {
     },
     /// The store belongs to another node or another cluster.
     #[error(
-        "{path} belongs to {} of cluster {}, not to {} of cluster {}",
+        "{path} belongs to {} of cluster {}, not to {} of cluster {}; check the node's ID, the \
+         cluster name and the data directory",
         found.node, found.cluster, expected.node, expected.cluster
     )]
     Owner {

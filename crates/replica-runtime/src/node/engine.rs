@@ -110,11 +110,16 @@ impl<P: Policy> Engine<P> {
         self.ready().await?;
         while self.config.gossip.is_some() {
             let standing = self.service.notices.standing.borrow().clone();
-            match (standing.has_synced, standing.mismatch) {
-                (true, _) => break,
-                (false, Some((peer, cause))) => return Err(Error::Mismatch { peer, cause }),
-                (false, None) => time::sleep(FIRST_PAUSE).await,
+            if standing.has_synced {
+                break;
             }
+            if let Some((peer, cause)) = standing.mismatch {
+                return Err(Error::Mismatch { peer, cause });
+            }
+            if let Some((seed, cause)) = standing.refusal {
+                return Err(Error::SeedRefused { seed, cause });
+            }
+            time::sleep(FIRST_PAUSE).await;
             self.ready().await?;
         }
         Ok(())

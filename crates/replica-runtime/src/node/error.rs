@@ -94,6 +94,14 @@ pub enum Error {
     #[cfg(feature = "documents")]
     #[error("the change is not confirmed, but may still take effect: {0}")]
     Unconfirmed(Box<Self>),
+    /// A gossip node has no peer, and a seed refuses it. The node keeps asking its seeds.
+    #[error("the seed {seed:?} refuses this node: {cause}; check the cluster name and TLS")]
+    SeedRefused {
+        /// The seed, as it was passed to [`Node::gossip`](super::Node::gossip).
+        seed: String,
+        /// The reason.
+        cause: String,
+    },
 }
 
 impl Error {
@@ -148,10 +156,10 @@ pub enum StartError {
         ids: Vec<u32>,
     },
     /// The builder was given no address for this node.
-    #[error("{0} has no address to listen on: call `listen`, or include it in `peers`")]
+    #[error("{0} has no address to listen on: call `listen`, or include a numbered node in its `peers`")]
     NoAddress(NodeId),
     /// A seed is no `host:port` address.
-    #[error("the seed {0:?} must be a host and a port, such as \"registry:7000\"")]
+    #[error("the seed {0:?} must be a host and a port, such as \"registry:7946\"")]
     InvalidSeed(String),
     /// A node from [`Node::gossip`](super::Node::gossip) has a setting that needs a number.
     #[error("{0} needs a node with a number: start it with `Node::builder`")]

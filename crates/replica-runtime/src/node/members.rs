@@ -26,9 +26,10 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberEvent {
-    /// The member is now on the list: it is new, is back, or has another address.
+    /// The member is now on the list: it is new, is back, or has another address. A change of
+    /// address causes no other event.
     Joined(Member),
-    /// The member has shut down, has given up this address, or was removed from the layout.
+    /// The member has shut down, or was removed from the layout.
     Left(Member),
     /// No node that this one hears from has reached the member for some seconds. It may come back.
     Failed(Member),
@@ -67,11 +68,11 @@ impl Roster {
 
     /// Returns the events that turn `before` into this list.
     pub(super) fn events_since(&self, before: &Self) -> impl Iterator<Item = MemberEvent> {
-        let gone = before.members().filter(|member| !self.contains(member));
+        let is_gone = |member: &Member| !self.addresses.contains_key(&member.id);
+        let gone = before.members().filter(is_gone);
         let new = self.members().filter(|member| !before.contains(member));
         let departure = |member: Member| {
-            let has_left = self.addresses.contains_key(&member.id)
-                || (self.departed.as_ref()).is_none_or(|ids| ids.contains(&member.id));
+            let has_left = (self.departed.as_ref()).is_none_or(|ids| ids.contains(&member.id));
             if has_left {
                 MemberEvent::Left(member)
             } else {
@@ -132,6 +133,16 @@ mod tests {
     use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
 
+    #[test]
+    fn member_that_learns_its_address_does_not_leave() {
+        let [before, after] = [None, Some("h:1".into())].map(|address| Roster {
+            addresses: [(NodeId(1), address)].into(),
+            departed: None,
+        });
+        let events = after.events_since(&before);
+        assert!(events.eq(after.members().map(MemberEvent::Joined)));
+    }
+
     proptest! {
         #[test]
         fn reader_at_any_pace_ends_up_with_the_current_list(
@@ -147,7 +158,7 @@ mod tests {
                 let ready = std::iter::from_fn(|| events.recv().now_or_never().flatten());
                 for event in ready.take(if step == last { usize::MAX } else { reads }) {
                     match event {
-                        MemberEvent::Joined(it) => prop_assert_eq!(list.insert(it.id, it.address), None),
+                        MemberEvent::Joined(it) => prop_assert_ne!(list.insert(it.id, it.address.clone()), Some(it.address)),
                         MemberEvent::Left(it) | MemberEvent::Failed(it) => {
                             prop_assert_eq!(list.remove(&it.id), Some(it.address));
                         }

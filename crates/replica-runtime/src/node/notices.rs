@@ -79,6 +79,8 @@ pub(super) enum Event {
     Greeted(NodeId),
     Locate(NodeId, oneshot::Sender<String>),
     Seed(Seed),
+    /// The seed with this name has refused the node for this reason, or no longer does.
+    Refusal(String, Option<String>),
     /// The node shuts down. The sender is dropped once that is announced.
     Leave(oneshot::Sender<()>),
 }
@@ -286,6 +288,11 @@ impl Task {
             Event::Seed(seed) => {
                 if let Some(gossip) = &mut self.gossip {
                     gossip.handle_seed(host, seed);
+                }
+            }
+            Event::Refusal(seed, cause) => {
+                if let Some(gossip) = &mut self.gossip {
+                    gossip.handle_refusal(seed, cause);
                 }
             }
             Event::Leave(_done) => {

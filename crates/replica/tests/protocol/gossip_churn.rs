@@ -147,7 +147,6 @@ fn assert_churn_costs_nothing_lasting<P: Policy>(put: fn(Bytes) -> Command<P::Wr
         swarm.assert_converges();
         bytes
     });
-    println!("{fresh} bytes in a fresh cluster, {old} after the churn");
     assert!(2 * old <= 3 * fresh);
 }
 

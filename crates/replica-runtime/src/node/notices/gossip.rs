@@ -34,6 +34,9 @@ const RELEASED_TICKS: u64 = 20;
 /// whose connections have closed.
 const RELIST_TICKS: u64 = 50;
 
+/// The ticks in which another seed can accept a node that one has refused.
+const REFUSAL_TICKS: u64 = 30;
+
 /// The most peers in a reply to a released node, and the most released peers that a node seeks.
 const RELEASED_PEERS: usize = 8;
 
@@ -57,6 +60,8 @@ pub(in crate::node) struct Standing {
     pub(in crate::node) has_synced: bool,
     /// Why the node cannot replicate with its latest seed, while it has no other peer.
     pub(in crate::node) mismatch: Option<(NodeId, Mismatch)>,
+    /// A seed that refuses the node, and its reason, while the node has no peer.
+    pub(in crate::node) refusal: Option<(String, String)>,
 }
 
 pub(super) struct Gossip {
@@ -66,6 +71,8 @@ pub(super) struct Gossip {
     /// The means to take another ID, and the tasks that ask the seeds, on a node without a number.
     seeds: Option<(Finder, JoinSet<()>)>,
     latest_seed: Option<NodeId>,
+    /// The names of the seeds that refuse this node, with their reasons.
+    refusals: BTreeMap<String, String>,
     /// The linked peers, each with the tick of its first frame. A peer that loads its data sends none.
     links: BTreeMap<NodeId, (Link, Option<u64>)>,
     /// `None` once the node has synced.
@@ -97,6 +104,7 @@ impl Gossip {
             control,
             seeds,
             latest_seed: None,
+            refusals: BTreeMap::new(),
             links: BTreeMap::new(),
             syncing: Some(Syncing::default()),
             dialled: Vec::new(),
@@ -157,6 +165,13 @@ impl Gossip {
         }
     }
 
+    pub(super) fn handle_refusal(&mut self, seed: String, cause: Option<String>) {
+        match cause {
+            Some(cause) => self.refusals.insert(seed, cause),
+            None => self.refusals.remove(&seed),
+        };
+    }
+
     pub(super) fn receive(&mut self, host: &Host, from: NodeId, notice: Notice, outbox: &Outbox) {
         match notice {
             Notice::AskAddress(OFFER) => self.accept(from),
@@ -166,6 +181,8 @@ impl Gossip {
                 }
                 self.members.handle_message(from, message);
             }
+            // The peer would take this node's events for the cluster's. It asks again.
+            Notice::AskEvents if self.syncing.is_some() && self.members.awaits_record() => {}
             Notice::AskEvents => outbox.send_understood(from, &Notice::Events(self.local.events())),
             Notice::Events(events) => {
                 if let Some(syncing) = &mut self.syncing {
@@ -311,7 +328,11 @@ impl Gossip {
         let own = self.members.own();
         let linked = self.links.keys().copied();
         let seed = self.latest_seed.filter(|_| self.links.is_empty());
+        let is_refused = self.links.is_empty() && self.ticks >= REFUSAL_TICKS;
+        let refusal = self.refusals.first_key_value().filter(|_| is_refused);
+        let previous_id = self.standing.borrow().new_id.unwrap_or(host.node());
         let standing = Standing {
+            refusal: refusal.map(|(seed, cause)| (seed.clone(), cause.clone())),
             new_id: Some(own).filter(|own| *own != host.node()),
             learned_peers: linked.filter(|it| !host.peers().contains(it)).collect(),
             has_synced: self.syncing.is_none(),
@@ -323,9 +344,11 @@ impl Gossip {
 
         if self.revision.replace(self.members.revision()) != self.revision {
             let members = self.members.members();
+            // An ID that this node has given up belongs to a node that has not failed.
+            let given_up = Some(previous_id).filter(|id| *id != own);
             let roster = Arc::new(Roster {
                 addresses: members.map(|(id, it)| (id, it.map(Into::into))).collect(),
-                departed: Some(self.members.departed().collect()),
+                departed: Some(self.members.departed().chain(given_up).collect()),
             });
             let before = self.roster.send_replace(Arc::clone(&roster));
             roster.events_since(&before).for_each(|event| log(&event));
@@ -350,10 +373,10 @@ fn log(event: &MemberEvent) {
             "a member has joined"
         ),
         MemberEvent::Left(it) => {
-            tracing::info!(member = it.id.0, address = it.address, "a member has left")
+            tracing::info!(member = it.id.0, address = it.address, "a member has left");
         }
         MemberEvent::Failed(it) => {
-            tracing::warn!(member = it.id.0, address = it.address, "a member is down")
+            tracing::warn!(member = it.id.0, address = it.address, "a member is down");
         }
     }
 }

@@ -16,8 +16,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A node with company asks every so many seconds, or as many as there are members. Its seeds then
-/// get about one request a second from the whole cluster.
-const LEAST_SECONDS: usize = 5;
+/// get about one request a second from the whole cluster, so a restarted seed hears of it before it
+/// takes itself for a new one.
+const LEAST_SECONDS: usize = 2;
 
 /// How many addresses of a name a node asks while it is alone. With a single one, nodes that start
 /// together could form several clusters.
@@ -59,6 +60,12 @@ impl Asker {
         loop {
             let is_alone = self.members() <= 1;
             let result = self.ask(if is_alone { FIRST_ADDRESSES } else { 1 }).await;
+            let cause = match &result {
+                Err(SeedError::Refused(cause)) => Some(cause.clone()),
+                _ => None,
+            };
+            let refusal = Event::Refusal(self.name.clone(), cause);
+            let _has_stopped = self.events.send(refusal).await;
             self.log(result, is_alone);
             time::sleep(pause).await;
             pause = LONGEST_PAUSE.min(2 * pause);
@@ -102,7 +109,7 @@ impl Asker {
             Some(SeedError::Refused(error)) => tracing::error!(seed, %error, "cannot use a seed"),
             Some(SeedError::Unreachable(_)) if !is_alone => return,
             Some(SeedError::Unreachable(error)) => {
-                tracing::warn!(seed, %error, "cannot reach a seed")
+                tracing::warn!(seed, %error, "cannot reach a seed");
             }
             None => {}
         }

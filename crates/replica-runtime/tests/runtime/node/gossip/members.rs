@@ -182,6 +182,27 @@ async fn node_with_another_value_type_is_no_member_and_cannot_sync() -> TestResu
 }
 
 #[tokio::test]
+async fn node_that_its_only_seed_refuses_fails_to_sync() -> TestResult {
+    let (seed, address) = seed();
+    let _seed = seed.start::<Gossip>().await?;
+    let node = copy(address).cluster_name("other").start::<Gossip>().await?;
+    let synced = tokio::time::timeout(LIMIT, node.synced()).await?;
+    assert!(matches!(synced, Err(Error::SeedRefused { seed, .. }) if seed == address.to_string()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn test_cluster_under_gossip_settles_after_a_join_and_a_stop() {
+    let mut cluster = Cluster::<Gossip>::start_with(3, |_, builder| builder.gossip(2)).await;
+    cluster.join().await;
+    cluster.wait_until_settled(LIMIT).await;
+    assert_eq!(ids(cluster.node(4)), [1, 2, 3, 4].map(NodeId).into());
+    cluster.stop(2).await;
+    cluster.wait_until_settled(LIMIT).await;
+    assert_eq!(ids(cluster.node(4)), [1, 3, 4].map(NodeId).into());
+}
+
+#[tokio::test]
 async fn bad_seeds_and_settings_that_need_a_number_are_refused() {
     for seed in ["registry", "registry:", ":7000", "a:1,b:2", "tcp://a:1", ""] {
         let started = copy(seed).start::<Gossip>().await;
@@ -197,9 +218,12 @@ async fn bad_seeds_and_settings_that_need_a_number_are_refused() {
 #[tokio::test]
 async fn test_clusters_settle_and_list_their_members() -> TestResult {
     for is_gossip in [true, false] {
-        let configure = move |_, builder: Builder| match is_gossip {
-            true => builder.gossip(1),
-            false => builder,
+        let configure = move |_, builder: Builder| {
+            if is_gossip {
+                builder.gossip(1)
+            } else {
+                builder
+            }
         };
         let cluster = Cluster::<Text>::start_with(4, configure).await;
         for node in cluster.nodes() {
