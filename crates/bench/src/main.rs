@@ -68,8 +68,8 @@ redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
 for callgrind_annotate as callgrind/<set|get>/node-<1|2|3>.out in CARGO_TARGET_DIR, by default
 crates/bench/target. `server`, `counts`, `scale` and `plots` build replicad unless REPLICAD_PROGRAM
 is set.
-`scale` measures large gossip stores, catching up on slow links, and overload. It needs
-redis-server, unshare, ip, tc, permission to create a user namespace, and 4 GB of memory.
+`scale` measures large gossip stores and their members, catching up on slow links, and overload.
+It needs redis-server, unshare, ip, tc, permission to create a user namespace, and 4 GB of memory.
 `sync` needs Node.js 22, `npm ci --prefix crates/bench/hocuspocus`, ss, and `ulimit -n 16384`.
 
   --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and

@@ -1,10 +1,11 @@
-//! The rows of "The stores at scale": large gossip stores, slow links and overload.
+//! The rows of "The stores at scale": large gossip stores, their members, slow links and overload.
 
 mod catch_up;
 mod chitchat;
 mod gossip;
 pub mod job;
 mod link;
+mod members;
 mod overload;
 
 use crate::Fallible;
@@ -14,6 +15,7 @@ use crate::report::Report;
 /// Runs the selected rows.
 pub fn rows(report: &mut Report) -> Fallible<()> {
     gossip::rows(report)?;
+    members::rows(report)?;
     catch_up::rows(report)?;
     overload::rows(report)
 }

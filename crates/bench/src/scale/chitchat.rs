@@ -35,9 +35,11 @@ const INTERVAL: Duration = Duration::from_millis(50);
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 pub async fn converge(size: Size) -> Fallible<Option<f64>> {
     let network = Network::default();
+    let address = |index: u32| SocketAddr::from((Ipv4Addr::LOCALHOST, 1 + index as u16));
     let mut nodes = Vec::new();
     for index in 0..size.nodes {
-        nodes.push(spawn_chitchat(config(index), Vec::new(), &network).await?);
+        let config = config(address(index), address(0));
+        nodes.push(spawn_chitchat(config, Vec::new(), &network).await?);
         // Nodes that gossip at the same instant would send each other more duplicates.
         tokio::time::advance(INTERVAL / size.nodes).await;
     }
@@ -83,14 +85,13 @@ async fn until_all(nodes: &[ChitchatHandle], condition: impl Fn(&Chitchat) -> bo
     true
 }
 
-fn config(index: u32) -> ChitchatConfig {
-    let address = |index: u32| SocketAddr::from((Ipv4Addr::LOCALHOST, 1 + index as u16));
+pub fn config(address: SocketAddr, seed: SocketAddr) -> ChitchatConfig {
     ChitchatConfig {
-        chitchat_id: ChitchatId::new(index.to_string(), 0, address(index)),
+        chitchat_id: ChitchatId::new(address.port().to_string(), 0, address),
         cluster_id: "bench".into(),
         gossip_interval: INTERVAL,
-        listen_addr: address(index),
-        seed_nodes: vec![address(0).to_string()],
+        listen_addr: address,
+        seed_nodes: vec![seed.to_string()],
         failure_detector_config: FailureDetectorConfig::default(),
         marked_for_deletion_grace_period: Duration::from_secs(900),
         catchup_callback: None,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::process::{Command, ExitCode, Stdio};
 
-use super::{catch_up, chitchat, gossip};
+use super::{catch_up, chitchat, gossip, members};
 use crate::Fallible;
 
 /// The internal command that runs a job.
@@ -13,16 +13,27 @@ pub const COMMAND: &str = "scale-job";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Job {
-    Gossip { size: gossip::Size, fanout: u32 },
+    Gossip {
+        size: gossip::Size,
+        fanout: u32,
+    },
     Chitchat(gossip::Size),
     CatchUp(catch_up::Store, catch_up::Case),
+    /// A cluster with this many members.
+    Members(members::Library, u16),
+    /// The member with this index.
+    Member(members::Library, u16),
 }
 
 impl Job {
     /// Runs this job in a child process, and returns its result.
     pub fn run<T: DeserializeOwned>(&self) -> Fallible<T> {
+        Ok(serde_json::from_slice(&output(&mut self.command()?)?)?)
+    }
+
+    pub fn command(&self) -> Fallible<Command> {
         let program = std::env::current_exe()?;
-        let mut command = if matches!(self, Self::CatchUp(..)) {
+        let mut command = if matches!(self, Self::CatchUp(..) | Self::Members(..)) {
             let mut unshare = Command::new("unshare");
             unshare.args(["--map-root-user", "--net"]).arg(program);
             unshare
@@ -30,7 +41,7 @@ impl Job {
             Command::new(program)
         };
         command.arg(COMMAND).arg(serde_json::to_string(self)?);
-        Ok(serde_json::from_slice(&output(&mut command)?)?)
+        Ok(command)
     }
 }
 
@@ -53,6 +64,8 @@ fn measure(text: &str) -> Fallible<Value> {
         Job::Gossip { size, fanout } => json!(gossip::converge(size, fanout)?),
         Job::Chitchat(size) => json!(chitchat::converge(size)?),
         Job::CatchUp(store, case) => json!(catch_up::measure(&store, case)?),
+        Job::Members(library, nodes) => json!(members::measure(library, nodes)?),
+        Job::Member(library, index) => members::serve(library, index).map(|()| Value::Null)?,
     })
 }
 

@@ -1,5 +1,6 @@
 //! The loopback interface of a new network namespace, as one link that all connections share.
 
+use serde::Deserialize;
 use serde_json::Value;
 use std::process::Command;
 
@@ -8,6 +9,13 @@ use crate::Fallible;
 
 /// A loopback interface that only this process and its children use.
 pub struct Link(());
+
+/// What the interface has carried, including packet headers.
+#[derive(Deserialize)]
+pub struct Sent {
+    pub bytes: u64,
+    pub packets: u64,
+}
 
 impl Link {
     /// Brings the interface up, with the MTU of Ethernet and no rate limit.
@@ -18,6 +26,12 @@ impl Link {
         }
         run("ip", "link set lo up mtu 1500")?;
         Ok(Self(()))
+    }
+
+    /// Returns what the interface has carried since it came up.
+    pub fn sent(&self) -> Fallible<Sent> {
+        let links: Value = serde_json::from_slice(&run("ip", "-s -json link show dev lo")?)?;
+        Ok(Sent::deserialize(&links[0]["stats64"]["tx"])?)
     }
 
     /// Limits the rate, and starts counting bytes.
