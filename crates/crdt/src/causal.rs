@@ -101,7 +101,7 @@ pub(crate) mod search;
 mod stable;
 pub(crate) mod unknown;
 pub(crate) mod value_index;
-mod version_vector;
+pub(crate) mod version_vector;
 
 pub use cell::Cell;
 pub use clear::{Clear, remove_observed};
@@ -200,6 +200,14 @@ use crate::lattice::{Difference, Lattice};
 pub struct Causal<S> {
     store: S,
     context: CausalContext,
+}
+
+impl<S: Default> Causal<S> {
+    /// Returns the delta that removes the events of `context`.
+    pub(crate) fn removal_of(context: CausalContext) -> Self {
+        let store = S::default();
+        Self { store, context }
+    }
 }
 
 impl<S> Causal<S> {

@@ -73,6 +73,14 @@ impl<S> ReadContext<S> {
     pub const fn context(&self) -> &CausalContext {
         &self.context
     }
+
+    /// Returns the context of a read that did not observe `events`.
+    pub(crate) fn without(&self, events: &CausalContext) -> Self {
+        Self {
+            context: self.context.difference(events),
+            ..*self
+        }
+    }
 }
 
 impl<S> fmt::Display for ReadContext<S> {

@@ -417,8 +417,7 @@ impl<S: DotStore> CausalReplica<S> {
         let stable = stability.certificate(self.object, &self.state.digest())?;
         let context = self.state.store.purge(&stable);
         self.frontier.purged.join(stable.context());
-        let store = S::default();
-        Ok(Causal { store, context })
+        Ok(Causal::removal_of(context))
     }
 
     /// Returns this replica's garbage-collection metadata: the events that it has
@@ -479,6 +478,18 @@ impl<S> Deref for CausalReplica<S> {
 
     fn deref(&self) -> &S {
         &self.state
+    }
+}
+
+impl From<u64> for ObjectId {
+    fn from(number: u64) -> Self {
+        Self(number)
+    }
+}
+
+impl From<ObjectId> for u64 {
+    fn from(id: ObjectId) -> Self {
+        id.0
     }
 }
 

@@ -6,6 +6,7 @@ use core::hash::Hash;
 use crate::causal::contents::debug_with_contents;
 use crate::causal::{Causal, CausalReplica, Cell, Clear, Crdt};
 use crate::causal::{Dot, DotFun, Edit, ReadContext, ReadContextError, forward_store};
+use crate::lattice::Lattice as _;
 
 /// The concurrent values (siblings) of one key in a Dynamo-style store, implemented as a dotted
 /// version vector set.
@@ -94,7 +95,8 @@ pub struct TooManySiblings {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum PutError {
-    /// The read context belongs to another object, is too old, or is ahead of this replica.
+    /// The read context belongs to another object, is too old, or shows that this replica has lost
+    /// state.
     #[error(transparent)]
     Context(#[from] ReadContextError),
     /// The put would exceed the sibling limit.
@@ -128,22 +130,34 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
     /// Writes `value` on behalf of a client and returns the delta.
     ///
     /// `seen` is the context of the client's read. The new value replaces the siblings that this
-    /// read returned.
+    /// read returned, at any replica. Those that have yet to arrive here are dropped when they do.
+    ///
+    /// A forged context can therefore drop the future writes of other replicas, whose joins then
+    /// fail with `IdentityReused`. Sign the contexts that you give to clients that you do not trust.
     ///
     /// # Errors
     /// [`PutError::Context`] if `seen` belongs to another object, lacks events that this replica
-    /// has since reported for garbage collection, or includes events that this replica has not
-    /// received. [`PutError::TooMany`] if the put would leave more than `limit` siblings.
+    /// has since reported for garbage collection, or includes events of this replica's ID that it
+    /// did not generate. [`PutError::TooMany`] if the put would leave more than `limit` siblings.
     pub fn put(
         &mut self,
         seen: &ReadContext<Siblings<V>>,
         value: V,
         limit: usize,
     ) -> Result<Causal<Siblings<V>>, PutError> {
+        // The put replaces all that its client has read, so it needs only the dots of what is missing.
+        let missing = seen.context().difference(self.state().context());
+        let removal = Causal::removal_of(missing);
+        let seen_here = match self.check_identity(&removal) {
+            Ok(()) => &seen.without(removal.context()),
+            Err(_) => seen,
+        };
+
         let mut put = Ok(());
-        let delta = self.change_seen(seen, |siblings| put = siblings.put(value, limit))?;
+        let delta = self.change_seen(seen_here, |siblings| put = siblings.put(value, limit))?;
         put?;
-        Ok(delta)
+        self.state_mut().join(&removal);
+        Ok(delta.joined(&removal))
     }
 }
 
@@ -289,10 +303,35 @@ mod tests {
     }
 
     #[test]
-    fn a_context_from_elsewhere_or_ahead_is_refused() {
+    fn put_at_a_lagging_server_replaces_what_its_client_read() -> Result<(), IdentityReused> {
         let [mut a, mut b] = servers();
-        put(&mut b, &ReadContext::blind(KEY), 1);
-        let ahead = a.put(&b.read_context(), 2, LIMIT);
+        put(&mut a, &ReadContext::blind(KEY), 1);
+        put(&mut b, &ReadContext::blind(KEY), 2);
+        let late = b.state().clone();
+        let delta = a.put(&b.read_context(), 3, LIMIT).expect("a valid put");
+        a.join(&late)?;
+        assert_eq!(values(&a), [1, 3]);
+        b.join(&delta)?;
+        assert_eq!(values(&b), [3]);
+        Ok(())
+    }
+
+    #[test]
+    fn refused_put_at_a_lagging_server_changes_nothing() {
+        let [mut a, mut b] = servers();
+        put(&mut a, &ReadContext::blind(KEY), 1);
+        put(&mut b, &ReadContext::blind(KEY), 2);
+        let before = a.state().clone();
+        assert!(a.put(&b.read_context(), 3, 1).is_err());
+        assert_eq!(*a.state(), before);
+    }
+
+    #[test]
+    fn context_of_another_object_or_of_lost_writes_is_refused() {
+        let [mut lost, _] = servers();
+        put(&mut lost, &ReadContext::blind(KEY), 1);
+        let [mut a, _] = servers();
+        let ahead = a.put(&lost.read_context(), 2, LIMIT);
         assert!(matches!(
             ahead,
             Err(PutError::Context(ReadContextError::NotYetHere { .. }))

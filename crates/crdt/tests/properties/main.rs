@@ -1,5 +1,6 @@
 //! The merge laws and other properties, on random and exhaustively enumerated histories.
 
+mod carts;
 mod catalogue;
 mod corpus;
 mod histories;
