@@ -1,4 +1,4 @@
-//! The iterator types of the sets and maps.
+//! The iterator types of the sets, maps, registers and version vectors.
 //!
 //! You need these types only to name an iterator, for example in a struct field. A `for` loop can
 //! iterate over a reference to a set or map directly:
@@ -13,9 +13,11 @@
 //! }
 //! ```
 
+pub use crate::causal::version_vector::VersionVectorIter;
 pub use crate::map::dot_map::DotMapIter;
 pub use crate::map::lww_map::LwwMapIter;
 pub use crate::map::record_map::RecordMapIter;
+pub use crate::register::multi_value::MvRegisterIter;
 pub use crate::sequence::list::iter::ListIter;
 pub use crate::set::add_wins::AddWinsSetIter;
 pub use crate::set::lww::LwwSetIter;

@@ -15,7 +15,7 @@
 
 mod lww;
 pub(crate) mod lww_order;
-mod multi_value;
+pub(crate) mod multi_value;
 mod mv_cell;
 mod nestable;
 mod siblings;

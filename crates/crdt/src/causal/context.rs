@@ -102,6 +102,11 @@ pub struct CausalContext {
 }
 
 impl CausalContext {
+    /// Creates an empty context.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns `true` if the context contains no events.
     pub fn is_empty(&self) -> bool {
         self.replicas.is_empty()

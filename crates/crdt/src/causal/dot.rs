@@ -55,6 +55,18 @@ impl Dot {
     }
 }
 
+impl From<u64> for ReplicaId {
+    fn from(number: u64) -> Self {
+        Self(number)
+    }
+}
+
+impl From<ReplicaId> for u64 {
+    fn from(id: ReplicaId) -> Self {
+        id.0
+    }
+}
+
 impl fmt::Display for ReplicaId {
     /// Formats an ID below 2^32 as a decimal number, and a larger ID as `high~low`: the upper 32
     /// bits in decimal and the lower 32 bits in hexadecimal.

@@ -1,9 +1,12 @@
 //! Version vectors: how many events of each replica have been seen.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, btree_map};
+use alloc::vec::{self, Vec};
 use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
+use core::iter::Zip;
+use core::slice;
 use either::Either;
 use smallvec::SmallVec;
 
@@ -76,6 +79,11 @@ enum Counters {
 }
 
 impl VersionVector {
+    /// Creates a vector that covers no events.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns the counter of `replica`, or 0 if the vector has no entry for it.
     pub fn counter(&self, replica: ReplicaId) -> u64 {
         match &self.counters {
@@ -109,14 +117,7 @@ impl VersionVector {
 
     /// Iterates over the replicas and their counters, in order of replica ID.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
-        match &self.counters {
-            Counters::List(numbers) => {
-                let (replicas, counters) = halves(numbers);
-                let replicas = replicas.iter().map(|replica| ReplicaId(*replica));
-                Either::Left(replicas.zip(counters.iter().copied()))
-            }
-            Counters::Tree(tree) => Either::Right(tree.iter().map(|(id, n)| (*id, *n))),
-        }
+        self.into_iter()
     }
 
     /// Returns `true` if each vector covers an event that the other does not.
@@ -339,6 +340,65 @@ impl FromIterator<(ReplicaId, u64)> for VersionVector {
         Self::of_ascending(&entries)
     }
 }
+
+/// Raises each replica's counter to at least the given one.
+impl Extend<(ReplicaId, u64)> for VersionVector {
+    fn extend<I: IntoIterator<Item = (ReplicaId, u64)>>(&mut self, entries: I) {
+        for entry in entries {
+            self.raise_entry(entry);
+        }
+    }
+}
+
+impl IntoIterator for VersionVector {
+    type Item = (ReplicaId, u64);
+    type IntoIter = vec::IntoIter<(ReplicaId, u64)>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        Vec::from_iter(&self).into_iter()
+    }
+}
+
+impl<'a> IntoIterator for &'a VersionVector {
+    type Item = (ReplicaId, u64);
+    type IntoIter = VersionVectorIter<'a>;
+
+    #[inline]
+    fn into_iter(self) -> Self::IntoIter {
+        VersionVectorIter(match &self.counters {
+            Counters::List(numbers) => {
+                let (replicas, counters) = halves(numbers);
+                Either::Left(replicas.iter().zip(counters))
+            }
+            Counters::Tree(tree) => Either::Right(tree.iter()),
+        })
+    }
+}
+
+/// An iterator over the replicas and counters of a [`VersionVector`], in order of replica ID.
+#[derive(Debug, Clone)]
+#[must_use = "iterators do nothing unless they are asked for items"]
+pub struct VersionVectorIter<'a>(Either<ListIter<'a>, btree_map::Iter<'a, ReplicaId, u64>>);
+
+type ListIter<'a> = Zip<slice::Iter<'a, u64>, slice::Iter<'a, u64>>;
+
+impl Iterator for VersionVectorIter<'_> {
+    type Item = (ReplicaId, u64);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        match &mut self.0 {
+            Either::Left(list) => list.next().map(|(id, counter)| (ReplicaId(*id), *counter)),
+            Either::Right(tree) => tree.next().map(|(id, counter)| (*id, *counter)),
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        either::for_both!(&self.0, entries => entries.size_hint())
+    }
+}
+
+impl ExactSizeIterator for VersionVectorIter<'_> {}
 
 impl fmt::Display for VersionVector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -43,6 +43,11 @@ pub struct LamportClock {
 }
 
 impl LamportClock {
+    /// Creates a clock whose first timestamp is 1.
+    pub const fn new() -> Self {
+        Self::starting_after(Timestamp(0))
+    }
+
     /// Creates a clock whose next timestamp is larger than `last`.
     pub const fn starting_after(last: Timestamp) -> Self {
         Self { last }

@@ -17,6 +17,18 @@ pub struct Timestamp(
     #[cfg_attr(feature = "serde", serde(with = "crate::codec::wire::number"))] pub u64,
 );
 
+impl From<u64> for Timestamp {
+    fn from(number: u64) -> Self {
+        Self(number)
+    }
+}
+
+impl From<Timestamp> for u64 {
+    fn from(timestamp: Timestamp) -> Self {
+        timestamp.0
+    }
+}
+
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "@{}", self.0)

@@ -212,6 +212,12 @@ impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {
         map
     }
 
+    /// Moves the entries out in key order, or clones them where a chunk is shared.
+    pub(crate) fn into_pairs(self) -> impl DoubleEndedIterator<Item = (K, V)> {
+        let chunks = self.chunks.into_iter();
+        chunks.flat_map(|chunk| Arc::unwrap_or_clone(chunk.entries))
+    }
+
     /// Returns the value of `key` mutably, in O(log n) time. Copies its chunk if a clone shares it.
     pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where

@@ -4,6 +4,7 @@ use core::cmp::Ordering;
 use core::fmt;
 
 use crate::causal::{CounterOverflow, Dot, ReplicaId, VersionVector};
+use crate::iter::VersionVectorIter;
 use crate::lattice::{Difference, Lattice};
 
 /// A grow-only counter (G-Counter), which every replica can increment.
@@ -52,6 +53,11 @@ pub struct GCounter {
 }
 
 impl GCounter {
+    /// Creates a counter at zero.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns the sum of all increments. Takes O(r) time for r replicas.
     pub fn value(&self) -> u128 {
         self.counts.iter().map(|(_, count)| u128::from(count)).sum()
@@ -106,6 +112,15 @@ impl Difference for GCounter {
 impl PartialOrd for GCounter {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         self.counts.partial_cmp(&other.counts)
+    }
+}
+
+impl<'a> IntoIterator for &'a GCounter {
+    type Item = (ReplicaId, u64);
+    type IntoIter = VersionVectorIter<'a>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        (&self.counts).into_iter()
     }
 }
 

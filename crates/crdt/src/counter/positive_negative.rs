@@ -49,6 +49,11 @@ pub struct PnCounter {
 }
 
 impl PnCounter {
+    /// Creates a counter at zero.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns the sum of all increments minus the sum of all decrements. Takes O(r) time for r
     /// replicas.
     pub fn value(&self) -> i128 {

@@ -3,8 +3,9 @@
 use core::cmp::Reverse;
 use core::fmt;
 
-use crate::lattice::shared::{apply_delta, greatest_wins};
+use crate::lattice::shared::{apply_delta, debug_optional, greatest_wins};
 use crate::lattice::{Difference, Lattice};
+use crate::{Float, Timestamp};
 
 /// A register that keeps the largest value written to it.
 ///
@@ -38,7 +39,7 @@ use crate::lattice::{Difference, Lattice};
 /// Source: Shapiro et al., *Conflict-free Replicated Data Types*, 2011, section 2.2 (a totally
 /// ordered set is a join-semilattice).
 #[doc(alias = "max register")]
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -81,6 +82,12 @@ impl<T> Default for Max<T> {
 
 greatest_wins!(Max<T>, value);
 
+impl<T: fmt::Debug> fmt::Debug for Max<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        debug_optional(f, "Max", self.value.as_ref())
+    }
+}
+
 impl<T: fmt::Display> fmt::Display for Max<T> {
     /// Formats the register as `max(7)`, or as `max()` if it is empty.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -120,7 +127,7 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
 ///
 /// Source: see [`Max`]; this type uses the reversed order.
 #[doc(alias = "min register")]
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -165,6 +172,12 @@ impl<T> Default for Min<T> {
 
 greatest_wins!(Min<T>, value);
 
+impl<T: fmt::Debug> fmt::Debug for Min<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        debug_optional(f, "Min", self.value.as_ref().map(|value| &value.0))
+    }
+}
+
 impl<T: fmt::Display> fmt::Display for Min<T> {
     /// Formats the register as `min(7)`, or as `min()` if it is empty.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -174,6 +187,28 @@ impl<T: fmt::Display> fmt::Display for Min<T> {
         }
     }
 }
+
+/// An impl for every `T` would conflict with a program's own `impl From<Mine> for Max<Mine>`.
+macro_rules! from_values {
+    ($($value:ty),+) => {$(
+        impl From<$value> for Max<$value> {
+            fn from(value: $value) -> Self {
+                Self::of(value)
+            }
+        }
+
+        impl From<$value> for Min<$value> {
+            fn from(value: $value) -> Self {
+                Self::of(value)
+            }
+        }
+    )+};
+}
+
+from_values!(
+    u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize
+);
+from_values!(Float, Timestamp);
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::RangeBounds;
 
-use crate::lattice::shared::map_readers;
+use crate::lattice::shared::{map_changes, map_readers};
 use crate::lattice::{Difference, Lattice, product_order};
 use crate::memory_use::{MemoryUse, tree_bytes};
 
@@ -30,8 +30,8 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// use crdt::lattice::{MapOf, Max};
 /// use crdt::Lattice;
 ///
-/// let mut left = MapOf::default();
-/// let mut right = MapOf::default();
+/// let mut left = MapOf::new();
+/// let mut right = MapOf::new();
 /// let one = left.update("height", |max: &mut Max<u32>| max.raise(170));
 /// let two = right.update("height", |max: &mut Max<u32>| max.raise(180));
 /// left.join(&two);
@@ -47,9 +47,18 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (functions to a lattice).
 #[doc(alias("GMap", "grow-only map"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct MapOf<K, L> {
     entries: BTreeMap<K, L>,
+}
+
+impl<K, L> MapOf<K, L> {
+    /// Creates an empty map.
+    pub const fn new() -> Self {
+        Self {
+            entries: BTreeMap::new(),
+        }
+    }
 }
 
 impl<K: Ord, L> MapOf<K, L> {
@@ -87,7 +96,7 @@ impl<K: Ord + Clone, L: Lattice> MapOf<K, L> {
     /// Applies `mutate` to the value of `key`, and returns the delta of the map. Takes O(log n).
     ///
     /// `mutate` must change the value and return the delta of that change. A missing key starts as
-    /// bottom.
+    /// bottom. [`change`](Self::change) finds the delta for you.
     #[must_use = "the delta is what other replicas join"]
     pub fn update(&mut self, key: K, mutate: impl FnOnce(&mut L) -> L) -> Self {
         let delta = match self.entries.get_mut(&key) {
@@ -105,11 +114,13 @@ impl<K: Ord + Clone, L: Lattice> MapOf<K, L> {
     }
 }
 
+impl<K: Ord + Clone, L: Difference> MapOf<K, L> {
+    map_changes!();
+}
+
 impl<K, L> Default for MapOf<K, L> {
     fn default() -> Self {
-        Self {
-            entries: BTreeMap::new(),
-        }
+        Self::new()
     }
 }
 
@@ -213,6 +224,12 @@ impl<'a, K, L> IntoIterator for &'a MapOf<K, L> {
 
     fn into_iter(self) -> Self::IntoIter {
         self.entries.iter()
+    }
+}
+
+impl<K: fmt::Debug, L: fmt::Debug> fmt::Debug for MapOf<K, L> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.entries.fmt(f)
     }
 }
 

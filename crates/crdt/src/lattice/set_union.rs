@@ -43,7 +43,7 @@ use crate::memory_use::{MemoryUse, tree_bytes};
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.1.
 #[doc(alias("G-Set", "grow-only set"))]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct SetUnion<T> {
     elements: BTreeSet<T>,
@@ -80,6 +80,13 @@ impl<T: Ord + Clone> SetUnion<T> {
 }
 
 impl<T> SetUnion<T> {
+    /// Creates an empty set.
+    pub const fn new() -> Self {
+        Self {
+            elements: BTreeSet::new(),
+        }
+    }
+
     /// Consumes the set and returns its elements.
     pub fn into_elements(self) -> BTreeSet<T> {
         self.elements
@@ -88,9 +95,7 @@ impl<T> SetUnion<T> {
 
 impl<T> Default for SetUnion<T> {
     fn default() -> Self {
-        Self {
-            elements: BTreeSet::new(),
-        }
+        Self::new()
     }
 }
 
@@ -162,6 +167,12 @@ impl<'a, T> IntoIterator for &'a SetUnion<T> {
 
     fn into_iter(self) -> Self::IntoIter {
         self.elements.iter()
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for SetUnion<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.elements.fmt(f)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Code that several lattices have in common. The caller of a macro imports the names in it.
 
+use core::fmt;
+
 use super::Lattice;
 
 /// Joins `delta` into `state`. Returns `delta` if it changed the state, and bottom otherwise.
@@ -8,6 +10,18 @@ pub(crate) fn apply_delta<L: Lattice>(state: &mut L, delta: L) -> L {
         delta
     } else {
         L::default()
+    }
+}
+
+/// Formats a register as `Name(value)`, or as `Name()` if it is empty.
+pub(crate) fn debug_optional(
+    f: &mut fmt::Formatter<'_>,
+    name: &str,
+    value: Option<&impl fmt::Debug>,
+) -> fmt::Result {
+    match value {
+        Some(value) => f.debug_tuple(name).field(value).finish(),
+        None => write!(f, "{name}()"),
     }
 }
 
@@ -83,6 +97,39 @@ macro_rules! map_readers {
     };
 }
 
+/// Defines the methods that find the delta of a change, for a map from `K` to `L` with an `update`.
+macro_rules! map_changes {
+    () => {
+        /// Applies `change` to a copy of the value of `key`, joins the result into the map, and
+        /// returns the delta. A missing key starts as bottom.
+        ///
+        /// `change` builds no delta, so this suits a struct of lattices. It cannot lower the value.
+        /// The copy takes time linear in the value; [`update`](Self::update) avoids it.
+        #[must_use = "the delta is what other replicas join"]
+        pub fn change(&mut self, key: K, change: impl FnOnce(&mut L)) -> Self {
+            let Ok(delta) = self.try_change(key, |value| {
+                change(value);
+                Ok::<(), core::convert::Infallible>(())
+            });
+            delta
+        }
+
+        /// Applies a [`change`](Self::change) that can fail, and returns the delta.
+        ///
+        /// # Errors
+        /// The error of `change`. The map is unchanged.
+        pub fn try_change<E>(
+            &mut self,
+            key: K,
+            change: impl FnOnce(&mut L) -> Result<(), E>,
+        ) -> Result<Self, E> {
+            let mut changed = self.get(&key).cloned().unwrap_or_default();
+            change(&mut changed)?;
+            Ok(self.update(key, |value| value.join_news(&changed)))
+        }
+    };
+}
+
 /// Defines the read methods of a set of `T` that is stored in the field `elements`.
 macro_rules! set_readers {
     () => {
@@ -111,4 +158,4 @@ macro_rules! set_readers {
     };
 }
 
-pub(crate) use {greatest_wins, map_readers, set_readers};
+pub(crate) use {greatest_wins, map_changes, map_readers, set_readers};

@@ -45,8 +45,8 @@ use crate::store::Horizon;
 /// use crdt::map::LwwMap;
 /// use crdt::{Lattice, Timestamp};
 ///
-/// let mut left = LwwMap::default();
-/// let mut right = LwwMap::default();
+/// let mut left = LwwMap::new();
+/// let mut right = LwwMap::new();
 /// let red = left.insert("colour", "red", Timestamp(1));
 /// right.join(&red);
 /// let removed = left.remove("colour", Timestamp(2));
@@ -57,6 +57,9 @@ use crate::store::Horizon;
 /// assert_eq!(left.get("colour"), Some(&"blue"));
 /// ```
 ///
+/// **Clocks.** Let your clock observe the [`latest_timestamp`](Self::latest_timestamp) of each map
+/// that you load or join. Otherwise a later write can lose to a value or a tombstone in that map.
+///
 /// **Purging.** Keep the map in an [`LwwReplica`](crate::map::LwwReplica), which works out when a
 /// tombstone can go.
 ///
@@ -65,7 +68,7 @@ use crate::store::Horizon;
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.1, applied to each key. Purging is specific to this crate.
 #[doc(alias = "last-writer-wins map")]
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
     /// All tombstones at or below this timestamp have been purged.
@@ -95,6 +98,11 @@ pub struct Behind {
 }
 
 impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
+    /// Creates an empty map.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns the value of `key`, or `None` if the key was never written or was removed. Takes
     /// O(log n).
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
@@ -120,6 +128,33 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         K: Borrow<Q>,
     {
         self.entries.get(key).map(|write| write.timestamp)
+    }
+
+    /// Returns the timestamp that a clock must observe, so that its next write wins on any key. Takes
+    /// O(n).
+    ///
+    /// This is the highest timestamp of any value, tombstone or purge, or 0 if there is none.
+    #[doc(alias = "max_timestamp")]
+    pub fn latest_timestamp(&self) -> Timestamp {
+        let timestamps = self.writes().map(|(_, write)| write.timestamp);
+        timestamps.fold(self.purged_up_to.unwrap_or_default(), Timestamp::max)
+    }
+
+    /// Iterates over the last write of each key, in key order. A tombstone has the value `None`.
+    ///
+    /// [`from_entries`](Self::from_entries) is the inverse.
+    #[doc(alias("tombstones", "rows"))]
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = (&K, Option<&V>, Timestamp)> {
+        let writes = self.entries.iter();
+        writes.map(|(key, write)| (key, write.value.as_ref(), write.timestamp))
+    }
+
+    /// Consumes the map, and iterates over its keys and values in key order, skipping tombstones.
+    ///
+    /// `map.into_iter()` only borrows the map.
+    pub fn into_pairs(self) -> impl DoubleEndedIterator<Item = (K, V)> {
+        let writes = self.entries.into_pairs();
+        writes.filter_map(|(key, write)| Some((key, write.value?)))
     }
 
     /// Iterates over the keys and values in key order, skipping tombstones.
@@ -207,6 +242,17 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
     /// Iterates over the entries in key order, including tombstones.
     pub(crate) fn writes(&self) -> impl Iterator<Item = (&K, &LwwWrite<V>)> {
         self.entries.iter()
+    }
+
+    /// Sets or deletes the entry of `key`, whatever its timestamp.
+    fn set(&mut self, key: K, write: Option<LwwWrite<V>>) {
+        let is_visible = |write: &LwwWrite<V>| write.value.is_some();
+        self.visible += usize::from(write.as_ref().is_some_and(is_visible));
+        let old = match write {
+            Some(write) => self.entries.insert(key, write),
+            None => self.entries.remove(&key),
+        };
+        self.visible -= usize::from(old.as_ref().is_some_and(is_visible));
     }
 
     /// Iterates over the entries that would change `other` if it joined this map.
@@ -299,6 +345,18 @@ where
 impl<K: Ord + Clone, V: Ord + Clone> PartialOrd for LwwMap<K, V> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         crate::lattice::order_of_inclusion(self.is_below(other), other.is_below(self))
+    }
+}
+
+impl<K, V> fmt::Debug for LwwMap<K, V>
+where
+    K: Ord + Clone + fmt::Debug,
+    V: Ord + Clone + fmt::Debug,
+{
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.writes()).finish()?;
+        self.purged_up_to
+            .map_or(Ok(()), |time| write!(f, " purged{time}"))
     }
 }
 

@@ -3,7 +3,7 @@
 use core::fmt;
 
 use crate::clock::Timestamp;
-use crate::lattice::shared::{apply_delta, greatest_wins};
+use crate::lattice::shared::{apply_delta, debug_optional, greatest_wins};
 use crate::lattice::{Difference, Lattice};
 use crate::register::lww_order::LwwWrite;
 
@@ -48,12 +48,17 @@ use crate::register::lww_order::LwwWrite;
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.1.
 #[doc(alias("LWWRegister", "LWW-Register", "last-writer-wins register"))]
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Hash)]
 pub struct LwwRegister<V: Ord> {
     last: Option<LwwWrite<V>>,
 }
 
 impl<V: Ord> LwwRegister<V> {
+    /// Creates a register that has never been written.
+    pub const fn new() -> Self {
+        Self { last: None }
+    }
+
     /// Returns the value, or `None` if the register is deleted or was never written.
     pub fn value(&self) -> Option<&V> {
         self.last.as_ref().and_then(|last| last.value.as_ref())
@@ -92,11 +97,17 @@ impl<V: Ord + Clone + fmt::Debug> LwwRegister<V> {
 
 impl<V: Ord> Default for LwwRegister<V> {
     fn default() -> Self {
-        Self { last: None }
+        Self::new()
     }
 }
 
 greatest_wins!(LwwRegister<V>, last);
+
+impl<V: Ord + fmt::Debug> fmt::Debug for LwwRegister<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        debug_optional(f, "LwwRegister", self.last.as_ref())
+    }
+}
 
 impl<V: Ord + fmt::Display> fmt::Display for LwwRegister<V> {
     /// Formats a value and its timestamp as `tea@5`, a tombstone as `deleted@6`, and a register

@@ -23,7 +23,7 @@ pub(crate) fn write_order<V: Ord>(
 }
 
 /// A write without a dot. Two writes with equal timestamps and values are indistinguishable.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(
     feature = "serde",
     derive(serde::Serialize, serde::Deserialize),
@@ -46,6 +46,16 @@ impl<V: Ord> PartialOrd for LwwWrite<V> {
             (self.timestamp, self.value.as_ref()),
             (other.timestamp, other.value.as_ref()),
         ))
+    }
+}
+
+impl<V: fmt::Debug> fmt::Debug for LwwWrite<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Some(value) => value.fmt(f)?,
+            None => f.write_str("deleted")?,
+        }
+        write!(f, "{}", self.timestamp)
     }
 }
 

@@ -1,11 +1,13 @@
 //! A register that keeps concurrent writes and detects them with vector clocks.
 
 use alloc::format;
+use alloc::vec::{self, Vec};
 use core::cmp::Ordering;
-use core::fmt;
+use core::{fmt, slice};
 use smallvec::SmallVec;
 
 use crate::causal::{CounterOverflow, ReplicaId, VersionVector};
+use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
 
 /// One version in an [`MvRegister`]: a value and the vector clock of the write that produced it.
@@ -87,7 +89,9 @@ impl<V: Ord> Version<V> {
 /// # Ok::<(), crdt::CounterOverflow>(())
 /// ```
 ///
-/// **When not to use it.** If readers cannot handle more than one value, use
+/// **When not to use it.** If clients read, and later write through a server, use
+/// [`Siblings`](crate::register::Siblings): a write to this register also replaces the values that
+/// have arrived since the client's read. If readers cannot handle more than one value, use
 /// [`LwwRegister`](crate::LwwRegister).
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
@@ -100,6 +104,11 @@ pub struct MvRegister<V> {
 }
 
 impl<V> MvRegister<V> {
+    /// Creates a register that has never been written.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Iterates over the current versions: those that no other write has replaced.
     ///
     /// Equal registers yield their versions in the same order.
@@ -110,6 +119,11 @@ impl<V> MvRegister<V> {
     /// Iterates over the current values, in the same order as [`versions`](Self::versions).
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
         self.versions.iter().map(Version::value)
+    }
+
+    /// Returns the number of current versions. It is above 1 after concurrent writes.
+    pub fn len(&self) -> usize {
+        self.versions.len()
     }
 
     /// Returns `true` if the register has never been written.
@@ -228,6 +242,31 @@ impl<V: Ord + Clone + fmt::Debug> Difference for MvRegister<V> {
 impl<V: Ord> PartialOrd for MvRegister<V> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         crate::lattice::order_of_inclusion(self.is_covered_by(other), other.is_covered_by(self))
+    }
+}
+
+iterator! {
+    /// An iterator over the current values of an [`MvRegister`].
+    MvRegisterIter<V>(slice::Iter<'a, Version<V>>) -> &'a V, |version| Some(&version.value)
+}
+
+impl<'a, V> IntoIterator for &'a MvRegister<V> {
+    type Item = &'a V;
+    type IntoIter = MvRegisterIter<'a, V>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        let stored = self.versions.iter();
+        MvRegisterIter { stored }
+    }
+}
+
+impl<V> IntoIterator for MvRegister<V> {
+    type Item = V;
+    type IntoIter = vec::IntoIter<V>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        let versions = self.versions.into_iter();
+        Vec::from_iter(versions.map(|version| version.value)).into_iter()
     }
 }
 

@@ -64,6 +64,11 @@ pub struct LwwSet<T: Ord + Clone> {
 }
 
 impl<T: Ord + Clone> LwwSet<T> {
+    /// Creates an empty set.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns `true` if `element` is in the set. Takes O(log n) time.
     pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
     where

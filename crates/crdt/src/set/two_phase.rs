@@ -55,6 +55,11 @@ pub struct TwoPhaseSet<T> {
 }
 
 impl<T: Ord> TwoPhaseSet<T> {
+    /// Creates an empty set.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     /// Returns `true` if `element` is in the set. Takes O(log n) time.
     pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
     where

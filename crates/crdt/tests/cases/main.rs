@@ -7,6 +7,7 @@ mod delta_buffer;
 mod depth;
 mod formats;
 mod golden;
+mod habits;
 mod hostile_views;
 mod identities;
 mod known_failures;

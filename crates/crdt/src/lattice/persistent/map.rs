@@ -12,7 +12,7 @@ use im::ordmap::DiffItem;
 use super::is_much_smaller;
 #[cfg(feature = "postcard")]
 use crate::codec::{Enveloped, Shape};
-use crate::lattice::shared::map_readers;
+use crate::lattice::shared::{map_changes, map_readers};
 use crate::lattice::{Difference, Lattice, product_order};
 
 /// A grow-only map of lattices whose clones take constant time and share their entries. A missing
@@ -56,6 +56,11 @@ pub struct PersistentMap<K, L> {
 }
 
 impl<K: Ord, L> PersistentMap<K, L> {
+    /// Creates an empty map.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     map_readers!();
 
     /// Iterates over the entries whose keys are in `range`, in key order.
@@ -105,6 +110,10 @@ impl<K: Ord + Clone, L: Lattice> PersistentMap<K, L> {
         }
         grew
     }
+}
+
+impl<K: Ord + Clone, L: Difference> PersistentMap<K, L> {
+    map_changes!();
 }
 
 impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for PersistentMap<K, L> {

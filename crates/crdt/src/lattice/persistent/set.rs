@@ -45,6 +45,11 @@ pub struct PersistentSet<T> {
 }
 
 impl<T: Ord> PersistentSet<T> {
+    /// Creates an empty set.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
     set_readers!();
 }
 

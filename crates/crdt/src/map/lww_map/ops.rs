@@ -12,6 +12,33 @@ where
     K: Ord + Clone + Debug,
     V: Ord + Clone + Debug,
 {
+    /// Builds a map from writes in any order, such as stored rows. The value `None` is a tombstone.
+    /// If a key has several writes, the map keeps the winner.
+    ///
+    /// Rows do not hold [`purged_up_to`](Self::purged_up_to), so save a map that purges with serde.
+    ///
+    /// ```
+    /// use crdt::{LwwMap, Timestamp};
+    ///
+    /// let rows = [("sea", Some("green"), Timestamp(1)), ("sky", None, Timestamp(2))];
+    /// let map = LwwMap::from_entries(rows);
+    /// assert_eq!((map.len(), map.tombstone_count()), (1, 1));
+    /// assert!(map.entries().map(|(key, value, time)| (*key, value.copied(), time)).eq(rows));
+    /// ```
+    pub fn from_entries(entries: impl IntoIterator<Item = (K, Option<V>, Timestamp)>) -> Self {
+        let write = |(key, value, timestamp)| (key, LwwWrite { timestamp, value });
+        let mut entries: Vec<(K, LwwWrite<V>)> = entries.into_iter().map(write).collect();
+        entries.sort_by(|a, b| a.0.cmp(&b.0));
+        entries.dedup_by(|next, kept| {
+            let same_key = next.0 == kept.0;
+            if same_key && next.1 > kept.1 {
+                core::mem::swap(&mut next.1, &mut kept.1);
+            }
+            same_key
+        });
+        Self::of_ascending(entries)
+    }
+
     /// Writes `value` to `key` and returns the delta. Takes O(log n).
     ///
     /// Nothing changes, and the delta is empty, if the write loses to the current entry or if
@@ -33,14 +60,27 @@ where
         self.write(key, LwwWrite { timestamp, value })
     }
 
-    pub(super) fn write(&mut self, key: K, write: LwwWrite<V>) -> Self {
+    /// [Removes](Self::remove) each value for which `keep` returns `false`, and returns the delta.
+    /// Takes O(n).
+    ///
+    /// A value whose timestamp is at or above `timestamp` stays, because its removal would lose.
+    #[must_use = "the delta is what other replicas join"]
+    pub fn retain(&mut self, timestamp: Timestamp, mut keep: impl FnMut(&K, &V) -> bool) -> Self {
+        let unwanted = self.iter().filter(|(key, value)| !keep(key, value));
+        let tombstones = unwanted.map(|(key, _)| (key.clone(), None, timestamp));
+        let tombstones = Self::from_entries(tombstones);
+        let winners = tombstones.lacked_by(self);
+        let delta = Self::of_ascending(winners.map(|(key, write)| (key.clone(), write.clone())));
+        self.join(&delta);
+        delta
+    }
+
+    fn write(&mut self, key: K, write: LwwWrite<V>) -> Self {
         let held = self.entries.get(&key);
         if self.is_past(write.timestamp) || held.is_some_and(|held| *held >= write) {
             return Self::default();
         }
-        self.visible -= usize::from(held.is_some_and(|held| held.value.is_some()));
-        self.visible += usize::from(write.value.is_some());
-        self.entries.insert(key.clone(), write.clone());
+        self.set(key.clone(), Some(write.clone()));
         Self::of_ascending([(key, write)])
     }
 
@@ -198,12 +238,15 @@ where
     /// below the horizon.
     #[doc(alias = "garbage collection")]
     pub fn purge(&mut self, horizon: &Horizon) -> usize {
-        if self.is_past(horizon.time()) {
+        self.purge_up_to(horizon.time())
+    }
+
+    pub(super) fn purge_up_to(&mut self, time: Timestamp) -> usize {
+        if self.is_past(time) {
             return 0;
         }
-        self.purged_up_to = Some(horizon.time());
-        let keep =
-            |_: &K, write: &LwwWrite<V>| write.value.is_some() || write.timestamp > horizon.time();
+        self.purged_up_to = Some(time);
+        let keep = |_: &K, write: &LwwWrite<V>| write.value.is_some() || write.timestamp > time;
         self.entries.retain(keep)
     }
 
@@ -326,19 +369,7 @@ where
     V: Ord + Clone + Debug,
 {
     fn from_iter<I: IntoIterator<Item = (K, V, Timestamp)>>(writes: I) -> Self {
-        let write = |(key, value, timestamp)| {
-            let value = Some(value);
-            (key, LwwWrite { timestamp, value })
-        };
-        let mut entries: Vec<(K, LwwWrite<V>)> = writes.into_iter().map(write).collect();
-        entries.sort_by(|a, b| a.0.cmp(&b.0));
-        entries.dedup_by(|next, kept| {
-            let same_key = next.0 == kept.0;
-            if same_key && next.1 > kept.1 {
-                core::mem::swap(&mut next.1, &mut kept.1);
-            }
-            same_key
-        });
-        Self::of_ascending(entries)
+        let entry = |(key, value, timestamp)| (key, Some(value), timestamp);
+        Self::from_entries(writes.into_iter().map(entry))
     }
 }

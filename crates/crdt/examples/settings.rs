@@ -1,0 +1,84 @@
+//! Replicated settings: an `LwwMap` with a clock, kept as rows in a file.
+//!
+//! Run with `cargo run -p crdt --example settings`.
+
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "an application does its own I/O"
+)]
+
+use crdt::lattice::Difference as _;
+use crdt::{HybridClock, LwwMap, Timestamp};
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::path::Path;
+
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
+type Map = LwwMap<String, String>;
+/// A tombstone has no value. In a database, the key would be the primary key.
+type Row = (String, Option<String>, Timestamp);
+
+struct Settings {
+    map: Map,
+    clock: HybridClock,
+    file: File,
+}
+
+impl Settings {
+    fn open(path: &Path, node: u16) -> Result<Self> {
+        let mut options = File::options();
+        let mut file = options.read(true).append(true).create(true).open(path)?;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        // A crash can leave half a line.
+        let whole = bytes.iter().rposition(|byte| *byte == b'\n');
+        bytes.truncate(whole.map_or(0, |end| end + 1));
+        file.set_len(bytes.len() as u64)?;
+
+        let rows = serde_json::Deserializer::from_slice(&bytes).into_iter::<Row>();
+        let map = Map::from_entries(rows.collect::<serde_json::Result<Vec<_>>>()?);
+        let mut clock = HybridClock::new(node, 60_000)?;
+        clock.resume(map.latest_timestamp());
+        Ok(Self { map, clock, file })
+    }
+
+    /// Sets or removes a setting, and returns the delta for the other nodes.
+    fn set(&mut self, key: &str, value: Option<&str>, now_ms: u64) -> Result<Map> {
+        let row = (key.into(), value.map(Into::into), self.clock.tick(now_ms)?);
+        let delta = Map::from_entries([row]);
+        self.merge(&delta, now_ms)?;
+        Ok(delta)
+    }
+
+    /// Merges a delta or a whole map, and stores the rows that are new.
+    fn merge(&mut self, other: &Map, now_ms: u64) -> Result {
+        self.clock.observe(other.latest_timestamp(), now_ms)?;
+        for row in self.map.join_news(other).entries() {
+            writeln!(self.file, "{}", serde_json::to_string(&row)?)?;
+        }
+        Ok(self.file.sync_data()?)
+    }
+}
+
+fn main() -> Result {
+    let directory = std::env::temp_dir().join(format!("settings-{}", std::process::id()));
+    std::fs::create_dir(&directory)?;
+    let now_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis() as u64;
+    let mut ada = Settings::open(&directory.join("ada"), 1)?;
+    let mut ben = Settings::open(&directory.join("ben"), 2)?;
+
+    let dark = ada.set("theme", Some("dark"), now_ms)?;
+    ada.set("theme", None, now_ms)?;
+
+    // Ben's clock is a second behind. He hears of the removal first, and restarts.
+    let late_ms = now_ms - 1_000;
+    ben.merge(&ada.map, late_ms)?;
+    ben = Settings::open(&directory.join("ben"), 2)?;
+    ben.merge(&dark, late_ms)?;
+    assert_eq!(ben.map.get("theme"), None, "the tombstone was stored");
+
+    ada.merge(&ben.set("theme", Some("light"), late_ms)?, now_ms)?;
+    assert_eq!(ada.map.get("theme"), Some(&"light".into()));
+    Ok(std::fs::remove_dir_all(directory)?)
+}
