@@ -17,6 +17,7 @@ mod data;
 mod doc;
 #[cfg(feature = "documents")]
 mod json;
+mod lww_replica;
 mod measure;
 #[cfg(feature = "peers")]
 mod peers;
@@ -151,6 +152,7 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         (Some("types"), None) => {
             #[cfg(feature = "peers")]
             rows::types(&mut report);
+            lww_replica::rows(&mut report);
             persistent::rows(&mut report);
         }
         #[cfg(feature = "ageing")]

@@ -3,10 +3,14 @@
 //! The model knows nothing of promises or horizons. Each write has a value of its own, and the
 //! order of two writes is that of the timestamps with which they first appeared.
 
+mod disk;
+
 use crdt::Timestamp;
 use crdt::map::{LwwMessage, LwwReplica, LwwReplicaError};
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::{BTreeMap, BTreeSet};
+
+use disk::Disk;
 
 const KEYS: u8 = 4;
 const START_UNIX_MS: u64 = 1_800_000_000_000;
@@ -24,6 +28,8 @@ struct Write {
 #[derive(Clone)]
 struct Member {
     replica: Replica,
+    /// `None` if the member saves its replica whole.
+    disk: Option<Disk>,
     /// The writes that this member has made, or has taken from a message.
     writes: BTreeSet<Write>,
     /// The removals that messages have offered. A member can take a purged removal of a key that it
@@ -51,8 +57,17 @@ struct World {
     step: u64,
 }
 
-/// Plays `bytes` as writes, purges, restarts and lost disks on a network that loses, repeats and
-/// reorders messages. Returns how many tombstones were purged before the network healed.
+/// Which form of replica the members have.
+#[derive(Clone, Copy, PartialEq)]
+enum Forms {
+    Released,
+    /// They start as in version 0.1.4, and upgrade one by one.
+    Upgrading,
+    Group,
+}
+
+/// Plays `bytes` as writes, purges, crashes, upgrades and lost disks on a network that loses, repeats
+/// and reorders messages. Returns how many tombstones were purged before the network healed.
 ///
 /// # Panics
 /// If a removed key returns, a write is dropped, or the healed replicas keep a tombstone.
@@ -62,7 +77,13 @@ pub fn purging(bytes: &[u8]) -> usize {
     };
     let count = 2 + usize::from(setup % 3);
     let loses_state = setup >= 128;
-    let mut world = World::new(count, setup & 64 == 0);
+    let has_logs = setup & 32 != 0;
+    let forms = match setup >> 3 & 3 {
+        0 => Forms::Released,
+        1 => Forms::Group,
+        _ => Forms::Upgrading,
+    };
+    let mut world = World::new(count, setup & 64 == 0, has_logs, forms);
 
     let mut purged = 0;
     for &[action, who, choice] in steps.as_chunks().0.iter().take(MAX_STEPS) {
@@ -78,6 +99,13 @@ pub fn purging(bytes: &[u8]) -> usize {
             14..19 => purged += world.members[member].replica.purge(),
             19 => world.restart(member),
             20 if loses_state => world.restore(member, choice.into()),
+            21 if forms == Forms::Upgrading => {
+                world.members[member].replica.upgrade();
+                world.sync(member, peer);
+            }
+            22 if has_logs => world.save(member),
+            23 if has_logs => world.crash_while_appending(member, choice.into()),
+            24 if has_logs => world.save_snapshot(member, choice % 2 == 0),
             _ => world.sync(member, peer),
         }
         world.members[member].check(&BTreeSet::new());
@@ -87,12 +115,20 @@ pub fn purging(bytes: &[u8]) -> usize {
 }
 
 impl World {
-    fn new(count: usize, has_clocks: bool) -> Self {
+    fn new(count: usize, has_clocks: bool, has_logs: bool, forms: Forms) -> Self {
         let ids = 0..count as u16;
-        let empty = |id| Member {
-            replica: Replica::new(id, ids.clone()).expect("valid members"),
-            writes: BTreeSet::new(),
-            offered_removals: BTreeSet::new(),
+        let empty = |id| {
+            let replica = match forms {
+                Forms::Released | Forms::Upgrading => Replica::new(id, ids.clone()),
+                Forms::Group => Replica::in_group(7, id, ids.clone()),
+            };
+            let replica = replica.expect("valid members");
+            Member {
+                disk: has_logs.then(|| Disk::new(&replica)),
+                replica,
+                writes: BTreeSet::new(),
+                offered_removals: BTreeSet::new(),
+            }
         };
         Self {
             members: ids.clone().map(empty).collect(),
@@ -130,8 +166,30 @@ impl World {
         writes.insert(write);
     }
 
+    fn save(&mut self, member: usize) {
+        let Member { replica, disk, .. } = &mut self.members[member];
+        if let Some(disk) = disk {
+            disk.append(replica);
+        }
+        self.backups[member].push(self.members[member].clone());
+    }
+
+    fn save_snapshot(&mut self, member: usize, empties_log: bool) {
+        let Member { replica, disk, .. } = &mut self.members[member];
+        let disk = disk.as_mut().expect("the member keeps a log");
+        disk.save(replica, empties_log);
+        self.backups[member].push(self.members[member].clone());
+    }
+
+    fn crash_while_appending(&mut self, member: usize, bytes: usize) {
+        let saved = self.backups[member].last_mut().expect("a backup");
+        let disk = saved.disk.as_mut().expect("the member keeps a log");
+        disk.append_torn(&mut self.members[member].replica, bytes);
+        self.restart(member);
+    }
+
     fn send(&mut self, from: usize, to: usize) {
-        self.backups[from].push(self.members[from].clone());
+        self.save(from);
         self.send_saved(from, to);
     }
 
@@ -172,9 +230,12 @@ impl World {
 
     /// Restarts from the state that was saved before the latest message.
     fn restart(&mut self, member: usize) {
-        let mut saved = self.backups[member].last().expect("a backup").clone();
-        saved.replica = through_bytes(&saved.replica);
-        self.members[member] = saved;
+        let saved = self.backups[member].last_mut().expect("a backup");
+        saved.replica = match &mut saved.disk {
+            Some(disk) => disk.load(),
+            None => through_bytes(&saved.replica),
+        };
+        self.members[member] = saved.clone();
     }
 
     /// Restarts from an older state, or from an empty disk.
@@ -184,7 +245,7 @@ impl World {
         self.restart(member);
         let result = self.members[member].replica.recover(self.step - 1);
         result.expect("a new nonce");
-        self.backups[member].push(self.members[member].clone());
+        self.save(member);
         self.has_lost_state = true;
     }
 
@@ -205,6 +266,7 @@ impl World {
 
         for Member { replica, .. } in &mut self.members {
             assert_eq!(replica.waiting_for(), [0_u16; 0]);
+            assert_eq!(replica.members_behind(), [0_u16; 0]);
             replica.purge();
             assert_eq!(replica.tombstone_count(), 0, "a tombstone stays");
             for key in 0..KEYS {

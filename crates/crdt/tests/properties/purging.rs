@@ -1,5 +1,7 @@
 //! `LwwReplica`: purging under faults, the cost of its messages, and its errors.
 
+mod service;
+
 use crdt::map::{LwwMessage, LwwReplica, LwwReplicaError};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;

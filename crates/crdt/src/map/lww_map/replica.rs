@@ -1,6 +1,11 @@
 //! One replica of an `LwwMap` among known members, which purges tombstones safely.
 
+mod changes;
+mod checksum;
+mod entries;
 mod error;
+mod index;
+mod message;
 mod progress;
 
 use alloc::collections::BTreeSet;
@@ -9,12 +14,15 @@ use core::fmt::Debug;
 use core::ops::Deref;
 
 use super::{LwwMap, LwwWrite};
-use crate::causal::MergeReport;
-use crate::clock::{HybridClock, Timestamp};
+use crate::causal::VersionVector;
+use crate::clock::HybridClock;
 use crate::lattice::Lattice as _;
-use crate::store::Promises;
+pub use changes::LwwChanges;
+use changes::Unsaved;
+use entries::Entries;
 pub use error::LwwReplicaError;
-use progress::{Progress, continues, counts, covers, covers_write};
+pub use message::LwwMessage;
+use progress::{Form, Progress, counts, covers};
 
 /// One replica of an [`LwwMap`] among a fixed set of members. It timestamps the writes, sends each
 /// member the entries that it lacks, and purges tombstones once that is safe.
@@ -26,8 +34,9 @@ use progress::{Progress, continues, counts, covers, covers_write};
 /// use crdt::map::LwwReplica;
 ///
 /// let now_unix_ms = 1_800_000_000_000;
-/// let mut ada = LwwReplica::new(1, [1, 2])?;
-/// let mut ben = LwwReplica::new(2, [1, 2])?;
+/// let group = 7;
+/// let mut ada = LwwReplica::in_group(group, 1, [1, 2])?;
+/// let mut ben = LwwReplica::in_group(group, 2, [1, 2])?;
 /// ada.insert("tea", 3, now_unix_ms)?;
 /// ada.remove("tea", now_unix_ms)?;
 /// assert_eq!(ada.purge(), 0, "Ben may still have an older write of the key");
@@ -42,25 +51,29 @@ use progress::{Progress, continues, counts, covers, covers_write};
 /// can make no older write. A removed key therefore never returns, and no write is dropped. A
 /// member that is away delays only purging, and other members' recoveries.
 ///
-/// **Restarts.** With the feature `serde`, save the whole replica **before you send its messages**,
-/// because they promise that it keeps what it has. A replica that was saved this way simply
-/// continues after a restart. Any other must call [`recover`](Self::recover).
+/// **Restarts.** Save the replica **before you make its messages**, because they promise that it
+/// keeps what it has. With the feature `serde`, append its [changes](Self::take_changes) to a log,
+/// or save it whole. A replica that was saved this way simply continues after a restart. Any other
+/// must call [`recover`](Self::recover).
 ///
-/// **Cost.** A write takes O(log n). Making or receiving a message takes O(n), even if idle. A
-/// message holds the entries that its recipient has not acknowledged, and three integers for each
-/// pair of members. A clone shares its entries with the original; use it only as a snapshot to
-/// save and to make messages from.
+/// **Cost.** A write takes O(log n), and so does each entry of a message or a purge. The index that
+/// allows this holds up to two more copies of each key. A replica from [`new`](Self::new) has no
+/// index, and takes O(n) for each message. A message holds the entries that its recipient has not
+/// acknowledged, and three integers for each pair of members. A clone shares its entries with the
+/// original; use it only as a snapshot to save and to make messages from.
 ///
 /// **Not for** members that come and go, or that do not trust each other.
 #[doc(alias("garbage collection", "tombstones"))]
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LwwReplica<K: Ord + Clone, V: Ord + Clone> {
-    map: LwwMap<K, V>,
+    map: Entries<K, V>,
     progress: Progress,
     phase: Phase,
     /// The peers whose messages contradict this replica. While there are any, it sends whole maps.
     diverged: BTreeSet<u16>,
+    #[cfg_attr(feature = "serde", serde(skip))]
+    unsaved: Unsaved<K, V>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,36 +86,48 @@ enum Phase {
     Recovering,
 }
 
-/// A message from one [`LwwReplica`] to another. The feature `serde` makes it serialisable.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[must_use = "the recipient must receive the message"]
-pub struct LwwMessage<K: Ord + Clone, V: Ord + Clone> {
-    to: u16,
-    progress: Progress,
-    /// The entries beyond the recipient's row in `progress`. Empty if there is no such row.
-    entries: LwwMap<K, V>,
-    /// Of the sender's whole map.
-    checksum: u32,
+impl Phase {
+    /// Returns whether `later` can follow this phase while no member starts a recovery.
+    fn can_become(self, later: Self) -> bool {
+        self == Self::Recovering || later == Self::Lost
+    }
 }
 
 impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
-    /// Creates the empty replica of member `id`. All members must pass the same `members`, which
-    /// include `id`.
+    /// Creates the empty replica of member `id`. All members must pass the same `group` and
+    /// `members`, which include `id`.
+    ///
+    /// Members refuse the messages of other groups. Give each map its own `group`, and take a new
+    /// one whenever you start a new set of members, so that no backup of an earlier set can join it.
+    ///
+    /// # Errors
+    /// Fails if an ID is above 1,023, or `id` is not a member.
+    pub fn in_group(
+        group: u64,
+        id: u16,
+        members: impl IntoIterator<Item = u16>,
+    ) -> Result<Self, LwwReplicaError> {
+        Self::empty(Form::Group(group), id, members.into_iter().collect())
+    }
+
+    /// Creates the empty replica of member `id` in a set that has no group, as in version 0.1.4.
+    ///
+    /// Prefer [`in_group`](Self::in_group) for a new set. Without a group, nothing stops a message
+    /// of another map or of an earlier set with the same `members`. Each message also takes O(n),
+    /// until you call [`upgrade`](Self::upgrade).
     ///
     /// # Errors
     /// Fails if an ID is above 1,023, or `id` is not a member.
     pub fn new(id: u16, members: impl IntoIterator<Item = u16>) -> Result<Self, LwwReplicaError> {
-        let members: BTreeSet<u16> = members.into_iter().collect();
+        Self::empty(Form::Released, id, members.into_iter().collect())
+    }
+
+    fn empty(form: Form, id: u16, members: BTreeSet<u16>) -> Result<Self, LwwReplicaError> {
         for member in &members {
             clock_of(*member)?;
         }
-        let replica = Self {
-            map: LwwMap::default(),
-            progress: Progress::new(id, members),
-            phase: Phase::Serving,
-            diverged: BTreeSet::new(),
-        };
+        let progress = Progress::new(id, members, form);
+        let replica = Self::of_saved(LwwMap::new(), progress, Phase::Serving, BTreeSet::new());
         replica.check_member(id)?;
         Ok(replica)
     }
@@ -112,44 +137,44 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         self.progress.id
     }
 
+    /// Returns the group, or `None` if the replica is from [`new`](Self::new).
+    pub const fn group(&self) -> Option<u64> {
+        self.progress.form.group()
+    }
+
+    /// Iterates over the IDs of all members, including this one, in ascending order.
+    pub fn members(&self) -> impl ExactSizeIterator<Item = u16> + '_ {
+        self.progress.members()
+    }
+
     /// Returns whether this replica refuses writes, because its [recovery](Self::recover) is
     /// unfinished.
     pub fn is_recovering(&self) -> bool {
         self.phase == Phase::Recovering
     }
 
-    /// Returns a message with everything that `peer` is not known to have.
+    /// Returns the members, possibly including this one, that may lack a write that this replica
+    /// knows of.
     ///
-    /// Send one in each direction from time to time, even without new writes, because messages
-    /// also acknowledge entries. Each message makes the earlier ones redundant.
-    ///
-    /// # Errors
-    /// Fails if `peer` is not a member.
-    pub fn message_for(&self, peer: u16) -> Result<LwwMessage<K, V>, LwwReplicaError> {
-        self.check_member(peer)?;
-
-        // Only the whole map tells a recovering peer of the removals whose tombstones are gone.
-        let complete_up_to = self.progress.horizon_of(peer).map(|horizon| horizon.time());
-        let needs_all = complete_up_to < self.map.purged_up_to || !self.diverged.is_empty();
-        let entries = match self.progress.row(peer) {
-            None => LwwMap::default(),
-            Some(_) if needs_all => self.map.clone(),
-            Some(row) => {
-                let writes = self.map.writes();
-                let lacked = writes.filter(|(_, write)| !covers_write(row, write.timestamp));
-                LwwMap::of_ascending(lacked.map(|(key, write)| (key.clone(), write.clone())))
-            }
+    /// A replica cannot know of writes that no message has reported. Once all members have stopped
+    /// writing and the result is empty **on each of them**, all have the same values.
+    #[doc(alias("is_synced", "converged"))]
+    pub fn members_behind(&self) -> Vec<u16> {
+        let counts_of = |member| self.progress.row(member).map(counts);
+        let mut all = VersionVector::new();
+        for counts in self.members().filter_map(counts_of) {
+            all.join(&counts);
+        }
+        let is_behind = |member: &u16| {
+            counts_of(*member).is_none_or(|counts| counts != all)
+                || self.diverged.contains(member)
+                || (*member == self.id() && self.phase != Phase::Serving)
         };
-        Ok(LwwMessage {
-            to: peer,
-            progress: self.progress.clone(),
-            entries,
-            checksum: checksum(&self.map),
-        })
+        self.members().filter(is_behind).collect()
     }
 
     /// Returns the members from which this replica needs news, to finish its recovery or else to
-    /// purge all its tombstones. Takes O(n).
+    /// purge all its tombstones.
     pub fn waiting_for(&self) -> Vec<u16> {
         let progress = &self.progress;
         let members_that_fail = |test: &dyn Fn(u16) -> bool| -> Vec<u16> {
@@ -162,9 +187,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
             return self.diverged.iter().copied().collect();
         }
 
-        let writes = self.map.writes().map(|(_, write)| write);
-        let tombstones = writes.filter(|write| write.value.is_none());
-        let Some(newest) = tombstones.map(|write| write.timestamp).max() else {
+        let Some(newest) = self.map.newest_tombstone() else {
             return Vec::new();
         };
 
@@ -199,43 +222,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         self.write(key, None, now_unix_ms)
     }
 
-    /// Merges a message from another member, and reports the keys that changed. The report's
-    /// `grew` is `true` if there is anything new to save.
-    ///
-    /// A message does not name its map, so keep the messages of different maps apart.
-    ///
-    /// # Errors
-    /// Fails if the message is for another member or set of members, or shows that a member has
-    /// lost state without calling [`recover`](Self::recover).
-    pub fn receive(
-        &mut self,
-        message: &LwwMessage<K, V>,
-    ) -> Result<MergeReport<K>, LwwReplicaError> {
-        self.check_recipient(message)?;
-        let sender = &message.progress;
-
-        // A message from before a recovery may hold writes that their author no longer knows.
-        let is_current = self.progress.is_current(sender);
-        let assumed = sender.row(self.id()).filter(|_| is_current);
-        let has_assumed = assumed.is_none_or(|row| *row <= self.progress.own);
-        if !has_assumed || self.phase == Phase::Lost {
-            self.phase = Phase::Lost;
-            return Err(LwwReplicaError::StateLost);
-        }
-
-        let before = self.progress.clone();
-        let mut report = match assumed {
-            Some(_) => self.join_entries(message)?,
-            None => MergeReport::default(),
-        };
-        self.progress.learn(sender);
-        self.renew_promise();
-        report.grew |= self.progress != before;
-        Ok(report)
-    }
-
     /// Discards the tombstones that no member needs any more, and returns their number. It is safe
-    /// to call at any time, and takes O(n).
+    /// to call at any time.
     ///
     /// A tombstone qualifies after about three rounds of messages among all members.
     pub fn purge(&mut self) -> usize {
@@ -248,14 +236,14 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         let horizons = members.map(|member| self.progress.horizon_of(member));
         // An unknown horizon is `None`, which is the least.
         match horizons.min() {
-            Some(Some(horizon)) => self.map.purge(&horizon),
+            Some(Some(horizon)) => self.map.purge(horizon.time()),
             _ => 0,
         }
     }
 
     /// Starts to recover a replica that may be older than a message that it has sent.
     ///
-    /// Call this first on the newest state that you have: a backup, or a [`new`](Self::new) replica
+    /// Call this first on the newest state that you have: a backup, or an empty replica
     /// after a lost disk. Then exchange messages as usual. Reads may be stale and writes fail until
     /// the replica has heard from all members, because any of them may hold its lost writes.
     ///
@@ -275,6 +263,18 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         Ok(())
     }
 
+    /// Makes a replica from [`new`](Self::new) as fast as one in a [group](Self::in_group). This
+    /// takes O(n log n) once, and is saved with the replica.
+    ///
+    /// Version 0.1.4 cannot decode an upgraded replica or its messages, so wait until no member runs
+    /// that version. Members can then upgrade one by one, while the writes go on.
+    pub fn upgrade(&mut self) {
+        if self.progress.form == Form::Released {
+            self.progress.form = Form::Upgraded;
+            self.map.prepare_for(Form::Upgraded);
+        }
+    }
+
     fn write(&mut self, key: K, value: Option<V>, now_unix_ms: u64) -> Result<(), LwwReplicaError> {
         match self.phase {
             Phase::Serving => {}
@@ -286,12 +286,14 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         }
 
         // The promises bound the map's timestamps, unless decoded bytes were corrupt.
-        let to_beat = self.map.timestamp(&key).max(self.map.purged_up_to);
+        let to_beat = self.timestamp(&key).max(self.purged_up_to());
         let mut clock = clock_of(self.id())?;
         clock.resume(self.progress.latest().max(to_beat.unwrap_or_default()));
         let timestamp = clock.tick(now_unix_ms).map_err(LwwReplicaError::Clock)?;
         self.progress.promise(1, timestamp);
-        self.map.write(key, LwwWrite { timestamp, value });
+        self.map
+            .set(key.clone(), Some(LwwWrite { timestamp, value }));
+        self.unsaved.note(&key, self.map.map());
         Ok(())
     }
 
@@ -310,48 +312,6 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         }
     }
 
-    /// Takes over the entries of `message`, and the promises that they fulfil.
-    fn join_entries(
-        &mut self,
-        message: &LwwMessage<K, V>,
-    ) -> Result<MergeReport<K>, LwwReplicaError> {
-        let sender = &message.progress;
-        let promises = self.progress.own.clone().joined(&sender.own);
-        let mut map = self.map.clone();
-        let mut report = map.join_report(&message.entries);
-
-        // A member that has lost state numbers two writes alike. The counters show that at once,
-        // unless writes were overwritten. The checksums show it when both sides have all writes.
-        let timestamps = || map.writes().map(|(_, write)| write.timestamp);
-        let is_continued =
-            |row: &Promises| *row == promises || continues(&promises, row, timestamps());
-        let is_comparable = counts(&promises) == counts(&sender.own);
-        let is_consistent = is_continued(&self.progress.own)
-            && is_continued(&sender.own)
-            && (!is_comparable || checksum(&map) == message.checksum);
-        if !is_consistent && self.diverged.insert(sender.id) {
-            return Err(LwwReplicaError::Diverged { peer: sender.id });
-        }
-        if is_consistent && is_comparable {
-            report.grew |= self.diverged.remove(&sender.id);
-        }
-
-        // A repair brings back writes of this member that its counter must cover again.
-        let has_returned = |(key, write): (&K, &LwwWrite<V>)| {
-            HybridClock::slot_of(write.timestamp) == self.id()
-                && covers_write(&self.progress.own, write.timestamp)
-                && map.timestamp(key) > self.map.timestamp(key)
-        };
-        let is_repaired = message.entries.writes().any(has_returned);
-
-        self.map = map;
-        self.progress.own = promises;
-        if is_repaired {
-            self.progress.raise_counter(self.map.entries.len() as u64);
-        }
-        Ok(report)
-    }
-
     fn check_member(&self, id: u16) -> Result<(), LwwReplicaError> {
         if self.progress.members().any(|member| member == id) {
             return Ok(());
@@ -360,20 +320,38 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         Err(LwwReplicaError::NotAMember { id, members })
     }
 
-    fn check_recipient(&self, message: &LwwMessage<K, V>) -> Result<(), LwwReplicaError> {
-        if !message.progress.members().eq(self.progress.members()) {
+    /// Checks that `peer` has this replica's group and members.
+    fn check_peer(&self, peer: &Progress) -> Result<(), LwwReplicaError> {
+        if peer.form.group() != self.group() {
+            return Err(LwwReplicaError::DifferentGroup {
+                ours: self.group(),
+                theirs: peer.form.group(),
+            });
+        }
+        if !peer.members().eq(self.members()) {
             return Err(LwwReplicaError::DifferentMembers {
-                ours: self.progress.members().collect(),
-                theirs: message.progress.members().collect(),
+                ours: self.members().collect(),
+                theirs: peer.members().collect(),
             });
         }
-        if message.to != self.id() {
-            return Err(LwwReplicaError::WrongRecipient {
-                to: message.to,
-                id: self.id(),
-            });
+        Ok(())
+    }
+}
+
+impl<K: Ord + Clone, V: Ord + Clone> LwwReplica<K, V> {
+    fn of_saved(
+        map: LwwMap<K, V>,
+        progress: Progress,
+        phase: Phase,
+        diverged: BTreeSet<u16>,
+    ) -> Self {
+        Self {
+            map: Entries::new(map, progress.form),
+            unsaved: Unsaved::nothing(&progress, phase, &diverged),
+            progress,
+            phase,
+            diverged,
         }
-        self.check_member(message.progress.id)
     }
 }
 
@@ -381,21 +359,33 @@ impl<K: Ord + Clone, V: Ord + Clone> Deref for LwwReplica<K, V> {
     type Target = LwwMap<K, V>;
 
     fn deref(&self) -> &Self::Target {
-        &self.map
+        self.map.map()
     }
 }
 
-/// Hashes the timestamps of the values, which identify their writes.
-fn checksum<K: Ord + Clone, V: Ord + Clone>(map: &LwwMap<K, V>) -> u32 {
-    /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
-    const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
-
-    let mut hash = 0_u64;
-    for (_, write) in map.writes().filter(|(_, write)| write.value.is_some()) {
-        let Timestamp(time) = write.timestamp;
-        hash = (hash.rotate_left(32) ^ time).wrapping_mul(FACTOR);
+#[cfg(feature = "serde")]
+impl<'de, K, V> serde::Deserialize<'de> for LwwReplica<K, V>
+where
+    K: Ord + Clone + serde::Deserialize<'de>,
+    V: Ord + Clone + serde::Deserialize<'de>,
+{
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename = "LwwReplica")]
+        struct Saved<K: Ord + Clone, V: Ord + Clone> {
+            map: LwwMap<K, V>,
+            progress: Progress,
+            phase: Phase,
+            diverged: BTreeSet<u16>,
+        }
+        let saved = Saved::deserialize(deserializer)?;
+        Ok(Self::of_saved(
+            saved.map,
+            saved.progress,
+            saved.phase,
+            saved.diverged,
+        ))
     }
-    (hash >> 32) as u32
 }
 
 /// Returns a clock without a drift bound: refusing a member's writes would stop all purging.

@@ -1,5 +1,7 @@
 //! The errors of an `LwwReplica`.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::clock::{ClockError, HybridClock};
@@ -28,6 +30,20 @@ pub enum LwwReplicaError {
         ours: Vec<u16>,
         /// The members of the sender's set.
         theirs: Vec<u16>,
+    },
+    /// The sender of a message belongs to another [group](super::LwwReplica::in_group). It is a
+    /// replica of another map, or was restored from a backup of an earlier set of members.
+    #[error(
+        "the sender is in {}, but this replica is in {}; if either was restored from a backup of \
+         an earlier group, start it empty and call `recover`",
+        describe(*.theirs),
+        describe(*.ours)
+    )]
+    DifferentGroup {
+        /// The group of this replica, if it has one.
+        ours: Option<u64>,
+        /// The group of the sender, if it has one.
+        theirs: Option<u64>,
     },
     /// The message was made for another member, so it may omit entries that this one lacks.
     #[error("the message is for replica {to}, but this is replica {id}")]
@@ -69,4 +85,22 @@ pub enum LwwReplicaError {
     /// The time is after the year 2159, probably because it is not in milliseconds.
     #[error("{0}; pass the time in milliseconds since 1970")]
     Clock(ClockError),
+    /// The record is from the log of another member, group or set of members.
+    #[error(
+        "the record is from another member, group or set of members; its member has the ID {id}"
+    )]
+    ForeignLog {
+        /// The ID of the member that made the record.
+        id: u16,
+    },
+    /// The record does not follow the snapshot and the records that were replayed before it.
+    #[error(
+        "the record does not follow this replica's state, because an earlier record is missing or \
+         the snapshot is from another log; call `recover`, save a snapshot and empty the log"
+    )]
+    GapInLog,
+}
+
+fn describe(group: Option<u64>) -> String {
+    group.map_or_else(|| "no group".into(), |group| format!("group {group}"))
 }

@@ -8,6 +8,9 @@
 //! A row only grows, unless its member loses state. That member then adds an incarnation to the
 //! view, and every member that learns of it forgets the others' rows and ignores older messages.
 
+#[cfg(feature = "serde")]
+mod wire;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::causal::{CausalContext, ReplicaId, VersionVector};
@@ -15,25 +18,46 @@ use crate::clock::{HybridClock, Timestamp};
 use crate::lattice::Lattice as _;
 use crate::store::{Horizon, OwnerView, Promise, Promises};
 
+/// Which checksum a member sends, and whose messages it accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    /// The form of version 0.1.4. Each checksum takes a pass over the map.
+    Released,
+    /// The member keeps an index, and sends the checksum that the index maintains.
+    Upgraded,
+    /// The member is upgraded, and accepts only messages of this group.
+    Group(u64),
+}
+
+impl Form {
+    pub(super) const fn group(self) -> Option<u64> {
+        match self {
+            Self::Group(group) => Some(group),
+            Self::Released | Self::Upgraded => None,
+        }
+    }
+}
+
 /// One member's knowledge of all rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Progress {
     pub(super) id: u16,
     members: BTreeSet<u16>,
+    pub(super) form: Form,
     /// Has an incarnation for each recovery of each member.
-    view: OwnerView,
+    pub(super) view: OwnerView,
     pub(super) own: Promises,
     /// The rows that the other members have reported in this view.
     others: BTreeMap<ReplicaId, Promises>,
 }
 
 impl Progress {
-    pub(super) fn new(id: u16, members: BTreeSet<u16>) -> Self {
+    pub(super) fn new(id: u16, members: BTreeSet<u16>, form: Form) -> Self {
         let others = members.iter().filter(|member| **member != id);
         let others = others.map(|member| (writer(*member), Promises::default()));
         Self {
             id,
+            form,
             view: OwnerView::default(),
             own: Promises::default(),
             others: others.collect(),
@@ -41,7 +65,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn members(&self) -> impl Iterator<Item = u16> + '_ {
+    pub(super) fn members(&self) -> impl ExactSizeIterator<Item = u16> + '_ {
         self.members.iter().copied()
     }
 
@@ -130,8 +154,12 @@ fn writer(member: u16) -> ReplicaId {
 
 /// Returns whether `row` covers all writes of `member` up to `time`.
 pub(super) fn covers(row: &Promises, member: u16, time: Timestamp) -> bool {
-    row.of(writer(member))
-        .is_some_and(|promise| promise.time >= time)
+    promised_time(row, member) >= Some(time)
+}
+
+/// Returns the time up to which `row` covers the writes of `member`.
+pub(super) fn promised_time(row: &Promises, member: u16) -> Option<Timestamp> {
+    row.of(writer(member)).map(|promise| promise.time)
 }
 
 /// Returns whether `row` covers the write with this timestamp, whose slot names the writer.
@@ -146,14 +174,14 @@ pub(super) fn counts(row: &Promises) -> VersionVector {
         .collect()
 }
 
-/// Returns whether the `writes` that only `later` covers fit between the counters of the two rows.
+/// Returns whether the `writes`, which only `later` covers, fit between the counters of the two rows.
 pub(super) fn continues(
     later: &Promises,
     earlier: &Promises,
     writes: impl Iterator<Item = Timestamp>,
 ) -> bool {
     let mut least = counts(earlier);
-    for timestamp in writes.filter(|timestamp| !covers_write(earlier, *timestamp)) {
+    for timestamp in writes {
         if least
             .try_increment(writer(HybridClock::slot_of(timestamp)))
             .is_err()
