@@ -75,6 +75,7 @@ mod growth;
 mod harness;
 mod history;
 mod lattices;
+mod panics;
 #[cfg(feature = "cluster")]
 mod recording;
 mod report;
@@ -125,6 +126,7 @@ pub(crate) use violation::check_equal;
 pub mod internal {
     pub use super::harness::orders::check_some_order;
     pub use super::recording::Recording;
+    pub use super::report::place::side_by_side;
 }
 use violation::{Inputs, check_below, check_specified, violated};
 

@@ -41,6 +41,10 @@ fn the_examples_of_crdt_hold() {
             "shopping_cart",
             "offline_document",
             "presence",
+            "settings",
+            "dynamo_cart",
+            "player_stats",
+            "replica_log",
         ],
     );
 }

@@ -215,6 +215,20 @@ fn simulator_shortens_a_failure_in_a_large_state_within_its_budget() {
     assert!(operations.get() < 3_000, "{operations:?}");
 }
 
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn simulator_shortens_a_failure_in_a_document_of_many_kilobytes_in_a_few_runs() {
+    let operations = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&operations);
+    let test = DocumentTest::new(move |party: &mut Edit<'_, Party>, _: Op| {
+        counted.set(counted.get() + 1);
+        party.notes().push_str(&"a".repeat(500));
+    });
+    let test = test.invariant("short", |party| party.notes.len() < 50_000);
+    assert!(test.check(0..1).unwrap_err().violation.contains("short"));
+    assert!(operations.get() < 800, "{operations:?}");
+}
+
 /// Runs `test` with the URLs of three nodes, whose threads have the name `node`.
 fn with_cluster(
     test: impl AsyncFnOnce(&Cluster<Documents>, &[String]) -> TestResult,

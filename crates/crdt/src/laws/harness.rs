@@ -8,6 +8,7 @@ mod large;
 mod messages;
 pub(super) mod orders;
 mod summary;
+mod times;
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -19,8 +20,9 @@ use core::fmt::{self, Debug};
 
 use super::history::MAX_RUN_CHANGES;
 use super::run::Checked;
-use super::{Event, History, check_equal, check_specified};
+use super::{Event, History, check_equal, check_lattice, check_specified};
 use crate::causal::ReplicaId;
+use crate::lattice::Lattice;
 pub use messages::Delivery;
 use messages::Message;
 pub use summary::Summary;
@@ -38,6 +40,7 @@ type Take<T> = dyn Fn(&mut T) -> Rc<dyn Message<T>>;
 /// Checks a state, and calls the function if it cannot decide.
 type Property<T, Op> = dyn Fn(&T, &History<'_, Op>, &dyn Fn()) -> Checked;
 type RoundTrip<T> = dyn Fn(&T, ReplicaId) -> Result<T, String>;
+type LatticeLaws<T> = fn(&T, &T, &T) -> Checked;
 type Order<T> = fn(&T, &T) -> Option<Ordering>;
 
 /// What an operation returns for the other replicas.
@@ -60,6 +63,7 @@ enum Output<T> {
 ///
 /// | Your type | Constructor |
 /// |---|---|
+/// | implements [`Lattice`] | [`for_lattice`](Self::for_lattice) |
 /// | merges states | [`new`](Self::new), or [`without_clone`](Self::without_clone) |
 /// | returns deltas that are states | [`with_deltas`](Self::with_deltas) |
 /// | sends operations, or deltas of their own type | [`with_messages`](Self::with_messages) |
@@ -98,6 +102,7 @@ pub struct Harness<T, Op> {
     take: Option<Box<Take<T>>>,
     equal: fn(&T, &T) -> bool,
     order: Option<Order<T>>,
+    lattice_laws: Option<LatticeLaws<T>>,
     properties: Vec<Box<Property<T, Op>>>,
     round_trip: Option<Box<RoundTrip<T>>>,
     has_hostile_clocks: bool,
@@ -105,6 +110,26 @@ pub struct Harness<T, Op> {
     /// The number of replicas of an additional run, or 0.
     crowd: u8,
     large_changes: usize,
+}
+
+impl<T: Lattice + 'static, Op: Debug> Harness<T, Op> {
+    /// Creates a harness for a [`Lattice`], in which `apply` performs `event.op`.
+    ///
+    /// Besides the laws of [`new`](Self::new), it checks those of [`check_lattice`]: the result of
+    /// `join`, the order, and that `default()` is below every state.
+    ///
+    /// ```
+    /// use crdt::{GSet, laws::Harness};
+    ///
+    /// Harness::<GSet<u8>, u8>::for_lattice(|set, event| _ = set.insert(event.op)).check()?;
+    /// # Ok::<(), crdt::laws::LawViolation>(())
+    /// ```
+    pub fn for_lattice(apply: impl Fn(&mut T, &Event<Op>) + 'static) -> Self {
+        Self {
+            lattice_laws: Some(check_lattice),
+            ..Self::new(|_| T::default(), T::join, apply)
+        }
+    }
 }
 
 impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
@@ -184,6 +209,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             take: None,
             equal: T::eq,
             order: None,
+            lattice_laws: None,
             properties: Vec::new(),
             round_trip: None,
             has_hostile_clocks: false,
@@ -313,11 +339,15 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// Sets the number of operations in a large run: 250 by default, at most 512, or 0 for no large
     /// runs.
     ///
-    /// About one random script in eight also seeds such a run. A script whose indices are all in
+    /// About one random script in five also seeds such a run. A script whose indices are all in
     /// range, such as one from a report, never does. The operations have mostly distinct values,
     /// and replicas merge at many sizes. That finds the bugs of types that behave differently above
     /// some size, such as sketches and top-k lists. If that size is near 512 or above, lower it for
     /// the test.
+    ///
+    /// An operation that panics in a large run only ends that run, because its type may have a
+    /// capacity. The [`summary`](Self::summary) counts those runs. A fuzzer stops at any panic, so
+    /// pass it a number that the type can hold.
     pub fn large_runs(mut self, operations: usize) -> Self {
         self.large_changes = operations.min(MAX_RUN_CHANGES);
         self

@@ -92,6 +92,9 @@ impl<O> Event<O> {
 
     /// Returns the reading of the replica's clock, which is at least 1. Concurrent changes often
     /// have equal times.
+    ///
+    /// The readings are small. If a state stores them unchanged and shows them in its `Debug` form,
+    /// a [`Harness`](super::Harness) repeats each script with readings of 60 bits.
     pub const fn time(&self) -> Timestamp {
         self.time
     }

@@ -1,6 +1,7 @@
 //! Describes a failing script. Reports name a replica by its ID and a change by its dot.
 
 mod brief;
+pub(super) mod place;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -36,19 +37,19 @@ pub(super) struct Transcript<'a> {
 
 impl Transcript<'_> {
     pub(super) fn add_to(&self, mut violation: LawViolation, script: &Script) -> LawViolation {
-        if self.is_brief {
-            violation.states = brief::abridge(&violation.states);
-        }
         violation.states += match script.steps.len() {
             0 => "\nin new replicas",
-            _ if self.is_brief => "\nin this history of a large run (see `Harness::large_runs`):",
+            _ if self.traits.is_large => {
+                "\nin this history of a large run (see `Harness::large_runs`):"
+            }
+            _ if self.traits.has_realistic_times => "\nin this history, with times of 60 bits:",
             _ => "\nin this history:",
         };
         if self.is_brief {
             violation.states += &self.describe_briefly();
         } else {
             for action in self.actions {
-                violation.states += &format!("\n  {}", self.describe(*action));
+                violation.states += &format!("\n  {}", place::cut(&self.describe(*action)));
             }
         }
         if let Some(deliveries) = self.exchange {
@@ -132,7 +133,7 @@ impl Transcript<'_> {
             return "a change whose operation could not be generated".into();
         };
         let change = &self.tracker.changes[index];
-        let time = change.choice.time.0;
+        let time = self.traits.time_of(change.choice).0;
         format!("change {} at time {time}: {}", change.dot, operation.shown)
     }
 

@@ -10,9 +10,10 @@ use foldhash::quality::FixedState;
 use super::action::Replayed;
 use super::history::{EventSet, MAX_CHANGES, MAX_RUN_CHANGES};
 use super::report::{Operation, Transcript};
-use super::tracker::{Tracker, id_of};
+use super::tracker::{Tracker, id_of, realistic};
 use super::{Action, Choice, Event, History, LawViolation, Script, Step, check_equal};
 use crate::causal::ReplicaId;
+use crate::clock::Timestamp;
 
 /// The report of a large run with more changes than this leaves out the result of each.
 const MAX_DETAILED_CHANGES: usize = 8;
@@ -23,6 +24,8 @@ pub(super) type Checked<T = ()> = Result<T, LawViolation>;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Traits {
     pub(super) has_hostile_clocks: bool,
+    /// Whether events have times of 60 bits instead of small numbers.
+    pub(super) has_realistic_times: bool,
     /// Whether a replica is saved and reopened when it joins its own state.
     pub(super) reopens: bool,
     /// Whether deltas are messages of their own type. The run then ends by delivering them all.
@@ -36,6 +39,17 @@ pub(super) struct Traits {
     /// Whether the history is long. It then has no deliveries of single deltas, is checked
     /// fully only after each burst of changes, and is reported briefly.
     pub(super) is_large: bool,
+}
+
+impl Traits {
+    /// Returns the time of the event that a change becomes.
+    pub(super) fn time_of(self, choice: Choice) -> Timestamp {
+        if self.has_realistic_times {
+            realistic(choice.time)
+        } else {
+            choice.time
+        }
+    }
 }
 
 /// A type under test, as the engine sees it. Each method checks the laws that apply to its step.
@@ -221,7 +235,8 @@ impl<'a, D: Driver> Run<'a, D> {
 
     fn change(&mut self, at: usize, what: u8, which: u8, is_checked: bool) -> Checked {
         let index = self.events.len();
-        let event = self.tracker.change(at, what, which);
+        let mut event = self.tracker.change(at, what, which);
+        event.time = self.traits.time_of(event.op);
         let seen = event.seen;
         self.events.push(event.map(|choice| self.driver.op(choice)));
 

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::iter;
 use core::ops::Range;
 
+use super::panics::catching;
 use super::run::{Checked, Driver, Run};
 use super::{LawViolation, Script, Step};
 use crate::traits::sample::WIDE;
@@ -87,29 +88,10 @@ fn grouped_by_replica(steps: &[Step]) -> Vec<Step> {
     grouped
 }
 
-/// Checks `script`. Where `std` is available, a panic is a violation, so that it gets a report.
+/// Checks `script`. A panic is a violation too.
 pub(super) fn attempt(driver: &impl Driver, script: &Script) -> Checked {
     let mut run = Run::new(driver, script.replicas);
     catching(&mut || run.check(&script.steps)).map_err(|violation| run.report(violation))
-}
-
-#[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
-pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
-    use alloc::string::String;
-
-    std::panic::catch_unwind(core::panic::AssertUnwindSafe(check)).unwrap_or_else(|panic| {
-        let message = panic.downcast_ref().map(String::as_str);
-        let message = message.or(panic.downcast_ref().copied());
-        Err(LawViolation::new(
-            "the code under test does not panic",
-            alloc::format!("  panic = {:?}", message.unwrap_or_default()),
-        ))
-    })
-}
-
-#[cfg(not(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck")))]
-pub(super) fn catching(check: &mut dyn FnMut() -> Checked) -> Checked {
-    check()
 }
 
 /// Iterates over simpler scripts: with fewer steps, then fewer replicas, then smaller choices.

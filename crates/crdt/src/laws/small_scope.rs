@@ -4,8 +4,8 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use crate::lattice::Lattice;
+use crate::laws::panics::catching;
 use crate::laws::run::{Checked, Driver, Run, Traits};
-use crate::laws::shrink::catching;
 use crate::laws::subject::driver::{
     SubjectDriver, check_differences, check_orders, converge, hash_of,
 };

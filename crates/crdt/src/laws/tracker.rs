@@ -236,6 +236,16 @@ impl Tracker {
     }
 }
 
+/// Spreads a clock's readings over the range of a hybrid clock in 2026, in the same order. The gaps
+/// vanish in an `f64`, vanish in a `u32`, and wrap a `u32` around.
+pub(super) fn realistic(Timestamp(time): Timestamp) -> Timestamp {
+    const FIRST: u64 = 0x0c00_0000_7070_7070;
+    const GAPS: [u64; 3] = [1, 1 << 32, 0xb000_0000];
+
+    let gaps = GAPS.iter().cycle().take(time as usize - 1);
+    Timestamp(FIRST + gaps.sum::<u64>())
+}
+
 /// Returns the ID of the replica that a script calls `index`.
 pub(super) fn id_of(index: impl Into<usize>) -> ReplicaId {
     ReplicaId(index.into() as u64 + 1)

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
+use super::report::place::side_by_side;
 use super::report::{REPLAY, write_replay};
 use super::{History, Script};
 
@@ -17,7 +18,8 @@ pub struct LawViolation {
     /// The name of the violated law.
     pub law: &'static str,
     /// The law as a formula, followed by one `label = value` line for each input and result,
-    /// and one line for each step of the script. A [`Harness`](super::Harness) adds a regression
+    /// and one line for each step of the script. Long lines are cut, and the place where the two
+    /// sides differ follows them. A [`Harness`](super::Harness) adds a regression
     /// test.
     pub states: String,
     /// The script that reproduces the violation, up to the failing step. `None` if the check ran no
@@ -122,9 +124,7 @@ pub(super) fn violated(
     relation: &str,
     right: (&str, &dyn Debug),
 ) -> LawViolation {
-    let mut states = format!("  required: {} {relation} {}", left.0, right.0);
-    for (label, value) in inputs.iter().chain(&[left, right]) {
-        states += &format!("\n  {label} = {value:?}");
-    }
-    LawViolation::new(law, states)
+    let formula = format!("  required: {} {relation} {}", left.0, right.0);
+    let values = side_by_side(&[inputs, &[left, right]].concat());
+    LawViolation::new(law, formula + &values)
 }

@@ -25,6 +25,9 @@ pub(crate) enum Spread {
     Mixed,
     /// The whole range of each type, as for hashes.
     Whole,
+    /// Numbers below 1,000, except that some values of each operation are constant. Bit `n` of the
+    /// mask stands for its value `n`. That puts all operations under one key.
+    OneKey(u8),
 }
 
 impl Spread {
@@ -117,6 +120,12 @@ impl Choices {
 
     /// Returns one of `small`. If wide values are allowed, half of the calls use `wide` instead.
     fn small_or<T: Copy>(&mut self, small: &[T], wide: fn(&mut Self) -> T) -> T {
+        if let Some(Spread::OneKey(mask)) = self.spread {
+            self.spread = Some(Spread::OneKey(mask >> 1));
+            if mask & 1 != 0 {
+                return small[small.len() / 2];
+            }
+        }
         if self
             .spread
             .is_some_and(|spread| spread != Spread::Mixed || self.pick(2) == 0)

@@ -7,6 +7,7 @@
 mod causes;
 mod harness;
 mod options;
+mod real_types;
 mod regressions;
 mod searches;
 mod subjects;

@@ -1,7 +1,7 @@
 //! The simulator for a user's own document type.
 
 use crdt::document::cluster::DocumentType;
-use crdt::laws::internal::check_some_order;
+use crdt::laws::internal::{check_some_order, side_by_side};
 use crdt::laws::{Event, History, Sample};
 use crdt::{Edit, Text};
 use std::cell::RefCell;
@@ -23,7 +23,8 @@ use super::workload::{Documents, Log, Own};
 /// The most runs that shrinking a failure may take.
 const SHRINKING_RUNS: usize = 300;
 
-/// The most operations in all of those runs, which are about as many as in ten whole runs.
+/// The most operations in all of those runs, which are about as many as in ten whole runs on a
+/// small document.
 const SHRINKING_OPERATIONS: usize = 2_000;
 
 type Apply<T, Op> = dyn Fn(&mut Edit<'_, T>, Op);
@@ -104,9 +105,13 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
             let value = value(copy);
             let expected = expected(history);
             (value == expected).then_some(true).ok_or_else(|| {
+                let values = [
+                    ("value(copy)", &value as _),
+                    ("expected(history)", &expected as _),
+                ];
                 format!(
-                    "the value differs from the specification\n  value(copy) = {value:?}\n  \
-                     expected(history) = {expected:?}"
+                    "the value differs from the specification{}",
+                    side_by_side(&values)
                 )
             })
         }));
@@ -145,7 +150,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
     /// operations and the version of this crate stay the same.
     ///
     /// A violation and its seed go to standard error at once. Shortening its schedule then performs
-    /// at most about 2,000 operations.
+    /// at most about 2,000 operations, and fewer on a large document.
     ///
     /// # Errors
     /// The first failure, with its seed and a shortened schedule. It is also a failure if no
@@ -202,7 +207,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug + 'static> DocumentTest<T, Op> {
                 return false;
             }
             let log = self.replay(candidate);
-            operations += log.operations;
+            operations += log.work;
             log.violation.is_some_and(|found| kind(&found) == original)
         };
         let short = shrink_with(schedule, SHRINKING_RUNS, fails);

@@ -7,13 +7,15 @@ use core::fmt::Debug;
 use core::slice::from_ref;
 
 use super::clones::EXTRA_CHANGES;
-use super::driver::{Mode, Pass};
+use super::driver::{Mode, Pass, within_range};
 use super::summary::{Summary, Tally};
 use super::{Harness, MAX_CROWD};
 use crate::laws::action::into_steps;
+use crate::laws::panics::catching;
 use crate::laws::run::{Checked, Run};
-use crate::laws::shrink::{attempt, catching, shrinking};
-use crate::laws::{Action, Choice, Choices, LawViolation, Sample, Script, Step};
+use crate::laws::shrink::{attempt, shrinking};
+use crate::laws::tracker::Tracker;
+use crate::laws::{Action, Choice, Choices, Event, LawViolation, Sample, Script, Step};
 use crate::traits::sample::Spread;
 
 /// The number of operations in a run on one replica.
@@ -162,19 +164,9 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             ));
         }
         let (steps, mut operations) = into_steps(replicas, actions)?;
-
-        // The history may come from a large run, which compares other states.
         let plain: Vec<Step> = steps.iter().map(|replayed| replayed.step).collect();
-        let may_be_large = !plain
-            .iter()
-            .any(|step| matches!(step, Step::Deliver { .. }));
-        let ordinary = self.modes().map(|mode| (mode, false));
-        let large = self
-            .modes()
-            .filter(|_| may_be_large)
-            .map(|mode| (mode, true));
 
-        for (mode, is_large) in ordinary.chain(large) {
+        let play = |mode, is_large, has_realistic_times, operations: Vec<Op>| {
             let unused = RefCell::new(operations.into_iter());
             let next = |_| {
                 unused
@@ -184,22 +176,40 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             };
             let pass = Pass {
                 is_large,
+                has_realistic_times,
                 is_exhaustive: !is_large && steps.len() <= MAX_EXHAUSTIVE_STEPS,
                 ..self.pass(mode, &next)
             };
             let mut run = Run::among(&pass, replicas.into());
-            let mut play = || {
+            let result = catching(&mut || {
                 if is_large {
                     run.check(&plain)
                 } else {
                     run.replay(&steps)
                 }
-            };
-            catching(&mut play).map_err(|violation| LawViolation {
+            });
+            within_range(result).map_err(|violation| LawViolation {
                 script: None,
                 ..run.report(violation)
             })?;
-            operations = run.events.into_iter().map(|event| event.op).collect();
+            let has_whole_times = self.stores_whole_times(&mut run.events);
+            let used = run.events.into_iter().map(|event| event.op);
+            Ok((used.chain(unused.take()).collect(), has_whole_times))
+        };
+
+        // The history may come from a large run, which compares other states.
+        let may_be_large = !plain
+            .iter()
+            .any(|step| matches!(step, Step::Deliver { .. }));
+        for mode in self.modes() {
+            let has_whole_times;
+            (operations, has_whole_times) = play(mode, false, false, operations)?;
+            if has_whole_times {
+                (operations, _) = play(mode, false, true, operations)?;
+            }
+        }
+        for mode in self.modes().filter(|_| may_be_large) {
+            (operations, _) = play(mode, true, false, operations)?;
         }
         Ok(())
     }
@@ -235,6 +245,15 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         let changes = changes.filter(|step| matches!(step, Step::Change { .. }));
         if changes.clone().next().is_none() {
             return Ok(());
+        }
+        if self.stores_whole_times(&mut events_of(&script, &op)) {
+            for mode in self.modes() {
+                let pass = Pass {
+                    has_realistic_times: true,
+                    ..operations.reported(self.pass(mode, &op))
+                };
+                within_range(attempt(&pass, &script))?;
+            }
         }
         for mode in self.modes() {
             let pass = operations.reported(self.pass(mode, &op));
@@ -272,6 +291,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             literal: None,
             mode,
             is_large: false,
+            has_realistic_times: false,
             is_exhaustive: false,
             tally: None,
         }
@@ -281,6 +301,18 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 /// Returns the one of `operations` that `choice` selects.
 pub(super) fn select<Op: Clone>(operations: &[Op], choice: Choice) -> Op {
     operations[usize::from(choice.number()) % operations.len()].clone()
+}
+
+/// Returns an event for each change of a resolved script.
+fn events_of<Op>(script: &Script, op: &dyn Fn(Choice) -> Op) -> Vec<Event<Op>> {
+    let mut tracker = Tracker::new(script.replica_count(), false);
+    let mut events = Vec::new();
+    for step in &script.steps {
+        if let Step::Change { at, what, which } = *step {
+            events.push(tracker.change(at.into(), what, which).map(op));
+        }
+    }
+    events
 }
 
 /// Returns the steps of a resolved script, after one of the `changes` on each further replica.

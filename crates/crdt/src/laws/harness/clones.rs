@@ -4,8 +4,8 @@ use alloc::format;
 use core::fmt::Debug;
 
 use super::Harness;
+use crate::laws::panics::catching;
 use crate::laws::run::Checked;
-use crate::laws::shrink::catching;
 use crate::laws::tracker::{Tracker, id_of};
 use crate::laws::{Choice, LawViolation, Script, Step};
 

@@ -12,6 +12,7 @@ use super::{Delivery, Harness, MAX_CROWD, Message, Output};
 use crate::causal::ReplicaId;
 use crate::lattice::order_of_inclusion;
 use crate::laws::history::MAX_CHANGES;
+use crate::laws::panics::{PANIC, catching};
 use crate::laws::run::{Checked, Driver, Run, Traits, distinct};
 use crate::laws::tracker::id_of;
 use crate::laws::{Choice, Event, History, Inputs, LawViolation, check_equal, check_merge};
@@ -27,6 +28,17 @@ const LARGE_TRIPLES: usize = 12;
 const WITNESSES: usize = 4;
 
 const SURVIVES: &str = "an operation survives a join with the previous state";
+
+/// Stands for a law where an operation has panicked on inputs that its type need not accept.
+const OUT_OF_RANGE: &str = "an operation accepts large states and times";
+
+/// Returns `Ok` for a run that has passed, or that an operation has ended by exceeding a bound.
+pub(super) fn within_range(result: Checked) -> Checked {
+    match result {
+        Err(violation) if violation.law == OUT_OF_RANGE => Ok(()),
+        result => result,
+    }
+}
 
 /// What a change yields for the other replicas.
 #[derive(Clone, Copy, PartialEq)]
@@ -45,6 +57,7 @@ pub(super) struct Pass<'a, T, Op> {
     pub(super) literal: Option<fn(&Op) -> Option<String>>,
     pub(super) mode: Mode,
     pub(super) is_large: bool,
+    pub(super) has_realistic_times: bool,
     /// Whether all triples of states are checked, however many there are.
     pub(super) is_exhaustive: bool,
     pub(super) tally: Option<&'a RefCell<Tally>>,
@@ -189,6 +202,7 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
         let delivery = harness.delivery.filter(|_| self.mode == Mode::Deltas);
         Traits {
             has_hostile_clocks: harness.has_hostile_clocks,
+            has_realistic_times: self.has_realistic_times,
             reopens: harness.round_trip.is_some(),
             has_messages: delivery.is_some(),
             has_only_messages: harness.merge.is_none(),
@@ -281,6 +295,9 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
         if !self.is_large || replica.join(received)? != received.join(replica)? {
             check_merge([replica, received, received], &State::join)?;
         }
+        if let Some(check) = self.harness.lattice_laws {
+            check(&replica.value, &received.value, &received.value)?;
+        }
         replica.merge(received)
     }
 
@@ -334,7 +351,18 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
 
     fn perform(&self, replica: &mut State<'_, T, Op>, event: &Event<Op>) -> Checked<Output<T>> {
         let before = self.note(|tally| tally.note_state(replica));
-        let output = (self.harness.apply)(&mut replica.value, event)?;
+        let mut output = Output::Nothing;
+        let result = catching(&mut || {
+            output = (self.harness.apply)(&mut replica.value, event)?;
+            Ok(())
+        });
+        if let Err(mut violation) = result {
+            if violation.law == PANIC && (self.is_large || self.has_realistic_times) {
+                violation.law = OUT_OF_RANGE;
+                self.note(Tally::note_out_of_range);
+            }
+            return Err(violation);
+        }
         self.note(|tally| {
             let has_effect = Some(tally.note_state(replica)) != before;
             tally.note_operation(&event.op, has_effect);
@@ -366,6 +394,9 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
             };
             let [a, b, c] = triple.map(|i| &states[i % count]);
             check_merge([a, b, c], &State::join)?;
+            if let Some(check) = self.harness.lattice_laws {
+                check(&a.value, &b.value, &c.value)?;
+            }
             if let Some(compare) = self.harness.order {
                 let joined = a.join(b)?;
                 let order = order_of_inclusion(joined == *b, joined == *a);

@@ -10,21 +10,31 @@ use core::fmt::Debug;
 
 use super::Harness;
 use super::checks::Operations;
-use super::driver::Pass;
+use super::driver::{Pass, within_range};
+use crate::laws::panics::{PANIC, catching};
 use crate::laws::run::{Checked, Run};
-use crate::laws::shrink::{catching, shorten};
+use crate::laws::shrink::shorten;
 use crate::laws::tracker::{Tracker, id_of};
 use crate::laws::{Choice, Choices, LawViolation, Script, Step};
 use crate::traits::sample::Spread;
 
-/// One script in this many has a large run.
-const SCRIPTS_PER_RUN: usize = 8;
+/// Of this many scripts, two have a large run over many keys, and one has a run under one key.
+const SCRIPTS_PER_CYCLE: usize = 16;
 
 const SPREADS: [Spread; 4] = [
     Spread::Dozens,
     Spread::Hundreds,
     Spread::Mixed,
     Spread::Whole,
+];
+
+/// Most operations name their key first.
+const ONE_KEY_SPREADS: [Spread; 5] = [
+    Spread::OneKey(0b1),
+    Spread::OneKey(0b1),
+    Spread::OneKey(0b10),
+    Spread::OneKey(0b11),
+    Spread::OneKey(0b100),
 ];
 
 const REPLICAS: usize = 3;
@@ -42,13 +52,17 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// Checks the large run of `script`, if it has one, and shortens a failure.
     pub(super) fn check_large(&self, script: &Script, operations: &Operations<'_, Op>) -> Checked {
         let mut choices = choices_of(script);
-        let is_chosen = choices.pick(SCRIPTS_PER_RUN) == 0;
+        let spreads: &[Spread] = match choices.pick(SCRIPTS_PER_CYCLE) {
+            0 | 8 => &SPREADS,
+            1 => &ONE_KEY_SPREADS,
+            _ => return Ok(()),
+        };
         // Random scripts have indices that wrap around. Those from a person or a shrinker do not.
-        if !is_chosen || *script == script.resolved() || self.large_changes == 0 {
+        if *script == script.resolved() || self.large_changes == 0 {
             return Ok(());
         }
 
-        let spread = SPREADS[choices.pick(SPREADS.len())];
+        let spread = spreads[choices.pick(spreads.len())];
         let op = |choice| (operations.select)(choice, Some(spread));
         let steps = self.large_steps(&mut choices, &op);
 
@@ -59,7 +73,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             };
             let play = |steps: &[Step]| {
                 let mut run = Run::among(&pass, REPLICAS);
-                catching(&mut || run.check(steps)).map_err(|violation| run.report(violation))
+                within_range(catching(&mut || run.check(steps))).map_err(|it| run.report(it))
             };
             play(&steps).map_err(|violation| LawViolation {
                 script: Some(script.clone()),
@@ -104,9 +118,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
     /// Returns whether the operation of `seed` lengthens the `Debug` form of a small state.
     fn grows(&self, earlier: &[Seed], seed: Seed, op: &dyn Fn(Choice) -> Op) -> bool {
-        // An operation that fails is taken, so that the run reports it with its history.
-        let mut is_longer = true;
-        let _failure = catching(&mut || {
+        let mut is_longer = false;
+        let result = catching(&mut || {
             let mut tracker = Tracker::new(1, false);
             let mut state = (self.new)(id_of(0_u8));
             let mut apply = |state: &mut T, [what, which]: Seed| {
@@ -120,7 +133,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             is_longer = format!("{state:?}").len() > before;
             Ok(())
         });
-        is_longer
+        // An operation that breaks a law is taken, so that the run reports it. A panic would end the run.
+        is_longer || result.is_err_and(|violation| violation.law != PANIC)
     }
 }
 

@@ -8,6 +8,8 @@ use core::fmt::{self, Debug};
 use core::hash::BuildHasher as _;
 use foldhash::quality::FixedState;
 
+use crate::laws::report::place::outside_quotes;
+
 /// What a passed check has covered, from [`Harness::summary`](super::Harness::summary).
 ///
 /// The figures are a guide, and may change between versions of this crate. States count as
@@ -25,10 +27,14 @@ pub struct Summary {
     /// How often a replica received a change that was concurrent with one that it had.
     pub concurrent_merges: usize,
     /// The kinds of operation that never changed a state, and so were not tested. A kind is the
-    /// name of an enum's variant or of a struct, and otherwise `_`.
+    /// name of an enum's variant or of a struct, and otherwise `_`. A kind within another looks like
+    /// `Cart(Clear)`.
     pub ineffective_operations: Vec<String>,
     /// How often the search of [`some_order`](super::Harness::some_order) ended without a result.
     pub undecided_orders: usize,
+    /// How often an operation panicked in a [large run](super::Harness::large_runs) or on a time of
+    /// 60 bits, which ended that run early.
+    pub runs_ended_by_a_panic: usize,
 }
 
 impl fmt::Display for Summary {
@@ -46,9 +52,19 @@ impl fmt::Display for Summary {
             let count = self.undecided_orders;
             write!(f, "\nvalues with too many orders to search: {count}")?;
         }
+        if self.runs_ended_by_a_panic > 0 {
+            let count = self.runs_ended_by_a_panic;
+            write!(
+                f,
+                "\nlarge runs that a panic of an operation ended: {count}"
+            )?;
+        }
         Ok(())
     }
 }
+
+/// The name of a variant or a struct in an operation, after the names of those around it.
+type Kind = Vec<String>;
 
 /// A summary in the making.
 #[derive(Default)]
@@ -56,7 +72,7 @@ pub(super) struct Tally {
     summary: Summary,
     states: BTreeSet<u64>,
     /// Whether each kind of operation has changed a state.
-    effects: BTreeMap<String, bool>,
+    effects: BTreeMap<Kind, bool>,
 }
 
 impl Tally {
@@ -68,10 +84,9 @@ impl Tally {
     }
 
     pub(super) fn note_operation(&mut self, op: &dyn Debug, has_effect: bool) {
-        let shown = format!("{op:?}");
-        let name = shown.split(['(', ' ', '{']).next();
-        let kind = name.filter(|name| name.starts_with(char::is_uppercase));
-        *self.effects.entry(kind.unwrap_or("_").into()).or_default() |= has_effect;
+        for kind in kinds_in(&format!("{op:?}")) {
+            *self.effects.entry(kind).or_default() |= has_effect;
+        }
         self.summary.operations += 1;
     }
 
@@ -84,15 +99,47 @@ impl Tally {
         self.summary.undecided_orders += 1;
     }
 
+    pub(super) const fn note_out_of_range(&mut self) {
+        self.summary.runs_ended_by_a_panic += 1;
+    }
+
     pub(super) fn finish(self) -> Summary {
-        let ineffective = self
-            .effects
-            .into_iter()
-            .filter(|(_, has_effect)| !has_effect);
+        let is_ineffective = |kind: &[String]| self.effects.get(kind) == Some(&false);
+        let outermost = (self.effects.keys())
+            .filter(|kind| is_ineffective(kind) && !is_ineffective(&kind[..kind.len() - 1]));
+        let shown = outermost.map(|kind| kind.join("(") + &")".repeat(kind.len() - 1));
         Summary {
             distinct_states: self.states.len(),
-            ineffective_operations: ineffective.map(|(kind, _)| kind).collect(),
+            ineffective_operations: shown.collect(),
             ..self.summary
         }
     }
+}
+
+/// Returns the kinds in the `Debug` form of an operation.
+fn kinds_in(shown: &str) -> Vec<Kind> {
+    let mut kinds = Vec::new();
+    // The word before each open bracket, if it is a name.
+    let mut around: Vec<Option<String>> = Vec::new();
+    let mut word = String::new();
+    for letter in outside_quotes(shown).map(|(_, letter)| letter).chain([',']) {
+        if letter.is_alphanumeric() || letter == '_' {
+            word.push(letter);
+        } else if letter != ' ' {
+            let name = Some(core::mem::take(&mut word));
+            let name = name.filter(|name| name.starts_with(char::is_uppercase));
+            if name.is_some() {
+                kinds.push(around.iter().chain([&name]).flatten().cloned().collect());
+            }
+            match letter {
+                '(' | '[' | '{' => around.push(name),
+                ')' | ']' | '}' => _ = around.pop(),
+                _ => {}
+            }
+        }
+    }
+    if kinds.is_empty() {
+        kinds.push(["_".into()].into());
+    }
+    kinds
 }

@@ -4,14 +4,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::place::cut;
 use super::{REPLAY, Transcript};
 use crate::laws::Action;
-
-/// The most characters of a value that a report shows.
-const MAX_CHARS: usize = 160;
-
-/// The characters shown before and after the first difference of two values.
-const CONTEXT_CHARS: usize = 30;
 
 /// The width at which a list of operations wraps.
 const LINE_BYTES: usize = 90;
@@ -69,34 +64,5 @@ impl Transcript<'_> {
             (Action::Change { at, .. }, Action::Change { at: next, .. }) => at == next,
             _ => false,
         })
-    }
-}
-
-/// Cuts the long values of a violation, and shows where the two sides of its equation differ.
-pub(super) fn abridge(states: &str) -> String {
-    let lines: Vec<&str> = states.lines().collect();
-    let mut brief: Vec<String> = lines.iter().map(|line| cut(line)).collect();
-    if let [formula, .., left, right] = lines[..]
-        && formula.contains(" == ")
-        && left.len().max(right.len()) > MAX_CHARS
-        && let Some(left) = left.split_once(" = ")
-        && let Some(right) = right.split_once(" = ")
-    {
-        let pairs = left.1.chars().zip(right.1.chars());
-        let common = pairs.take_while(|(left, right)| left == right).count();
-        brief.push("where the two sides first differ:".into());
-        for (label, value) in [left, right] {
-            let rest = value.chars().skip(common.saturating_sub(CONTEXT_CHARS));
-            let excerpt: String = rest.take(2 * CONTEXT_CHARS).collect();
-            brief.push(format!("  ...{excerpt}... in {}", label.trim()));
-        }
-    }
-    brief.join("\n")
-}
-
-fn cut(line: &str) -> String {
-    match line.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{}...", &line[..end]),
-        None => line.into(),
     }
 }

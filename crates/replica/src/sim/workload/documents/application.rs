@@ -3,7 +3,7 @@
 use crdt::causal::CausalContext;
 use crdt::document::cluster::DocumentType;
 use crdt::document::cluster::internal::find_violation;
-use crdt::laws::internal::Recording;
+use crdt::laws::internal::{Recording, side_by_side};
 use crdt::laws::{Choice, Sample};
 use crdt::{Edit, Lattice as _, Text, Timestamp};
 use rand::RngExt as _;
@@ -64,6 +64,9 @@ impl Application for PlainText {
     }
 }
 
+/// A document's `Debug` form of this size makes an operation and its sync about twice as costly.
+const BYTES_PER_OPERATION: usize = 2_000;
+
 /// What has happened in a run of a user's type.
 #[derive(Default)]
 pub(in crate::sim) struct Log {
@@ -72,7 +75,8 @@ pub(in crate::sim) struct Log {
     pub(in crate::sim) violation: Option<String>,
     /// Whether any operation has changed the document.
     pub(in crate::sim) has_effect: bool,
-    pub(in crate::sim) operations: usize,
+    /// The number of operations, in which one on a large document counts several times.
+    pub(in crate::sim) work: usize,
     /// The checks of a model that could not decide.
     pub(in crate::sim) undecided: usize,
 }
@@ -164,7 +168,7 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Own<T, Op> {
         let after: CausalContext = document.dot_ranges().collect();
         let touched = after.difference(&before).joined(&before.difference(&after));
         let mut log = self.log.borrow_mut();
-        log.operations += 1;
+        log.work += 1 + format!("{:?}", **document).len() / BYTES_PER_OPERATION;
         log.has_effect |= !touched.is_empty();
         if touched.is_empty() && !has_model {
             // The line was written first in case the operation panics.
@@ -232,9 +236,12 @@ impl<T: DocumentType + Send, Op: Sample + Debug> Application for Own<T, Op> {
             seen.join(touched);
         }
         if *copy != expected {
+            let values = side_by_side(&[
+                (&format!("the copy of {reader}"), copy),
+                ("the edits that it has received", &expected),
+            ]);
             self.fail(format!(
-                "an edit was lost or changed on its way; check the serde forms of your types\n  \
-                 {reader} reads {copy:?}\n  the edits that it has received give {expected:?}"
+                "an edit was lost or changed on its way; check the serde forms of your types{values}"
             ));
         }
     }
