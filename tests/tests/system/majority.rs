@@ -5,7 +5,7 @@ mod stress;
 
 use replica::driver::RecoverError;
 use replica::protocol::State;
-use replica::stores::MajorityError;
+use replica::stores::{GossipError, MajorityError, SessionError};
 use replica::{Cluster, ClusterError, Command, Level, MajorityStore, NodeId, RequestError};
 use std::time::Duration;
 use system_tests::scenario::{
@@ -330,4 +330,27 @@ fn a9_the_smaller_value_wins_the_worked_conflict() {
     ];
     play(&mut simulated, &steps).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(simulated.node_count(), 3);
+}
+
+#[test]
+fn error_of_each_store_says_whether_the_write_may_take_effect() {
+    let no_majority = |may_take_effect| RequestError::NoMajority {
+        acknowledged: 1,
+        needed: 2,
+        may_take_effect,
+    };
+    for (error, expected) in [
+        (no_majority(true), true),
+        (no_majority(false), false),
+        (RequestError::NodeFailedUnderWrite(NodeId(1)), true),
+        (RequestError::NodeFailed(NodeId(1)), false),
+        (RequestError::Preempted, true),
+    ] {
+        let results = [
+            MajorityError::from(error.clone()).may_take_effect(),
+            SessionError::from(error.clone()).may_take_effect(),
+            GossipError::from(error.clone()).may_take_effect(),
+        ];
+        assert_eq!(results, [expected; 3], "{error}");
+    }
 }

@@ -68,6 +68,16 @@ pub enum SessionError {
     Token(#[from] TokenTooLarge),
 }
 
+impl SessionError {
+    /// Returns `true` if a write that failed with this error may still take effect.
+    pub const fn may_take_effect(&self) -> bool {
+        match self {
+            Self::Request(error) => error.may_take_effect(),
+            Self::Token(_) => false,
+        }
+    }
+}
+
 impl CausalStore {
     /// Starts a store of `nodes` nodes that keeps each key on `replication_factor` of them. Values
     /// may be up to 1 MiB.

@@ -56,6 +56,16 @@ pub enum GossipError {
     NotUtf8(#[source] Utf8Error),
 }
 
+impl GossipError {
+    /// Returns `true` if a write that failed with this error may still take effect.
+    pub const fn may_take_effect(&self) -> bool {
+        match self {
+            Self::Request(error) => error.may_take_effect(),
+            Self::NotUtf8(_) => false,
+        }
+    }
+}
+
 /// How often a node gossips unless the cluster is built by hand, in milliseconds.
 const ROUND_MS: u64 = 50;
 

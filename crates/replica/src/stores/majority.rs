@@ -93,6 +93,20 @@ pub enum MajorityError {
     Refused(RequestError),
 }
 
+impl MajorityError {
+    /// Returns `true` if a write that failed with this error may still take effect.
+    pub const fn may_take_effect(&self) -> bool {
+        match self {
+            Self::Replication {
+                may_take_effect, ..
+            } => *may_take_effect,
+            Self::NodeFailedUnderWrite(_) => true,
+            Self::Refused(error) => error.may_take_effect(),
+            Self::NodeFailed(_) | Self::NodeRecovering(_) | Self::NotUtf8 => false,
+        }
+    }
+}
+
 impl MajorityStore {
     /// Starts a store of `nodes` nodes, all up and empty.
     ///

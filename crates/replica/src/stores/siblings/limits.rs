@@ -166,3 +166,10 @@ pub enum UpdateError {
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
+
+impl UpdateError {
+    /// Returns `false`: unlike in the other stores, a write that failed never takes effect.
+    pub const fn may_take_effect(&self) -> bool {
+        false
+    }
+}
