@@ -113,7 +113,8 @@ pub(crate) struct Members {
     due: Due,
     /// The [revision](List::revision) and the number of failing links that `watched` follows from.
     linked_for: Option<(u64, usize)>,
-    /// When the node first reached a seed or a peer, or last heard of a node that is not on the list.
+    /// When the node first reached a seed or a peer, last heard of a node that is not on the list,
+    /// or last listed a synced member.
     contacted_ms: Option<u64>,
     is_own_seed: bool,
     rivalries: u32,
@@ -227,10 +228,9 @@ impl Members {
         }
         let has_waited = self
             .contacted_ms
-            .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS)
-            && !self.awaits_record();
+            .is_some_and(|ms| self.now_ms >= ms + FOUNDING_MS);
         let may_return = |it: &Record| it.has_synced && it.state != State::Left;
-        if !has_waited || self.list.members().any(|(_, it)| it.has_synced) {
+        if !has_waited || self.may_know_of_data() {
             Source::Unknown
         } else if !self.links.is_empty() {
             Source::Members(self.linked_members().collect())
@@ -241,9 +241,14 @@ impl Members {
         }
     }
 
-    /// Returns whether a linked node has yet to send its record. It may be loading the cluster's data.
-    pub(crate) fn awaits_record(&self) -> bool {
-        self.links.values().any(|it| *it == Link::New)
+    /// Returns whether a member has synced, or a linked node has yet to send its record. The latter
+    /// may be loading the cluster's data.
+    pub(crate) fn may_know_of_data(&self) -> bool {
+        self.links.values().any(|it| *it == Link::New) || self.has_synced_member()
+    }
+
+    fn has_synced_member(&self) -> bool {
+        self.list.members().any(|(_, it)| it.has_synced)
     }
 
     pub(crate) fn take_messages(&mut self) -> Vec<(NodeId, Message)> {
@@ -302,6 +307,10 @@ impl Members {
         self.ticked_ms = elapsed_ms;
         let now_ms = self.now_ms;
         self.list.expire(now_ms);
+        // The last synced member may leave only to restart.
+        if self.has_synced_member() {
+            self.contacted_ms = Some(now_ms);
+        }
         let is_loading = |id: &NodeId| self.links.get(id) == Some(&Link::New);
         self.contacts
             .retain(|id, (_, until_ms)| now_ms < *until_ms || is_loading(id));

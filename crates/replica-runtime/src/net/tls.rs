@@ -79,8 +79,8 @@ pub enum TlsError {
     },
     /// The certificate belongs to another node or to a client.
     #[error(
-        "the certificate {certificate} is not valid for {name}; create one with `replicad cert \
-         node --id {id}`",
+        "the certificate {certificate} is not valid for {name}; check the cluster name, or create \
+         one with `replicad cert node --id {id}`",
         certificate = certificate.display(), id = node.0
     )]
     AnotherNode {

@@ -156,7 +156,9 @@ pub enum StartError {
         ids: Vec<u32>,
     },
     /// The builder was given no address for this node.
-    #[error("{0} has no address to listen on: call `listen`, or include a numbered node in its `peers`")]
+    #[error(
+        "{0} has no address to listen on: call `listen`, or include a numbered node in its `peers`"
+    )]
     NoAddress(NodeId),
     /// A seed is no `host:port` address.
     #[error("the seed {0:?} must be a host and a port, such as \"registry:7946\"")]

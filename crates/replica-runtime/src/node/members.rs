@@ -29,7 +29,8 @@ pub enum MemberEvent {
     /// The member is now on the list: it is new, is back, or has another address. A change of
     /// address causes no other event.
     Joined(Member),
-    /// The member has shut down, or was removed from the layout.
+    /// The member has shut down, or was removed from the layout. A node that takes a new ID also
+    /// reports its own previous one.
     Left(Member),
     /// No node that this one hears from has reached the member for some seconds. It may come back.
     Failed(Member),

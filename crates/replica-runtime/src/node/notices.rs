@@ -79,8 +79,8 @@ pub(super) enum Event {
     Greeted(NodeId),
     Locate(NodeId, oneshot::Sender<String>),
     Seed(Seed),
-    /// The seed with this name has refused the node for this reason, or no longer does.
-    Refusal(String, Option<String>),
+    /// The seed with this name has refused the node for this reason.
+    Refusal(String, String),
     /// The node shuts down. The sender is dropped once that is announced.
     Leave(oneshot::Sender<()>),
 }

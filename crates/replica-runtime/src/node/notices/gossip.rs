@@ -64,6 +64,14 @@ pub(in crate::node) struct Standing {
     pub(in crate::node) refusal: Option<(String, String)>,
 }
 
+/// The refusals of seeds since another node last accepted this one.
+struct Refusal {
+    seed: String,
+    cause: String,
+    first_tick: u64,
+    latest_tick: u64,
+}
+
 pub(super) struct Gossip {
     members: Members,
     local: Box<dyn Local>,
@@ -71,8 +79,9 @@ pub(super) struct Gossip {
     /// The means to take another ID, and the tasks that ask the seeds, on a node without a number.
     seeds: Option<(Finder, JoinSet<()>)>,
     latest_seed: Option<NodeId>,
-    /// The names of the seeds that refuse this node, with their reasons.
-    refusals: BTreeMap<String, String>,
+    refusal: Option<Refusal>,
+    /// The ID that this node had before it met a twin.
+    given_up: Option<NodeId>,
     /// The linked peers, each with the tick of its first frame. A peer that loads its data sends none.
     links: BTreeMap<NodeId, (Link, Option<u64>)>,
     /// `None` once the node has synced.
@@ -104,7 +113,8 @@ impl Gossip {
             control,
             seeds,
             latest_seed: None,
-            refusals: BTreeMap::new(),
+            refusal: None,
+            given_up: None,
             links: BTreeMap::new(),
             syncing: Some(Syncing::default()),
             dialled: Vec::new(),
@@ -160,16 +170,21 @@ impl Gossip {
             self.rename();
         } else if seed.twin.is_none() {
             self.latest_seed = Some(seed.node).filter(|it| *it != self.members.own());
+            if self.latest_seed.is_some() {
+                self.refusal = None;
+            }
             self.members.handle_contact(seed.node, Some(seed.address));
             self.dial(host);
         }
     }
 
-    pub(super) fn handle_refusal(&mut self, seed: String, cause: Option<String>) {
-        match cause {
-            Some(cause) => self.refusals.insert(seed, cause),
-            None => self.refusals.remove(&seed),
-        };
+    pub(super) fn handle_refusal(&mut self, seed: String, cause: String) {
+        self.refusal = Some(Refusal {
+            seed,
+            cause,
+            first_tick: self.refusal.as_ref().map_or(self.ticks, |it| it.first_tick),
+            latest_tick: self.ticks,
+        });
     }
 
     pub(super) fn receive(&mut self, host: &Host, from: NodeId, notice: Notice, outbox: &Outbox) {
@@ -182,7 +197,7 @@ impl Gossip {
                 self.members.handle_message(from, message);
             }
             // The peer would take this node's events for the cluster's. It asks again.
-            Notice::AskEvents if self.syncing.is_some() && self.members.awaits_record() => {}
+            Notice::AskEvents if self.syncing.is_some() && self.members.may_know_of_data() => {}
             Notice::AskEvents => outbox.send_understood(from, &Notice::Events(self.local.events())),
             Notice::Events(events) => {
                 if let Some(syncing) = &mut self.syncing {
@@ -302,6 +317,7 @@ impl Gossip {
             );
             finder.rename(new);
             self.members.rename(new);
+            self.given_up = Some(old);
         }
     }
 
@@ -324,15 +340,22 @@ impl Gossip {
         }
     }
 
+    /// A node without a peer asks each seed every second, so silence ends a refusal.
+    fn refusal_has_ended(&self) -> bool {
+        (self.refusal.as_ref()).is_some_and(|it| self.ticks >= it.latest_tick + REFUSAL_TICKS)
+    }
+
     fn publish(&mut self, host: &Host) {
         let own = self.members.own();
         let linked = self.links.keys().copied();
         let seed = self.latest_seed.filter(|_| self.links.is_empty());
-        let is_refused = self.links.is_empty() && self.ticks >= REFUSAL_TICKS;
-        let refusal = self.refusals.first_key_value().filter(|_| is_refused);
-        let previous_id = self.standing.borrow().new_id.unwrap_or(host.node());
+        if !self.links.is_empty() || self.refusal_has_ended() {
+            self.refusal = None;
+        }
+        let is_lasting = |refusal: &&Refusal| self.ticks >= refusal.first_tick + REFUSAL_TICKS;
+        let refusal = self.refusal.as_ref().filter(is_lasting);
         let standing = Standing {
-            refusal: refusal.map(|(seed, cause)| (seed.clone(), cause.clone())),
+            refusal: refusal.map(|it| (it.seed.clone(), it.cause.clone())),
             new_id: Some(own).filter(|own| *own != host.node()),
             learned_peers: linked.filter(|it| !host.peers().contains(it)).collect(),
             has_synced: self.syncing.is_none(),
@@ -345,10 +368,9 @@ impl Gossip {
         if self.revision.replace(self.members.revision()) != self.revision {
             let members = self.members.members();
             // An ID that this node has given up belongs to a node that has not failed.
-            let given_up = Some(previous_id).filter(|id| *id != own);
             let roster = Arc::new(Roster {
                 addresses: members.map(|(id, it)| (id, it.map(Into::into))).collect(),
-                departed: Some(self.members.departed().chain(given_up).collect()),
+                departed: Some(self.members.departed().chain(self.given_up).collect()),
             });
             let before = self.roster.send_replace(Arc::clone(&roster));
             roster.events_since(&before).for_each(|event| log(&event));

@@ -60,12 +60,6 @@ impl Asker {
         loop {
             let is_alone = self.members() <= 1;
             let result = self.ask(if is_alone { FIRST_ADDRESSES } else { 1 }).await;
-            let cause = match &result {
-                Err(SeedError::Refused(cause)) => Some(cause.clone()),
-                _ => None,
-            };
-            let refusal = Event::Refusal(self.name.clone(), cause);
-            let _has_stopped = self.events.send(refusal).await;
             self.log(result, is_alone);
             time::sleep(pause).await;
             pause = LONGEST_PAUSE.min(2 * pause);
@@ -93,7 +87,12 @@ impl Asker {
         while let Some(Ok(result)) = asked.join_next().await {
             match result {
                 Ok(seed) => has_replied = self.events.send(Event::Seed(seed)).await.is_ok(),
-                Err(error) => failure = Some(error),
+                Err(SeedError::Refused(cause)) => {
+                    let refusal = Event::Refusal(self.name.clone(), cause.clone());
+                    let _has_stopped = self.events.send(refusal).await;
+                    failure = Some(SeedError::Refused(cause));
+                }
+                Err(error) => failure = failure.or(Some(error)),
             }
         }
         failure.filter(|_| !has_replied).map_or(Ok(()), Err)

@@ -185,7 +185,10 @@ async fn node_with_another_value_type_is_no_member_and_cannot_sync() -> TestResu
 async fn node_that_its_only_seed_refuses_fails_to_sync() -> TestResult {
     let (seed, address) = seed();
     let _seed = seed.start::<Gossip>().await?;
-    let node = copy(address).cluster_name("other").start::<Gossip>().await?;
+    let node = copy(address)
+        .cluster_name("other")
+        .start::<Gossip>()
+        .await?;
     let synced = tokio::time::timeout(LIMIT, node.synced()).await?;
     assert!(matches!(synced, Err(Error::SeedRefused { seed, .. }) if seed == address.to_string()));
     Ok(())
