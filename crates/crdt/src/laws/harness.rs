@@ -315,7 +315,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             apply(&mut model, event);
             let output = perform(state, event)?;
             check_equal(
-                "an operation acts as in the sequential model",
+                driver::SEQUENTIAL,
                 &[("value(before)", &before), ("op", &event.op)],
                 ("value(after)", &value(state)),
                 ("apply(value(before), op)", &model),
@@ -346,8 +346,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// the test.
     ///
     /// An operation that panics in a large run only ends that run, because its type may have a
-    /// capacity. The [`summary`](Self::summary) counts those runs. A fuzzer stops at any panic, so
-    /// pass it a number that the type can hold.
+    /// capacity. The [`summary`](Self::summary) counts those runs. A panic cannot be caught under a
+    /// fuzzer, in WebAssembly or with `panic = "abort"`, so pass a number that the type can hold.
     pub fn large_runs(mut self, operations: usize) -> Self {
         self.large_changes = operations.min(MAX_RUN_CHANGES);
         self

@@ -94,7 +94,8 @@ impl<O> Event<O> {
     /// have equal times.
     ///
     /// The readings are small. If a state stores them unchanged and shows them in its `Debug` form,
-    /// a [`Harness`](super::Harness) repeats each script with readings of 60 bits.
+    /// a [`Harness`](super::Harness) repeats each script with readings of 60 bits, wherever it can
+    /// catch a panic.
     pub const fn time(&self) -> Timestamp {
         self.time
     }

@@ -7,7 +7,7 @@ use core::fmt::Debug;
 use core::slice::from_ref;
 
 use super::clones::EXTRA_CHANGES;
-use super::driver::{Mode, Pass, within_range};
+use super::driver::{Mode, Pass, Scale};
 use super::summary::{Summary, Tally};
 use super::{Harness, MAX_CROWD};
 use crate::laws::action::into_steps;
@@ -166,7 +166,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         let (steps, mut operations) = into_steps(replicas, actions)?;
         let plain: Vec<Step> = steps.iter().map(|replayed| replayed.step).collect();
 
-        let play = |mode, is_large, has_realistic_times, operations: Vec<Op>| {
+        let play = |mode, scale, operations: Vec<Op>| {
+            let is_large = scale == Scale::Large;
             let unused = RefCell::new(operations.into_iter());
             let next = |_| {
                 unused
@@ -175,8 +176,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
                     .expect("each change has an operation")
             };
             let pass = Pass {
-                is_large,
-                has_realistic_times,
+                scale,
                 is_exhaustive: !is_large && steps.len() <= MAX_EXHAUSTIVE_STEPS,
                 ..self.pass(mode, &next)
             };
@@ -188,7 +188,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
                     run.replay(&steps)
                 }
             });
-            within_range(result).map_err(|violation| LawViolation {
+            scale.excuse(result).map_err(|violation| LawViolation {
                 script: None,
                 ..run.report(violation)
             })?;
@@ -203,13 +203,13 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             .any(|step| matches!(step, Step::Deliver { .. }));
         for mode in self.modes() {
             let has_whole_times;
-            (operations, has_whole_times) = play(mode, false, false, operations)?;
+            (operations, has_whole_times) = play(mode, Scale::Ordinary, operations)?;
             if has_whole_times {
-                (operations, _) = play(mode, false, true, operations)?;
+                (operations, _) = play(mode, Scale::RealisticTimes, operations)?;
             }
         }
         for mode in self.modes().filter(|_| may_be_large) {
-            (operations, _) = play(mode, true, false, operations)?;
+            (operations, _) = play(mode, Scale::Large, operations)?;
         }
         Ok(())
     }
@@ -249,10 +249,10 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
         if self.stores_whole_times(&mut events_of(&script, &op)) {
             for mode in self.modes() {
                 let pass = Pass {
-                    has_realistic_times: true,
+                    scale: Scale::RealisticTimes,
                     ..operations.reported(self.pass(mode, &op))
                 };
-                within_range(attempt(&pass, &script))?;
+                pass.scale.excuse(attempt(&pass, &script))?;
             }
         }
         for mode in self.modes() {
@@ -290,8 +290,7 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             op,
             literal: None,
             mode,
-            is_large: false,
-            has_realistic_times: false,
+            scale: Scale::Ordinary,
             is_exhaustive: false,
             tally: None,
         }

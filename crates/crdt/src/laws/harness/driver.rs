@@ -29,14 +29,41 @@ const WITNESSES: usize = 4;
 
 const SURVIVES: &str = "an operation survives a join with the previous state";
 
-/// Stands for a law where an operation has panicked on inputs that its type need not accept.
-const OUT_OF_RANGE: &str = "an operation accepts large states and times";
+const ROUND_TRIP: &str = "a state survives a round trip";
 
-/// Returns `Ok` for a run that has passed, or that an operation has ended by exceeding a bound.
-pub(super) fn within_range(result: Checked) -> Checked {
-    match result {
-        Err(violation) if violation.law == OUT_OF_RANGE => Ok(()),
-        result => result,
+pub(super) const SEQUENTIAL: &str = "an operation acts as in the sequential model";
+
+/// Stands for a law where an operation has panicked in a large run.
+const OUT_OF_RANGE: &str = "an operation accepts large states";
+
+/// How large the inputs of a run are.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Scale {
+    Ordinary,
+    /// An ordinary history with times of 60 bits. It tests only the merge.
+    RealisticTimes,
+    Large,
+    /// A large run in which all operations have one key.
+    LargeUnderOneKey,
+}
+
+impl Scale {
+    const fn is_large(self) -> bool {
+        matches!(self, Self::Large | Self::LargeUnderOneKey)
+    }
+
+    /// Returns `Ok` also for a failure that only shows a bound of the type or of its test.
+    pub(super) fn excuse(self, result: Checked) -> Checked {
+        let excused: &[&str] = match self {
+            Self::Ordinary => &[],
+            Self::RealisticTimes => &[PANIC, ROUND_TRIP, SEQUENTIAL],
+            Self::Large => &[OUT_OF_RANGE],
+            Self::LargeUnderOneKey => &[OUT_OF_RANGE, PANIC],
+        };
+        match result {
+            Err(violation) if excused.contains(&violation.law) => Ok(()),
+            result => result,
+        }
     }
 }
 
@@ -56,8 +83,7 @@ pub(super) struct Pass<'a, T, Op> {
     /// `None` if a report needs no regression test.
     pub(super) literal: Option<fn(&Op) -> Option<String>>,
     pub(super) mode: Mode,
-    pub(super) is_large: bool,
-    pub(super) has_realistic_times: bool,
+    pub(super) scale: Scale,
     /// Whether all triples of states are checked, however many there are.
     pub(super) is_exhaustive: bool,
     pub(super) tally: Option<&'a RefCell<Tally>>,
@@ -148,7 +174,7 @@ impl<T: Debug, Op> State<'_, T, Op> {
         };
         let decoded = round_trip(&self.value, self.author).map(|value| Self { value, ..*self });
         check_equal(
-            "a state survives a round trip",
+            ROUND_TRIP,
             &[],
             ("decode(encode(state))", &decoded.as_ref()),
             ("Ok(state)", &Ok(self)),
@@ -202,13 +228,13 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
         let delivery = harness.delivery.filter(|_| self.mode == Mode::Deltas);
         Traits {
             has_hostile_clocks: harness.has_hostile_clocks,
-            has_realistic_times: self.has_realistic_times,
+            has_realistic_times: self.scale == Scale::RealisticTimes,
             reopens: harness.round_trip.is_some(),
             has_messages: delivery.is_some(),
             has_only_messages: harness.merge.is_none(),
             has_pending: delivery.is_some() && harness.take.is_some(),
             is_causal: delivery == Some(Delivery::Causal),
-            is_large: self.is_large,
+            is_large: self.scale.is_large(),
         }
     }
 
@@ -292,7 +318,7 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
         let decoded = sent.decoded()?;
         let received = decoded.as_ref().unwrap_or(sent);
         // A large run leaves the other laws to its triples.
-        if !self.is_large || replica.join(received)? != received.join(replica)? {
+        if !self.scale.is_large() || replica.join(received)? != received.join(replica)? {
             check_merge([replica, received, received], &State::join)?;
         }
         if let Some(check) = self.harness.lattice_laws {
@@ -324,6 +350,9 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
     fn check_value(&self, state: &Self::State, history: &History<'_, Op>) -> Checked {
         state.check_copyable()?;
         self.note(|tally| tally.note_state(state));
+        if self.scale == Scale::RealisticTimes {
+            return Ok(());
+        }
         let undecided = || _ = self.note(Tally::note_undecided);
         let mut properties = self.harness.properties.iter();
         properties.try_for_each(|check| check(&state.value, history, &undecided))
@@ -333,7 +362,7 @@ impl<'a, T: Debug, Op: Debug> Driver for Pass<'a, T, Op> {
         if self.harness.merge.is_some() {
             self.check_triples(run)?;
             // This check takes quadratic time.
-            if !self.is_large && run.events.len() <= MAX_CHANGES + usize::from(MAX_CROWD) {
+            if !self.scale.is_large() && run.events.len() <= MAX_CHANGES + usize::from(MAX_CROWD) {
                 Self::check_changes(run)?;
             }
         }
@@ -357,7 +386,7 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
             Ok(())
         });
         if let Err(mut violation) = result {
-            if violation.law == PANIC && (self.is_large || self.has_realistic_times) {
+            if violation.law == PANIC && self.scale.is_large() {
                 violation.law = OUT_OF_RANGE;
                 self.note(Tally::note_out_of_range);
             }
@@ -365,7 +394,7 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
         }
         self.note(|tally| {
             let has_effect = Some(tally.note_state(replica)) != before;
-            tally.note_operation(&event.op, has_effect);
+            tally.note_operation(event, has_effect);
         });
         Ok(output)
     }
@@ -380,7 +409,7 @@ impl<T: Debug, Op: Debug> Pass<'_, T, Op> {
         let count = states.len();
         let mut choices = Choices::new(0);
         let takes_all = self.is_exhaustive || count <= EXHAUSTIVE;
-        let sampled = if self.is_large {
+        let sampled = if self.scale.is_large() {
             LARGE_TRIPLES
         } else {
             EXHAUSTIVE.pow(3)

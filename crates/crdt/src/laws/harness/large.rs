@@ -10,8 +10,8 @@ use core::fmt::Debug;
 
 use super::Harness;
 use super::checks::Operations;
-use super::driver::{Pass, within_range};
-use crate::laws::panics::{PANIC, catching};
+use super::driver::{Pass, Scale};
+use crate::laws::panics::{CAN_CATCH, PANIC, catching};
 use crate::laws::run::{Checked, Run};
 use crate::laws::shrink::shorten;
 use crate::laws::tracker::{Tracker, id_of};
@@ -52,9 +52,10 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// Checks the large run of `script`, if it has one, and shortens a failure.
     pub(super) fn check_large(&self, script: &Script, operations: &Operations<'_, Op>) -> Checked {
         let mut choices = choices_of(script);
-        let spreads: &[Spread] = match choices.pick(SCRIPTS_PER_CYCLE) {
-            0 | 8 => &SPREADS,
-            1 => &ONE_KEY_SPREADS,
+        // A saved script must keep its run, so these numbers never change.
+        let (scale, spreads): (_, &[Spread]) = match choices.pick(SCRIPTS_PER_CYCLE) {
+            0 | 8 => (Scale::Large, &SPREADS),
+            1 if CAN_CATCH => (Scale::LargeUnderOneKey, &ONE_KEY_SPREADS),
             _ => return Ok(()),
         };
         // Random scripts have indices that wrap around. Those from a person or a shrinker do not.
@@ -68,12 +69,14 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
 
         for mode in self.modes() {
             let pass = Pass {
-                is_large: true,
+                scale,
                 ..operations.reported(self.pass(mode, &op))
             };
             let play = |steps: &[Step]| {
                 let mut run = Run::among(&pass, REPLICAS);
-                within_range(catching(&mut || run.check(steps))).map_err(|it| run.report(it))
+                scale
+                    .excuse(catching(&mut || run.check(steps)))
+                    .map_err(|it| run.report(it))
             };
             play(&steps).map_err(|violation| LawViolation {
                 script: Some(script.clone()),

@@ -8,7 +8,8 @@ use core::fmt::{self, Debug};
 use core::hash::BuildHasher as _;
 use foldhash::quality::FixedState;
 
-use crate::laws::report::place::outside_quotes;
+use crate::laws::Event;
+use crate::laws::report::place::Parts;
 
 /// What a passed check has covered, from [`Harness::summary`](super::Harness::summary).
 ///
@@ -27,13 +28,12 @@ pub struct Summary {
     /// How often a replica received a change that was concurrent with one that it had.
     pub concurrent_merges: usize,
     /// The kinds of operation that never changed a state, and so were not tested. A kind is the
-    /// name of an enum's variant or of a struct, and otherwise `_`. A kind within another looks like
-    /// `Cart(Clear)`.
+    /// name of an enum's variant or of a struct, and otherwise `_`. An operation after a key counts
+    /// too: `Clear` for `("a", Clear)`, and `Cart(Clear)` for `Cart("a", Clear)`.
     pub ineffective_operations: Vec<String>,
     /// How often the search of [`some_order`](super::Harness::some_order) ended without a result.
     pub undecided_orders: usize,
-    /// How often an operation panicked in a [large run](super::Harness::large_runs) or on a time of
-    /// 60 bits, which ended that run early.
+    /// How many [large runs](super::Harness::large_runs) a panic of an operation has ended early.
     pub runs_ended_by_a_panic: usize,
 }
 
@@ -63,8 +63,11 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The name of a variant or a struct in an operation, after the names of those around it.
-type Kind = Vec<String>;
+/// The kind of an operation that is no variant or struct.
+const UNNAMED: &str = "_";
+
+/// The name of an operation, and that of the operation after its key.
+type Kind = (String, Option<String>);
 
 /// A summary in the making.
 #[derive(Default)]
@@ -73,6 +76,8 @@ pub(super) struct Tally {
     states: BTreeSet<u64>,
     /// Whether each kind of operation has changed a state.
     effects: BTreeMap<Kind, bool>,
+    /// The key of each operation of the current history.
+    keys: Vec<Option<String>>,
 }
 
 impl Tally {
@@ -83,10 +88,19 @@ impl Tally {
         hash
     }
 
-    pub(super) fn note_operation(&mut self, op: &dyn Debug, has_effect: bool) {
-        for kind in kinds_in(&format!("{op:?}")) {
-            *self.effects.entry(kind).or_default() |= has_effect;
+    pub(super) fn note_operation(&mut self, event: &Event<impl Debug>, has_effect: bool) {
+        let shown = format!("{:?}", event.op);
+        let outer = name_of(&shown).unwrap_or_else(|| UNNAMED.into());
+        *self.effects.entry((outer.clone(), None)).or_default() |= has_effect;
+
+        let (key, inner) = key_and_inner(&shown).unzip();
+        self.keys.truncate(event.index);
+        // The first use of a key can create its entry, whatever the inner operation does.
+        let is_known = event.seen.iter().any(|index| self.keys[index] == key);
+        if inner.is_some() && (is_known || !has_effect) {
+            *self.effects.entry((outer, inner)).or_default() |= has_effect;
         }
+        self.keys.push(key);
         self.summary.operations += 1;
     }
 
@@ -104,42 +118,37 @@ impl Tally {
     }
 
     pub(super) fn finish(self) -> Summary {
-        let is_ineffective = |kind: &[String]| self.effects.get(kind) == Some(&false);
-        let outermost = (self.effects.keys())
-            .filter(|kind| is_ineffective(kind) && !is_ineffective(&kind[..kind.len() - 1]));
-        let shown = outermost.map(|kind| kind.join("(") + &")".repeat(kind.len() - 1));
+        let is_ineffective = |outer: &String, inner: &Option<String>| {
+            self.effects.get(&(outer.clone(), inner.clone())) == Some(&false)
+        };
+        let mut ineffective_operations = Vec::new();
+        for (outer, inner) in self.effects.keys() {
+            match inner {
+                _ if !is_ineffective(outer, inner) => {}
+                None => ineffective_operations.push(outer.clone()),
+                Some(_) if is_ineffective(outer, &None) => {}
+                Some(inner) if outer == UNNAMED => ineffective_operations.push(inner.clone()),
+                Some(inner) => ineffective_operations.push(format!("{outer}({inner})")),
+            }
+        }
         Summary {
             distinct_states: self.states.len(),
-            ineffective_operations: shown.collect(),
+            ineffective_operations,
             ..self.summary
         }
     }
 }
 
-/// Returns the kinds in the `Debug` form of an operation.
-fn kinds_in(shown: &str) -> Vec<Kind> {
-    let mut kinds = Vec::new();
-    // The word before each open bracket, if it is a name.
-    let mut around: Vec<Option<String>> = Vec::new();
-    let mut word = String::new();
-    for letter in outside_quotes(shown).map(|(_, letter)| letter).chain([',']) {
-        if letter.is_alphanumeric() || letter == '_' {
-            word.push(letter);
-        } else if letter != ' ' {
-            let name = Some(core::mem::take(&mut word));
-            let name = name.filter(|name| name.starts_with(char::is_uppercase));
-            if name.is_some() {
-                kinds.push(around.iter().chain([&name]).flatten().cloned().collect());
-            }
-            match letter {
-                '(' | '[' | '{' => around.push(name),
-                ')' | ']' | '}' => _ = around.pop(),
-                _ => {}
-            }
-        }
-    }
-    if kinds.is_empty() {
-        kinds.push(["_".into()].into());
-    }
-    kinds
+/// Returns the name of the variant or struct with which a `Debug` form starts.
+fn name_of(shown: &str) -> Option<String> {
+    let name = shown.split(['(', ' ', '{']).next()?;
+    name.starts_with(char::is_uppercase).then(|| name.into())
+}
+
+/// Splits an operation such as `("a", Add(1))` into its key and the name of its last part.
+fn key_and_inner(shown: &str) -> Option<(String, String)> {
+    let mut parts = Parts::of(shown)?.parts;
+    let inner = name_of(parts.pop()?.1)?;
+    let key = Vec::from_iter(parts.iter().map(|part| part.1)).join(",");
+    (!key.is_empty()).then_some((key, inner))
 }

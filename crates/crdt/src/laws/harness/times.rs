@@ -5,34 +5,35 @@
 
 use alloc::format;
 use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use super::Harness;
 use crate::clock::Timestamp;
 use crate::laws::Event;
 use crate::laws::panics::{CAN_CATCH, catching};
+use crate::laws::report::place::has_same_letters;
 use crate::laws::tracker::realistic;
 
 impl<T: Debug, Op: Debug> Harness<T, Op> {
     /// Returns whether some operation stores its time, and none uses that time in another way.
     pub(super) fn stores_whole_times(&self, events: &mut [Event<Op>]) -> bool {
-        if !CAN_CATCH {
-            return false;
-        }
-        let times = [Timestamp(1), realistic(Timestamp(1))];
-        let [small, large] = times.map(|time| time.0.to_string());
+        // An operation that loops or allocates by its time must not get the large one.
+        let mut times = [Timestamp(1_009), realistic(Timestamp(1))].into_iter();
+        CAN_CATCH && times.all(|time| self.stores_unchanged(events, time))
+    }
+
+    fn stores_unchanged(&self, events: &mut [Event<Op>], time: Timestamp) -> bool {
+        let digits = time.0.to_string();
         let mut is_stored = false;
         for event in events {
-            let [Some(with_small), Some(with_large)] =
-                times.map(|time| self.first_state(event, time))
-            else {
+            let states = [Timestamp(1), time].map(|time| self.first_state(event, time));
+            let [Some(at_one), Some(at_time)] = states else {
                 return false;
             };
-            if letters(&with_small) != letters(&with_large.replace(&large, &small)) {
+            if !has_same_letters(&at_one, &at_time.replace(&digits, "1")) {
                 return false;
             }
-            is_stored |= with_large.contains(&large);
+            is_stored |= at_time.contains(&digits);
         }
         is_stored
     }
@@ -50,11 +51,4 @@ impl<T: Debug, Op: Debug> Harness<T, Op> {
         event.time = original;
         shown
     }
-}
-
-/// Sorts the bytes of a `Debug` form, so that the order of a hash map does not matter.
-fn letters(shown: &str) -> Vec<u8> {
-    let mut letters = Vec::from(shown);
-    letters.sort_unstable();
-    letters
 }

@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::fmt::Debug;
+use core::iter::zip;
 
 /// The most characters of a line that a report shows.
 const MAX_CHARS: usize = 160;
@@ -11,35 +12,55 @@ const MAX_CHARS: usize = 160;
 /// The characters shown before and after the first difference of two values.
 const CONTEXT_CHARS: usize = 30;
 
-/// Returns a `label = value` line for each value. If that cuts a line, further lines show the values
-/// at the place where the last two differ.
-pub fn side_by_side(values: &[(&str, &dyn Debug)]) -> String {
-    let mut values: Vec<(&str, String)> = (values.iter())
-        .map(|(label, value)| (*label, format!("{value:?}")))
-        .collect();
-    let line = |(label, value): &(&str, String)| format!("  {label} = {value}");
-    let mut lines: Vec<String> = values.iter().map(line).collect();
-    let is_cut = lines.iter().any(|line| line.chars().count() > MAX_CHARS);
+/// The most places that a report shows.
+const MAX_PLACES: usize = 4;
 
-    if is_cut && matches!(&values[..], [.., left, right] if left.1 != right.1) {
-        let mut place = String::new();
-        while let Some(name) = differing_part(&values) {
-            place += &format!(".{name}");
-            values = (values.iter())
-                .filter_map(|(label, value)| Some((*label, part(value, &name)?.into())))
-                .collect();
-        }
+/// The most lines of one value.
+const MAX_LINES: usize = 8;
+
+/// The labels and `Debug` forms of some values. The last two are the sides of an equation.
+type Values<'a> = Vec<(&'a str, &'a str)>;
+
+/// Returns a `label = value` line for each value. If the last two values are long, the lines are
+/// cut, and further ones show the places where those two differ.
+pub fn side_by_side(values: &[(&str, &dyn Debug)]) -> String {
+    let shown = Vec::from_iter(values.iter().map(|(_, value)| format!("{value:?}")));
+    let values: Values<'_> = zip(values, &shown)
+        .map(|(it, shown)| (it.0, &**shown))
+        .collect();
+    let line = |(label, value): &(&str, &str)| format!("  {label} = {value}");
+    let is_long = |value| line(value).chars().count() > MAX_CHARS;
+    let has_long_side = matches!(&values[..], [.., left, right]
+        if left.1 != right.1 && (is_long(left) || is_long(right)));
+    if !has_long_side {
+        return values.iter().map(|value| wrapped(&line(value))).collect();
+    }
+
+    let mut lines = Vec::from_iter(values.iter().map(line));
+    let mut places = Vec::new();
+    find_places(String::new(), values, &mut places);
+    for (place, values) in places.iter().take(MAX_PLACES) {
+        let (inputs, sides) = values.split_at(values.len() - 2);
         if place.is_empty() {
             lines.push("where the two sides first differ:".into());
-            values.drain(..values.len() - 2);
         } else {
             lines.push(format!("where the two sides first differ, in {place}:"));
+            lines.extend(inputs.iter().map(line));
         }
-        shorten_sides(&mut values);
-        lines.extend(values.iter().map(line));
+        let excerpts = excerpts(sides[0].1, sides[1].1);
+        lines.extend(zip(sides, &excerpts).map(|(side, excerpt)| line(&(side.0, excerpt))));
     }
     let lines = lines.iter().map(|line| format!("\n{}", cut(line)));
     lines.collect()
+}
+
+/// Returns `line` after a line break, and with further ones if it is too long.
+fn wrapped(line: &str) -> String {
+    let letters = Vec::from_iter(line.chars());
+    let mut parts = letters.chunks(MAX_CHARS).map(String::from_iter);
+    let shown = Vec::from_iter(parts.by_ref().take(MAX_LINES));
+    let end = if parts.next().is_some() { "..." } else { "" };
+    format!("\n{}{end}", shown.join("\n    "))
 }
 
 /// Returns `line`, or its start if it is too long.
@@ -50,52 +71,70 @@ pub(super) fn cut(line: &str) -> String {
     }
 }
 
-/// Returns the name of the first part that the last two values both have, and that differs.
-fn differing_part(values: &[(&str, String)]) -> Option<String> {
-    let [.., (_, left), (_, right)] = values else {
-        return None;
-    };
-    // A wrapper such as `Max(3)` is shown whole.
-    if left.len().max(right.len()) <= CONTEXT_CHARS {
-        return None;
+/// Adds the innermost named parts in which the two sides differ, or else `place` itself.
+fn find_places<'a>(place: String, values: Values<'a>, places: &mut Vec<(String, Values<'a>)>) {
+    let names = differing_parts(values[values.len() - 2].1, values[values.len() - 1].1);
+    for name in names.iter().take(MAX_PLACES) {
+        let part =
+            |(label, value): &(&'a str, &'a str)| Some((*label, Parts::of(value)?.get(name)?));
+        let parts = values.iter().filter_map(part).collect();
+        find_places(format!("{place}.{name}"), parts, places);
     }
-    let (left, right) = (Parts::of(left)?, Parts::of(right)?);
-    let differs = |(name, value): &(String, &str)| right.get(name).is_some_and(|it| it != *value);
-    let (name, _) = left.parts.into_iter().find(differs)?;
-    (left.head == right.head).then_some(name)
+    if names.is_empty() {
+        places.push((place, values));
+    }
 }
 
-fn part<'a>(value: &'a str, name: &str) -> Option<&'a str> {
-    Parts::of(value)?.get(name)
-}
-
-/// Reduces the last two values to the surroundings of their first difference, if they are long.
-fn shorten_sides(values: &mut [(&str, String)]) {
-    let [.., (_, left), (_, right)] = values else {
-        return;
+/// Returns the names of the parts that both values have, and that differ by more than their order.
+fn differing_parts(left: &str, right: &str) -> Vec<String> {
+    // A short value, such as `Max(3)`, is shown whole.
+    let is_long = left.len().max(right.len()) > CONTEXT_CHARS;
+    let both = Parts::of(left).zip(Parts::of(right));
+    let Some((left, right)) = both.filter(|(left, right)| is_long && left.head == right.head)
+    else {
+        return Vec::new();
     };
+    let differs = |(name, value): &(String, &str)| {
+        (right.get(name)).is_some_and(|other| !has_same_letters(value, other))
+    };
+    let parts = left.parts.into_iter().filter(differs);
+    parts.map(|(name, _)| name).collect()
+}
+
+/// Returns whether two `Debug` forms differ at most in their order, as those of equal hash maps do.
+pub(in crate::laws) fn has_same_letters(left: &str, right: &str) -> bool {
+    let [left, right] = [left, right].map(|shown| {
+        let mut letters = Vec::from(shown);
+        letters.sort_unstable();
+        letters
+    });
+    left == right
+}
+
+/// Returns two values, or the surroundings of their first difference if they are long.
+fn excerpts(left: &str, right: &str) -> [String; 2] {
     if left.len().max(right.len()) <= 3 * CONTEXT_CHARS {
-        return;
+        return [left.into(), right.into()];
     }
     let pairs = left.chars().zip(right.chars());
     let common = pairs.take_while(|(left, right)| left == right).count();
-    for value in [left, right] {
+    [left, right].map(|value| {
         let rest = value.chars().skip(common.saturating_sub(CONTEXT_CHARS));
-        let excerpt: String = rest.take(2 * CONTEXT_CHARS).collect();
-        *value = format!("...{excerpt}...");
-    }
+        format!("...{}...", String::from_iter(rest.take(2 * CONTEXT_CHARS)))
+    })
 }
 
 /// The fields of a struct or a tuple, or the entries of a map.
-struct Parts<'a> {
+pub(in crate::laws) struct Parts<'a> {
     /// The name of the type or variant.
     head: &'a str,
-    parts: Vec<(String, &'a str)>,
+    /// The name or position of each part, and its `Debug` form.
+    pub(in crate::laws) parts: Vec<(String, &'a str)>,
 }
 
 impl<'a> Parts<'a> {
     /// Returns `None` for a list, a set or a scalar, whose parts have no lasting names.
-    fn of(value: &'a str) -> Option<Self> {
+    pub(in crate::laws) fn of(value: &'a str) -> Option<Self> {
         let mut depth = 0;
         let mut head = None;
         let mut parts = Vec::new();
@@ -107,6 +146,7 @@ impl<'a> Parts<'a> {
                 ('(' | '{', 0) => {
                     head = Some((&value[..at], letter));
                     start = at + 1;
+                    colon = None;
                 }
                 (':', 1) if value[at..].starts_with(": ") => colon = colon.or(Some(at)),
                 (',' | ')' | '}', 1) => {
@@ -136,7 +176,7 @@ impl<'a> Parts<'a> {
 }
 
 /// Iterates over the positions and characters of a `Debug` form that are not in a string or a `char`.
-pub(in crate::laws) fn outside_quotes(value: &str) -> impl Iterator<Item = (usize, char)> {
+fn outside_quotes(value: &str) -> impl Iterator<Item = (usize, char)> {
     let mut quote = None;
     let mut is_escaped = false;
     value.char_indices().filter(move |&(_, letter)| {

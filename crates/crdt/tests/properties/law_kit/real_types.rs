@@ -73,6 +73,28 @@ fn correct_merge_passes_although_its_operations_narrow_or_overflow_their_times()
 }
 
 #[test]
+fn correct_type_passes_although_it_loops_over_its_times_or_its_model_scales_them() {
+    let merge = |mine: &mut Register, theirs: &Register| *mine = *theirs.max(mine);
+    let counting = Harness::<Register, u8>::new(
+        |_| (0, 0),
+        merge,
+        |register, event| *register = (vec![0_u64; event.time().0 as usize].len() as u64 * 2, 0),
+    );
+    assert_eq!(counting.large_runs(0).check(), Ok(()));
+    let scaled =
+        register(|time| time, |time| time).invariant("in range", |it| it.0 * 1_000 < 1 << 40);
+    assert_eq!(scaled.large_runs(0).check(), Ok(()));
+}
+
+#[test]
+fn report_of_an_invariant_shows_a_long_state() {
+    let harness = Harness::<[u64; 60], u8>::new(|_| [1_000; 60], |_, _| (), |_, _| ());
+    let violation = harness.invariant("never", |_| false).check();
+    let report = violation.expect_err("it never holds").to_string();
+    assert!(report.contains("1000]\n"), "{report}");
+}
+
+#[test]
 fn wrong_top_fifty_is_found_under_a_key_in_either_position() {
     type Tops = BTreeMap<u8, BTreeSet<u16>>;
     fn harness<Op: Sample + std::fmt::Debug + Copy + 'static>(
@@ -136,13 +158,15 @@ fn summary_names_an_ineffective_operation_inside_another() {
         key: String,
         op: Op,
     }
-    type Set = BTreeSet<(String, u8)>;
+    type Set = BTreeSet<(String, Option<u8>)>;
     fn ineffective<O: Sample + std::fmt::Debug + 'static>(
         parts: fn(&O) -> (&String, &Op),
     ) -> Vec<String> {
         let apply = move |set: &mut Set, event: &Event<O>| match parts(&event.op) {
-            (key, Op::Add(element)) => _ = set.insert((key.clone(), *element)),
-            (_, Op::Look(_what)) => {}
+            (key, Op::Add(element)) => _ = set.insert((key.clone(), Some(*element))),
+            // As with `entry(key).or_default()`.
+            (key, Op::Look(_what)) if set.iter().any(|(held, _)| held == key) => {}
+            (key, Op::Look(_)) => _ = set.insert((key.clone(), None)),
         };
         let harness = Harness::new(|_| Set::new(), |a, b| a.extend(b.clone()), apply);
         let summary = harness.large_runs(0).summary().expect("a correct set");
@@ -212,6 +236,6 @@ fn report_of_a_wide_struct_names_the_field_that_differs() {
     let violation = Harness::new(|_| Profile::default(), merge, write).check();
     let report = violation.expect_err("a tie is not broken").to_string();
     assert!(report.lines().all(|line| line.len() < 170), "{report}");
-    let place = "first differ, in .settings_by_device:\n  a = {\"a}, b: (\": (1, ";
+    let place = "differ, in .settings_by_device:\n  a = {\"a}, b: (\": (1, ";
     assert!(report.contains(place), "{report}");
 }
