@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         (2, Some(&70))
     );
 
-    // In a program, this is a test.
+    // In a program, this is a test. The states stay small, so short large runs are enough.
     let harness = Harness::<Board, Game>::for_lattice(|board, event| {
         record(board, event.replica(), event.op.clone()).expect("few games");
     });

@@ -26,6 +26,7 @@ struct Member {
 impl Member {
     fn open(directory: &Path, id: u16) -> Result<Self> {
         fs::create_dir_all(directory)?;
+        File::open(directory.join(".."))?.sync_all()?;
         let mut replica = match fs::read(directory.join("snapshot")) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 LwwReplica::in_group(GROUP, id, [1, 2])?
@@ -34,10 +35,13 @@ impl Member {
         };
         let path = directory.join("log");
         let log = File::options().append(true).create(true).open(&path)?;
-        // A last line without its end is torn. The snapshot below gets rid of it.
-        for line in fs::read(path)?.split_inclusive(|byte| *byte == b'\n') {
-            if line.ends_with(b"\n") {
-                replica.replay(&serde_json::from_slice(line)?)?;
+        let bytes = fs::read(path)?;
+        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').peekable();
+        while let Some(line) = lines.next() {
+            match serde_json::from_slice(line) {
+                // A crash can tear the last line. The snapshot below gets rid of it.
+                Err(_) if lines.peek().is_none() => {}
+                changes => replica.replay(&changes?)?,
             }
         }
         let directory = directory.into();

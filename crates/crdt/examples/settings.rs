@@ -9,7 +9,7 @@
 )]
 
 use crdt::lattice::Difference as _;
-use crdt::{HybridClock, LwwMap, Timestamp};
+use crdt::{HybridClock, Lattice as _, LwwMap, Timestamp};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
@@ -25,19 +25,24 @@ struct Settings {
     file: File,
 }
 
+/// After an error of the file, open the settings again.
 impl Settings {
     fn open(path: &Path, node: u16) -> Result<Self> {
         let mut options = File::options();
         let mut file = options.read(true).append(true).create(true).open(path)?;
+        File::open(path.parent().ok_or("no directory")?)?.sync_all()?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        // A crash can leave half a line.
-        let whole = bytes.iter().rposition(|byte| *byte == b'\n');
-        bytes.truncate(whole.map_or(0, |end| end + 1));
-        file.set_len(bytes.len() as u64)?;
 
-        let rows = serde_json::Deserializer::from_slice(&bytes).into_iter::<Row>();
-        let map = Map::from_entries(rows.collect::<serde_json::Result<Vec<_>>>()?);
+        // A crash can tear the last line, which was then never confirmed.
+        let mut lines = Vec::from_iter(bytes.split_inclusive(|byte| *byte == b'\n'));
+        let parse = serde_json::from_slice::<Vec<Row>>;
+        lines.pop_if(|line| !line.ends_with(b"\n") || parse(line).is_err());
+        file.set_len(lines.concat().len() as u64)?;
+        file.sync_all()?;
+
+        let rows = lines.into_iter().map(parse);
+        let map = Map::from_entries(rows.collect::<serde_json::Result<Vec<_>>>()?.concat());
         let mut clock = HybridClock::new(node, 60_000)?;
         clock.resume(map.latest_timestamp());
         Ok(Self { map, clock, file })
@@ -47,17 +52,25 @@ impl Settings {
     fn set(&mut self, key: &str, value: Option<&str>, now_ms: u64) -> Result<Map> {
         let row = (key.into(), value.map(Into::into), self.clock.tick(now_ms)?);
         let delta = Map::from_entries([row]);
-        self.merge(&delta, now_ms)?;
+        self.store(&delta)?;
         Ok(delta)
     }
 
-    /// Merges a delta or a whole map, and stores the rows that are new.
+    /// Merges another node's delta or whole map.
     fn merge(&mut self, other: &Map, now_ms: u64) -> Result {
-        self.clock.observe(other.latest_timestamp(), now_ms)?;
-        for row in self.map.join_news(other).entries() {
-            writeln!(self.file, "{}", serde_json::to_string(&row)?)?;
+        let news = other.difference(&self.map);
+        self.clock.observe(news.latest_timestamp(), now_ms)?;
+        self.store(&news)
+    }
+
+    fn store(&mut self, news: &Map) -> Result {
+        let rows = Vec::from_iter(news.entries());
+        if !rows.is_empty() {
+            writeln!(self.file, "{}", serde_json::to_string(&rows)?)?;
+            self.file.sync_data()?;
         }
-        Ok(self.file.sync_data()?)
+        self.map.join(news);
+        Ok(())
     }
 }
 
@@ -80,5 +93,9 @@ fn main() -> Result {
 
     ada.merge(&ben.set("theme", Some("light"), late_ms)?, now_ms)?;
     assert_eq!(ada.map.get("theme"), Some(&"light".into()));
+
+    // Ada's clock steps back an hour.
+    ada.set("theme", Some("blue"), now_ms - 3_600_000)?;
+    assert_eq!(ada.map.get("theme"), Some(&"blue".into()));
     Ok(std::fs::remove_dir_all(directory)?)
 }

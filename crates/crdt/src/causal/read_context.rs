@@ -121,7 +121,8 @@ pub enum ReadContextError {
         unseen: Box<CausalContext>,
     },
     /// The context includes events that this replica has not received yet. Synchronise this replica
-    /// with its peers, then retry.
+    /// with its peers, then retry. If the events have its own ID, it has lost state, and must first
+    /// take [a new ID](CausalReplica::into_incarnation).
     #[error(
         "the read context includes the events {missing}, which this replica has not received; \
          synchronise the replica and retry"

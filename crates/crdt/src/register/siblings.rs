@@ -150,6 +150,7 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
         let removal = Causal::removal_of(missing);
         let seen_here = match self.check_identity(&removal) {
             Ok(()) => &seen.without(removal.context()),
+            // `change_seen` refuses this context, and names the events that this replica has lost.
             Err(_) => seen,
         };
 

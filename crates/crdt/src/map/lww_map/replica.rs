@@ -58,7 +58,8 @@ use progress::{Form, Progress, counts, covers};
 ///
 /// **Cost.** A write takes O(log n), and so does each entry of a message or a purge. The index that
 /// allows this holds up to two more copies of each key. A replica from [`new`](Self::new) has no
-/// index, and takes O(n) for each message. A message holds the entries that its recipient has not
+/// index, and takes O(n) for each message. Until [`take_changes`](Self::take_changes) is called, a
+/// replica keeps a copy of its changed entries, up to half of the map. A message holds the entries that its recipient has not
 /// acknowledged, and three integers for each pair of members. A clone shares its entries with the
 /// original; use it only as a snapshot to save and to make messages from.
 ///

@@ -138,6 +138,26 @@ fn loss_that_only_the_checksum_shows_is_found_between_any_two_forms() -> Result 
 }
 
 #[test]
+fn divergence_in_a_snapshot_outlives_an_older_record_and_is_repaired() -> Result {
+    let mut replicas = group(7, 2);
+    replicas[0].insert(1, 10, NOW)?;
+    let message = replicas[0].message_for(1)?;
+    replicas[1].receive(&message)?;
+    let record = replicas[1].take_changes().expect("a new entry");
+
+    replicas[0] = Replica::in_group(7, 0, 0..2)?;
+    replicas[0].insert(2, 20, NOW + 1_000)?;
+    let message = replicas[0].message_for(1)?;
+    assert!(replicas[1].receive(&message).is_err());
+    replicas[1].replay(&record)?;
+    assert_eq!(replicas[1].waiting_for(), [0]);
+
+    sync(&mut replicas);
+    assert!(replicas.iter().all(|replica| replica.len() == 2));
+    Ok(())
+}
+
+#[test]
 fn log_with_a_gap_or_of_another_member_is_refused() -> Result {
     let [mut replica, mut other, _] = three();
     for key in 0..10 {

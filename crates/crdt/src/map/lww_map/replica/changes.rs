@@ -50,9 +50,9 @@ struct Commitments {
 impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     /// Returns what has changed since the previous call, or `None` if nothing needs saving.
     ///
-    /// Append the result to a log **before you make the next message**. If that fails, append it
-    /// again or save the whole replica. After you have saved the whole replica, you may empty the
-    /// log.
+    /// Append the result to a log **before you make the next message**. If that fails, cut off
+    /// what was written and append it again, or save the whole replica. After you have saved the
+    /// whole replica, you may drop the records that you had taken before.
     ///
     /// The result holds the changed entries, and three integers for each pair of members. It holds
     /// the whole map if over half of the entries have changed, or after a peer has sent its whole map.
@@ -96,11 +96,13 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     /// Applies one record of this member's log, after a restart.
     ///
     /// Replay all records in order, before any other call. Records that the replica already includes
-    /// are skipped, so a crash between saving a snapshot and emptying the log does no harm. Drop a
-    /// last record that was only partly written: no message was made from it.
+    /// are skipped, so a crash between saving a snapshot and emptying the log does no harm. Cut off a
+    /// last record that was only partly written: no message was made from it. Sync the log before
+    /// you go on, because a process that has crashed may not have.
     ///
     /// # Errors
-    /// Fails if the record is from another member or group, or if an earlier record is missing.
+    /// Fails if the record is from another member or group, or if it needs the writes of a missing
+    /// record.
     pub fn replay(&mut self, changes: &LwwChanges<K, V>) -> Result<(), LwwReplicaError> {
         let logged = &changes.progress;
         if logged.id != self.id() || self.check_peer(logged).is_err() {
@@ -108,12 +110,16 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         }
         let own = &self.progress.own;
         let is_same_view = logged.view == self.progress.view;
-        if !self.progress.is_current(logged) || (is_same_view && logged.own < *own) {
+        let is_older = !self.progress.is_current(logged) || (is_same_view && logged.own < *own);
+        if is_older {
             return Ok(());
         }
-        if !(changes.since <= *own && *own <= logged.own) {
+        let follows = changes.since <= *own && *own <= logged.own;
+        if !follows {
             return Err(LwwReplicaError::GapInLog);
         }
+        // Such a record can be older or newer than a snapshot, so it must undo no precaution.
+        let may_be_older = is_same_view && logged.own == *own;
 
         self.map.join(&changes.entries);
         if let Some(time) = changes.purged_up_to {
@@ -127,7 +133,10 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         if !is_same_view || self.phase.can_become(changes.phase) {
             self.phase = changes.phase;
         }
-        self.diverged.clone_from(&changes.diverged);
+        if !may_be_older {
+            self.diverged.clear();
+        }
+        self.diverged.extend(&changes.diverged);
         self.unsaved = Unsaved::nothing(&self.progress, self.phase, &self.diverged);
         Ok(())
     }

@@ -153,7 +153,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 
         self.progress.own = promises;
         if is_repaired {
-            self.progress.raise_counter(self.entries.len() as u64);
+            let entries = self.map.map().entries.len();
+            self.progress.raise_counter(entries as u64);
         }
         Ok(report)
     }

@@ -413,7 +413,7 @@ fn debug_form_of_a_document_shows_its_contents() {
     let a = user(1, &json!({"alone": card, "one_of": "Divider"}));
     let expected = r#"Doc(Page { board: Board { alone: Card { title: "t", block: Body("b"),
         cell: [1], counter: 2, disabled: false, flag: true, json: [3], lines: ["l"],
-        merged: SetUnion { elements: {4} }, record_json: {}, register: 5, removed: {6},
+        merged: {4}, record_json: {}, register: 5, removed: {6},
         resettable: 0,
         rich_text: [{"insert":"r"}], summary: Some("s"), tags: {7} }, list: [], one_of: Divider,
         optional: None, or_map: {}, record_list: [], record_map: {}, tree: [] }, words: "",
