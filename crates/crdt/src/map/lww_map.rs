@@ -348,11 +348,7 @@ impl<K: Ord + Clone, V: Ord + Clone> PartialOrd for LwwMap<K, V> {
     }
 }
 
-impl<K, V> fmt::Debug for LwwMap<K, V>
-where
-    K: Ord + Clone + fmt::Debug,
-    V: Ord + Clone + fmt::Debug,
-{
+impl<K: fmt::Debug + Ord + Clone, V: fmt::Debug + Ord + Clone> fmt::Debug for LwwMap<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.writes()).finish()?;
         self.purged_up_to

@@ -103,7 +103,7 @@ impl<V: Ord> Default for LwwRegister<V> {
 
 greatest_wins!(LwwRegister<V>, last);
 
-impl<V: Ord + fmt::Debug> fmt::Debug for LwwRegister<V> {
+impl<V: fmt::Debug + Ord> fmt::Debug for LwwRegister<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         debug_optional(f, "LwwRegister", self.last.as_ref())
     }

@@ -367,8 +367,8 @@ impl<K: Ord + Clone, V: Ord + Clone> Deref for LwwReplica<K, V> {
 #[cfg(feature = "serde")]
 impl<'de, K, V> serde::Deserialize<'de> for LwwReplica<K, V>
 where
-    K: Ord + Clone + serde::Deserialize<'de>,
-    V: Ord + Clone + serde::Deserialize<'de>,
+    K: serde::Deserialize<'de> + Ord + Clone,
+    V: serde::Deserialize<'de> + Ord + Clone,
 {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(serde::Deserialize)]
