@@ -319,9 +319,11 @@ impl<T: View + Undo + Shape + Serialize + DeserializeOwned> Doc<T> {
     ///
     /// An item is recognised by its field `id`, `_id` or `uuid`. Without one, it is recognised by
     /// its contents, else by its string fields, and else by its place. Such an item counts as a new
-    /// one if one call both moves it and changes a string in it. So does any item that moves to
-    /// another list; it loses its concurrent edits, and the fields that `P` leaves out. Items that
-    /// look alike in `P` cannot be told apart, so include the field that names them.
+    /// one if one call both moves it and changes a string in it. So does any record that moves to
+    /// another list, key or field, and it loses its concurrent edits. The call refuses such a move
+    /// if the record has fields that `P` or this version of `T` lacks. Items that look alike in `P`
+    /// cannot be told apart, so include the field that names them. Distinct numbers that only
+    /// change places are moves.
     ///
     /// In JSON, a new string is a text if its field is one in the other items of its array. An enum
     /// with `#[serde(tag)]` merges field by field, so give its fields defaults. Any other enum with

@@ -1,6 +1,7 @@
 //! Finds the edits between two plain copies of a list, whose items carry no identity.
 
 mod evidence;
+mod relocation;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::{String, ToString as _};
@@ -15,6 +16,7 @@ use evidence::{
     KEYS, extends, is_another_record, is_quantity, is_rearranged, key, likeness, name, omits,
     omits_except,
 };
+pub(crate) use relocation::Relocations;
 
 const AMBIGUOUS: &str = "it is not clear which items were edited, added or removed; give records a \
                          field `id`, or edit items and add or remove their neighbours in \
@@ -63,7 +65,8 @@ pub(crate) fn item_changes<'a>(
 
     let mut matching = Matching::new(old, new);
     if old.len() == new.len() && !has_hidden && old.iter().all(is_quantity) {
-        // Equal numbers or flags are no evidence of a move.
+        // An equal number or flag elsewhere is no evidence of a move, unless others make room for it.
+        matching.pair_permuted();
         (0..old.len()).for_each(|index| matching.pair(index, index));
     }
     matching.pair_unique(key);
@@ -170,6 +173,23 @@ impl<'a> Matching<'a> {
         });
         for (from, to) in unique_pairs(labels) {
             self.pair(from, to);
+        }
+    }
+
+    /// Pairs the distinct items that only exchange their places among themselves.
+    fn pair_permuted(&mut self) {
+        let labels =
+            [self.old, self.new].map(|items| items.iter().map(Value::to_string).enumerate());
+        let mut targets = BTreeMap::from_iter(unique_pairs(labels));
+        while let Some((start, mut to)) = targets.pop_first() {
+            let mut chain = vec![(start, to)];
+            while let Some(next) = targets.remove(&to) {
+                chain.push((to, next));
+                to = next;
+            }
+            if to == start {
+                chain.into_iter().for_each(|(from, to)| self.pair(from, to));
+            }
         }
     }
 

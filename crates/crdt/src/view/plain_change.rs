@@ -6,10 +6,20 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::causal::Edit;
+use crate::causal::inspect::find_unknown;
+use crate::causal::search::live;
 use crate::codec::cbor::{json, tree};
+use crate::sequence::matching::Relocations;
 use crate::traits::view::{
     View, ViewError, convert, each_entry, each_item, input_to_json, is_json, to_json,
 };
+
+const OMITTED: &str = "the change seems to take a record to another list, key or field, which would \
+                       lose the fields that the plain type leaves out; include them, or use \
+                       `change`; remove a record and add another in separate calls";
+const UNKNOWN: &str = "the change seems to take a record to another list, key or field, which would \
+                       lose the fields of a newer app; upgrade this app, or keep the records in a \
+                       `Tree` and use `move_node`; remove a record and add another in separate calls";
 
 /// A `P` as JSON, before and after an edit.
 pub(crate) struct PlainChange<P> {
@@ -47,6 +57,27 @@ impl<P: Serialize + DeserializeOwned> PlainChange<P> {
 
     /// After an error, a part of the change may have been written.
     pub(crate) fn write<T: View>(&self, edit: &mut Edit<'_, T>) -> Result<(), ViewError> {
+        let moves = Relocations::of(&edit.to_json()?, &self.old, &self.new);
+        if moves.may_move(|omits| omits) || moves.may_displace(|omits| omits) {
+            return Err(ViewError::new(OMITTED));
+        }
+
+        // The view does not show which records have unknown fields, but the removed events do.
+        let has_unknown = || find_unknown(&**edit, &live(&**edit)).is_some();
+        if moves.may_displace(|_| true) && has_unknown() {
+            return Err(ViewError::new(UNKNOWN));
+        }
+        let before = (moves.may_move(|_| true) && has_unknown()).then(|| T::clone(edit));
+        self.write_unchecked(edit)?;
+        let removes_unknown =
+            |before: T| find_unknown(&before, &live(&before).difference(&live(&**edit))).is_some();
+        if before.is_some_and(removes_unknown) {
+            return Err(ViewError::new(UNKNOWN));
+        }
+        Ok(())
+    }
+
+    fn write_unchecked<T: View>(&self, edit: &mut Edit<'_, T>) -> Result<(), ViewError> {
         if is_json::<P>() {
             return T::write_changes(edit, &self.old, &self.new);
         }

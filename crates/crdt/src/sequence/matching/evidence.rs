@@ -120,7 +120,7 @@ pub(super) fn omits_except(view: &Value, plain: &Value, is_empty: fn(&Value) -> 
     }
 }
 
-fn is_blank(value: &Value) -> bool {
+pub(super) fn is_blank(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => fields.is_empty(),

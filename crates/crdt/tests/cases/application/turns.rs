@@ -11,6 +11,7 @@ mod board;
 mod chooser;
 mod counters;
 mod oracle;
+mod relocations;
 mod scene;
 mod team;
 mod templates;
