@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use super::Text;
-use crate::causal::{CausalContext, DotStore as _, Edit};
+use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
 use crate::lattice::Lattice as _;
-use crate::sequence::run::{Head, Run, first};
+use crate::sequence::run::{Head, Kind, Run, first};
 use crate::sequence::runs::Runs;
-use crate::traits::undo::{Inverse, Undo, restore_by_inverse, restore_sequence};
+use crate::traits::undo::{Inverse, Undo, live, restore_by_inverse, restore_sequence};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -31,21 +31,30 @@ impl Undo for Text {
         // Most steps are never undone, so the effect is computed later if the events determine it.
         let effect = (!self.is_plain_edit(old, &before, &after))
             .then(|| Box::new(Effect::between([old, self], &before, &after)));
+        let first_node = (!self.is_bottom()).then(|| self.order().node_after(None));
+        let first_node = first_node.flatten();
         Inverse::new(move |text: &mut Edit<'_, Self>| {
             let Effect {
                 shown,
                 hidden,
                 dropped,
+                revival,
             } = match effect {
                 Some(effect) => *effect,
                 None => Effect::of_events(&before, &after),
             };
             // A character that went with its text stays away if another user has deleted it.
             let absent = dropped.difference(&text.declared_of(&dropped));
-            let deleted = hidden.difference(&dropped);
+            let mut deleted = hidden.difference(&dropped);
+            if text.is_made_again(first_node, &before) {
+                deleted = text.declared_of(&deleted);
+            }
             let deleted = deleted.difference(&text.visible_of(&deleted));
             let restored = deleted.joined(&absent.intersection(&hidden));
             let has_returned = !text.visible_of(&hidden).is_empty();
+            if let Some(revival) = revival {
+                revival.revert(text);
+            }
             text.remove_nodes(&shown);
             let events = text.parts().2;
             events.undo.is_used_up |= has_returned;
@@ -67,6 +76,42 @@ struct Effect {
     hidden: CausalContext,
     /// Removing the text from its container leaves no tombstones.
     dropped: CausalContext,
+    revival: Option<Revival>,
+}
+
+/// The return of nodes that had gone with their text, through an undo or a restore.
+struct Revival {
+    /// The events that declare those nodes again.
+    events: CausalContext,
+    /// All visible nodes after the change.
+    visible: CausalContext,
+}
+
+impl Revival {
+    fn between([old, new]: [&Text; 2], after: &[Head]) -> Option<Self> {
+        let is_revived = |head: &&Head| {
+            let nodes = CausalContext::from_iter([head.nodes()]);
+            head.kind != Kind::Inserted && old.declared_of(&nodes).is_empty()
+        };
+        let revived = || after.iter().filter(is_revived);
+        revived()
+            .any(|head| head.kind == Kind::Restored)
+            .then(|| Self {
+                events: revived().map(Head::dots).collect(),
+                visible: new.visible_nodes(),
+            })
+    }
+
+    /// Lets the nodes go as they had gone before. Tombstones would pass for another user's deletion,
+    /// and keep the undo of the original removal from restoring them.
+    ///
+    /// A character that was typed since may need the nodes for its position, so they then stay.
+    fn revert(self, text: &mut Edit<'_, Text>) {
+        if self.visible.includes(&text.visible_nodes()) {
+            let spared = live(&**text).difference(&self.events);
+            remove_observed(text, &spared);
+        }
+    }
 }
 
 impl Effect {
@@ -84,7 +129,10 @@ impl Effect {
         let [has, _] = nodes_of(&mut after.iter().copied());
         let nodes = had.joined(&has);
         let dropped = nodes.difference(&new.declared_of(&nodes));
-        Self::new([old.visible_of(&nodes), new.visible_of(&nodes)], dropped)
+        Self {
+            revival: Revival::between([old, new], after),
+            ..Self::new([old.visible_of(&nodes), new.visible_of(&nodes)], dropped)
+        }
     }
 
     fn new([was_visible, is_visible]: [CausalContext; 2], dropped: CausalContext) -> Self {
@@ -92,6 +140,7 @@ impl Effect {
             shown: is_visible.difference(&was_visible),
             hidden: was_visible.difference(&is_visible),
             dropped,
+            revival: None,
         }
     }
 }
@@ -127,6 +176,19 @@ impl Text {
         self.restored.is_empty()
             && old.restored.is_empty()
             && (self.is_bottom() || before.iter().all(stays))
+    }
+
+    /// Returns whether this is another text than the one that began with `first_node` and had
+    /// `runs`. A restored version can lack the nodes of `runs` too, but has some of those around them.
+    fn is_made_again(&self, first_node: Option<Dot>, runs: &Runs) -> bool {
+        let parents = runs.iter().map(|run| run.anchor.parent());
+        let mut around = parents.chain(first_node);
+        !around.any(|node| self.order().position_of(node).is_some())
+    }
+
+    fn visible_nodes(&self) -> CausalContext {
+        let declared = self.touched(&live(self));
+        self.visible_of(&declared.iter().map(Run::nodes).collect())
     }
 
     fn declared_of(&self, nodes: &CausalContext) -> CausalContext {

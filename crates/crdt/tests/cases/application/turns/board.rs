@@ -94,6 +94,18 @@ record!(Card, FIELDS, choose_field, {
     #[crdt(added)] tags: AddWinsSet<u8>,
 });
 
+/// Removes the value in the chosen container, and creates another.
+pub(super) fn replace<C: Field>(board: &mut Edit<'_, Board<C>>, chooser: &mut Chooser) {
+    if chooser.container == "one_of" {
+        board.one_of().set_divider();
+        board.one_of().set_body();
+        C::edit(&mut board.one_of().body().unwrap(), chooser);
+    } else {
+        board.or_map().remove(&0);
+        board.or_map().update(0, |value| C::edit(value, chooser));
+    }
+}
+
 fn choose_container(chooser: &Chooser) -> &'static str {
     chooser.container
 }

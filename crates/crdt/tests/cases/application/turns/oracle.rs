@@ -108,6 +108,19 @@ impl Plain {
         }
     }
 
+    /// Notes that the part `key` was made again in `turn`, however it looks.
+    pub(super) fn renew(&mut self, key: &str, turn: usize) {
+        let part = self.parts.get_mut(key).expect("the part exists");
+        part.descend_from(&ABSENT, turn);
+    }
+
+    /// Returns the characters of all texts.
+    fn letters(&self) -> BTreeSet<&String> {
+        let mut tokens = self.tokens(Kind::Tokens);
+        tokens.retain(|token| token.chars().all(char::is_alphabetic));
+        tokens
+    }
+
     /// Returns whether nothing of `earlier` has changed. Items and entries speak for themselves:
     /// the order need not list an item that is gone, and an empty entry need not exist.
     fn keeps(&self, earlier: &Self) -> bool {
@@ -244,8 +257,27 @@ impl Undo<'_> {
                     "what the step added goes, and what it removed is there once",
                 )
             }
+            [Kind::Record, Kind::Record, Kind::Record] if self.deletes_in_replaced_record() => {
+                require(
+                    result.letters().is_subset(&now.letters()),
+                    "deleted text stays out of a record that was made again",
+                )
+            }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether the step has only deleted characters, in a record of which none is left.
+    fn deletes_in_replaced_record(self) -> bool {
+        let Self {
+            before, after, now, ..
+        } = self;
+        before.is_same_record(after)
+            && !after.letters().is_empty()
+            && before
+                .tokens(Kind::Tokens)
+                .is_superset(&after.tokens(Kind::Tokens))
+            && now.letters().is_disjoint(&before.letters())
     }
 
     fn check_parts(self, result: &mut Plain) -> Verdict {

@@ -41,6 +41,8 @@ struct User {
 #[derive(Debug, Clone, Copy)]
 enum Action {
     Edit,
+    /// Removes the value in the container and creates another, in one change.
+    Replace,
     Undo,
     Redo,
     /// Restores the version after this many turns.
@@ -93,6 +95,7 @@ impl Team {
             let user = self.chooser.pick(if turn == 0 { 1 } else { 2 });
             let [done, undone] = &self.users[user].stacks;
             let mut actions = vec![Action::Edit];
+            actions.extend(self.can_replace().then_some(Action::Replace));
             actions.extend(done.last().map(|_| Action::Undo));
             actions.extend(undone.last().map(|_| Action::Redo));
             actions.extend((0..turn).map(Action::Restore));
@@ -161,9 +164,15 @@ impl Team {
             2..7 => Action::Restore(self.chooser.pick(self.versions.len())),
             7..12 if can_redo => Action::Redo,
             12..25 if can_undo => Action::Undo,
+            25..29 if self.can_replace() => Action::Replace,
             _ => Action::Edit,
         };
         (user, action)
+    }
+
+    /// In these containers, a new value shares its place with the one that it replaces.
+    fn can_replace(&self) -> bool {
+        ["one_of", "or_map"].contains(&self.chooser.container)
     }
 
     /// Returns the ID of the step that the action has recorded, undone or redone.
@@ -180,6 +189,9 @@ impl Team {
         match action {
             Action::Edit => with!(self.users[user], |doc| {
                 doc.change(|page| Field::edit(&mut page.board(), &mut self.chooser));
+            }),
+            Action::Replace => with!(self.users[user], |doc| {
+                doc.change(|page| replace(&mut page.board(), &mut self.chooser));
             }),
             Action::Restore(turn) => with!(self.users[user], |doc| {
                 doc.restore_version(&self.versions[turn].0).unwrap();
@@ -257,10 +269,14 @@ impl Team {
             Action::Restore(version) => {
                 check_restore(&self.versions[version].1, now, result, turn)?;
             }
+            Action::Replace => {
+                result.descend_from(now, turn);
+                result.renew(self.chooser.container, turn);
+            }
             _ => result.descend_from(now, turn),
         }
 
-        let is_new_step = matches!(action, Action::Edit | Action::Restore(_));
+        let is_new_step = matches!(action, Action::Edit | Action::Replace | Action::Restore(_));
         if is_new_step && !with!(user, |doc| doc.can_redo()) {
             user.stacks[1].clear();
         }

@@ -430,3 +430,56 @@ fn redo_of_a_removal_uncovers_no_concurrent_replacement() {
         assert_eq!(card(&mut a, &mut b)["record_json"], json!({}));
     }
 }
+
+#[test]
+fn undone_deletion_stays_out_of_a_variant_that_another_user_has_made_again() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"block": {"Body": "old"}}]})) {
+        in_card(&mut a, &|card| {
+            card.block().body().unwrap().splice(0..2, "").unwrap()
+        });
+        sync(&mut a, &mut b);
+        in_card(&mut b, &|card| card.block().set_divider());
+        in_card(&mut b, &|card| card.block().set_body());
+        type_in_block(&mut b, "new");
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["block"], json!({"Body": "new"}));
+    }
+}
+
+#[test]
+fn text_that_was_replaced_returns_after_a_restore_is_undone() {
+    type Write = fn(&mut crdt::Edit<'_, Board<Card>>, &str);
+    let writes: [Write; 3] = [
+        |board, text| {
+            board.or_map().remove(&0);
+            board.or_map().update(0, |card| card.title().push_str(text));
+        },
+        |board, text| {
+            board.one_of().set_divider();
+            board.one_of().set_body();
+            board.one_of().body().unwrap().title().push_str(text);
+        },
+        |board, text| {
+            let mut card = board.alone();
+            card.json().set("", &json!({})).unwrap();
+            card.json().set_text("/a", text).unwrap();
+        },
+    ];
+    for (write, restorer) in writes.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        for mut users in pairs(&json!({})) {
+            let mut step = |user: usize, act: &dyn Fn(&mut User)| {
+                act(&mut users[user]);
+                let [a, b] = &mut users;
+                (sync(a, b), a.save().unwrap())
+            };
+            let (essay, version) = step(0, &|a| change(a, &|board| write(board, "essay")));
+            let (two, _) = step(0, &|a| change(a, &|board| write(board, "two")));
+            step(restorer, &|user| user.restore_version(&version).unwrap());
+            assert_eq!(step(restorer, &|user| _ = user.undo()).0, two);
+            assert_eq!(step(0, &|a| _ = a.undo()).0, essay);
+            assert_eq!(step(0, &|a| _ = a.redo()).0, two);
+        }
+    }
+}
