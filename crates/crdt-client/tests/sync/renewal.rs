@@ -95,3 +95,42 @@ async fn token_function_is_asked_again_after_expired_tokens() -> TestResult {
     }
     Ok(())
 }
+
+#[test]
+fn edits_are_stored_under_every_short_period_of_broken_connections() -> TestResult {
+    // A lost message ends its connection. Each connection of a period carries this many before.
+    const ENOUGH: usize = 4;
+    let lengths = || 0..=ENOUGH;
+    for period in lengths().flat_map(|first| lengths().map(move |second| [first, second, ENOUGH])) {
+        let mut device = TestDevice::opening(1);
+        let mut node = TestCache::new(Vec::new());
+        for (member, mut messages) in (1..).zip(period.repeat(3)) {
+            device.fail().expect("the device connects again");
+            device.push("x");
+            let mut passes = || {
+                messages
+                    .checked_sub(1)
+                    .map(|left| messages = left)
+                    .is_some()
+            };
+            let mut to_node = std::collections::VecDeque::from(device.ping());
+            while let Some(message) = to_node.pop_front() {
+                match message {
+                    ToNode::Open(open) if passes() => node.cache.open(member, open.digest, true),
+                    ToNode::Change(number, delta) if passes() => {
+                        node.cache.change(member, number, &delta)
+                    }
+                    _ => {}
+                }
+                for (_, reply) in node.settle()?.into_iter().filter(|_| passes()) {
+                    to_node.extend(device.receive(&reply));
+                }
+            }
+            node.cache.leave(member);
+        }
+        let note = device.note.borrow();
+        assert!(note.status().is_stored, "{period:?}");
+        assert_eq!(note.document.body.to_string(), "x".repeat(9));
+    }
+    Ok(())
+}

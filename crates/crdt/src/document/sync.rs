@@ -88,7 +88,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// [`Digest`](crate::Digest)s, which summarise the writes that each copy has seen. The exchange
     /// takes time linear in the size of the document, but sends only the values that the peer's
     /// digest lacks. In the compact format, a large change that is lost or refused is sent again
-    /// only after 4 more calls of this method, or after up to 256 calls if it keeps failing. Later
+    /// only after 4 more calls of this method, or after up to 320 calls if it keeps failing. Later
     /// changes wait with it, however small they are.
     ///
     /// A peer whose program does not support the compact format refuses the first messages of a

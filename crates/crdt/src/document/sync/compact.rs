@@ -26,6 +26,8 @@
 //! |---|---|
 //! | a payload is slow | ticks send only probes |
 //! | a payload is lost | the echo of a later probe lacks the acknowledgement; the sender resends |
+//! | each resent payload is lost, because the loss is periodic | the pauses vary |
+//! | each packet with a reply is lost | without progress, all packets repeat the replies |
 //! | a probe overtakes a large payload | the sender pauses before it resends |
 //! | a delta overtakes another | it counts as lost; one delta replaces all that are in flight |
 //! | a packet is duplicated or late | by the invariant; versions and probes only count up |
@@ -80,13 +82,20 @@ use crate::document::DocumentError::{self, RefusedByPeer};
 use crate::document::log::Log;
 use crate::document::sketch::Sketch;
 use crate::lattice::Lattice as _;
+use crate::traits::Choices;
 
 /// The bounds of the back-off, in calls. The first is the reordering that costs no large resend.
 const MIN_BACKOFF: usize = 4;
 const MAX_BACKOFF: usize = 256;
 
+/// A pause varies by fewer calls than this. A payload gets through any loss with a shorter period.
+const MAX_VARIATION: usize = 64;
+
 /// A pause lasts at most one call per this many bytes, so a small payload is resent at once.
 const BYTES_PER_PAUSE: usize = 256;
+
+/// After this many packets without progress, a link suspects that its replies get lost.
+const MAX_FRUITLESS: usize = 8;
 
 /// The knowledge of one handle about a peer. All but `remote` can outlive the peer's handle.
 #[derive(Debug, Default)]
@@ -98,6 +107,9 @@ pub(super) struct CompactLink {
     /// The number of calls before the next payload.
     pause: usize,
     backoff: usize,
+    /// The payloads that were lost and the packets that arrived since the link made progress.
+    losses: usize,
+    fruitless: usize,
     /// The highest echo, or else the last probe before the link existed.
     their_echo: u64,
     /// The number of packets sent since one arrived.
@@ -273,8 +285,10 @@ impl CompactLink {
                 self.remote.owed.digest = false;
             }
         }
-        self.remote.owed.echo = None;
-        self.remote.owed.hello = false;
+        if is_quiet || self.fruitless < MAX_FRUITLESS {
+            self.remote.owed.echo = None;
+            self.remote.owed.hello = false;
+        }
         self.pause = self.pause.saturating_sub(1);
         *probes += u64::from(is_probe);
         Ok(Some(bytes))
@@ -313,6 +327,7 @@ impl CompactLink {
         }
         self.their_echo = self.their_echo.max(echo);
         let included = self.remote.our_included;
+        let progress = self.remote.progress();
         let remote = &mut self.remote;
         if packet.hash.is_some() {
             remote.wants_sketches = header.is_chained;
@@ -338,6 +353,11 @@ impl CompactLink {
         if remote.our_included > included {
             self.pause = 0;
             self.backoff = 0;
+            self.losses = 0;
+        }
+        self.fruitless = self.fruitless.saturating_add(1);
+        if self.remote.progress() != progress || self.is_quiet(version) {
+            self.fruitless = 0;
         }
         self.note_refusal(header.refusal.as_ref().filter(|_| is_addressed));
         self.check_flight(echo, probes);
@@ -462,6 +482,7 @@ impl CompactLink {
             flight.due = flight.sent;
         } else if let Some(lost) = self.flight.take_if(|flight| echo > flight.probe) {
             self.back_off(lost.bytes);
+            self.vary_pause();
         }
     }
 
@@ -490,6 +511,16 @@ impl CompactLink {
         }
         // A handle that includes no local version gets a catch-up anyway.
         self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.our_included.is_some();
+        if self.remote.owed.digest && self.fruitless >= MAX_FRUITLESS && self.pause == 0 {
+            self.vary_pause();
+        }
+    }
+
+    /// Counts a loss, and lengthens the pause by a scattered number of calls, fewer than the losses.
+    fn vary_pause(&mut self) {
+        self.losses = self.losses.saturating_add(1);
+        let scattered = Choices::new(self.losses as u64).pick(self.losses.min(MAX_VARIATION));
+        self.pause += scattered;
     }
 
     fn back_off(&mut self, bytes: usize) {
@@ -515,6 +546,10 @@ impl CompactLink {
 }
 
 impl Remote {
+    const fn progress(&self) -> (bool, Option<u64>, Option<u64>) {
+        (self.is_confirmed, self.our_included, self.their_included)
+    }
+
     /// Records the effect of the handle's `version`, after which the local version is `after`.
     fn note_outcome(&mut self, version: u64, outcome: Outcome<'_>, after: u64) {
         let refused = self.our_refusal.as_ref().map(|refusal| refusal.version);

@@ -15,6 +15,7 @@
 //! | Schedule | Defence |
 //! |---|---|
 //! | a message is lost | a handle resends until its version is acknowledged |
+//! | each reply with a digest is lost | each further request draws one more digest |
 //! | a message is duplicated or late | by the invariant; versions only count up |
 //! | a message is reflected | a handle ignores its own ID |
 //! | the receiver restarted, from any file | it ignores the delta, and replies with its digest |
@@ -143,6 +144,9 @@ pub(super) struct CompatibleLink {
     /// A digest of the remote state, until an acknowledgement replaces it.
     their_digest: Option<Digest>,
     owed: Reply,
+    /// The requests for a digest since the last delta, and how many more messages will have one.
+    digest_requests: u8,
+    digest_repeats: u8,
 }
 
 /// The reply that the peer waits for. If it is lost, the peer asks again.
@@ -203,7 +207,9 @@ impl Peer {
             bytes = message.encode(format);
         }
         let bytes = bytes?;
-        self.use_compatible().owed = Reply::None;
+        let link = self.use_compatible();
+        link.owed = Reply::None;
+        link.digest_repeats = link.digest_repeats.saturating_sub(1);
         Ok(Some(bytes))
     }
 }
@@ -287,7 +293,8 @@ impl CompatibleLink {
             version: log.version(),
             acknowledged: self.their_included,
             wants_reply: !is_settled,
-            digest: (self.owed == Reply::Digest).then(|| local.state().digest()),
+            digest: (self.digest_repeats > 0 || self.owed == Reply::Digest)
+                .then(|| local.state().digest()),
             delta: self.delta(local.state(), log),
         })
     }
@@ -319,6 +326,10 @@ impl CompatibleLink {
             self.our_included = message.acknowledged;
             self.their_digest = None;
         }
+        if is_joined || is_refused {
+            self.digest_requests = 0;
+            self.digest_repeats = 0;
+        }
         if message.digest.is_some() {
             self.their_digest = message.digest;
         }
@@ -328,6 +339,8 @@ impl CompatibleLink {
         }
         if !is_joined {
             self.owed = Reply::Digest;
+            self.digest_requests = self.digest_requests.saturating_add(1);
+            self.digest_repeats = self.digest_requests;
         } else if message.wants_reply {
             self.prompt();
         }

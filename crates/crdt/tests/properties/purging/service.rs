@@ -180,3 +180,29 @@ fn log_with_a_gap_or_of_another_member_is_refused() -> Result {
     assert_eq!(restarted, replica);
     Ok(())
 }
+
+#[test]
+fn writes_arrive_and_are_purged_under_every_short_period_of_loss() -> Result {
+    // Bit `n` of a pattern lets message `n` of each period through.
+    let patterns = || (1..=4).flat_map(|period| (1..1_u32 << period).map(move |it| (it, period)));
+    for losses in patterns().flat_map(|there| patterns().map(move |back| [there, back])) {
+        let mut replicas = group(7, 2);
+        replicas[0].insert(1, 10, NOW)?;
+        replicas[1].remove(2, NOW)?;
+        for (round, from) in (0..20).flat_map(|round| [(round, 0), (round, 1)]) {
+            let message = replicas[from].message_for(1 - from as u16)?;
+            let (pattern, period) = losses[from];
+            if pattern >> (round % period) & 1 == 1 {
+                replicas[1 - from].receive(&message)?;
+            }
+        }
+        for replica in &mut replicas {
+            assert_eq!(
+                (replica.purge(), replica.get(&1)),
+                (1, Some(&10)),
+                "{losses:?}"
+            );
+        }
+    }
+    Ok(())
+}

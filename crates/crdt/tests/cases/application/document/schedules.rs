@@ -219,3 +219,47 @@ fn forgetting_a_peer_frees_its_deltas() {
     let freed = -allocation_counter::measure(|| a.forget_peer("peer")).bytes_current;
     assert!(freed >= 400_000, "{freed} bytes");
 }
+
+#[test]
+fn changes_arrive_under_every_short_period_of_loss() {
+    // Bit `n` of a pattern lets message `n` of each period through.
+    let patterns = |longest: u32| {
+        let periods = 1..=longest;
+        periods.flat_map(|period| (1..1_u32 << period).map(move |pattern| (pattern, period)))
+    };
+    let is_full = crate::samples::is_full();
+    let [longest, back] = if is_full { [6, 4] } else { [4, 2] };
+    for losses in patterns(longest).flat_map(|there| patterns(back).map(move |back| [there, back]))
+    {
+        for (is_connected, bytes) in [(true, 1), (true, 2_000), (false, 1)] {
+            let (a, b) = if is_connected {
+                pair()
+            } else {
+                (device(0), device(1))
+            };
+            let mut docs = [a, b];
+            add(&mut docs[0], "new", &"x".repeat(bytes));
+            if !is_connected {
+                add(&mut docs[1], "other", "x");
+            }
+
+            let mut sent = [0; 2];
+            let is_quiet = (0..1_000).any(|_| {
+                let before = sent;
+                for from in [0, 1] {
+                    let Some(message) = poll(&mut docs[from], "peer") else {
+                        continue;
+                    };
+                    let (pattern, period) = losses[from];
+                    if pattern >> (sent[from] % period) & 1 == 1 {
+                        deliver(&mut docs[1 - from], &message);
+                    }
+                    sent[from] += 1;
+                }
+                sent == before
+            });
+            assert!(is_quiet, "{losses:?}, {is_connected}, {bytes} bytes");
+            assert_eq!(state(&docs[0]), state(&docs[1]));
+        }
+    }
+}
