@@ -160,6 +160,19 @@ impl CausalContext {
             .fold(0, |sum: u64, (_, r)| sum.saturating_add(r.count()))
     }
 
+    /// Returns whether the context has more than `limit` ranges, without visiting every replica.
+    pub(crate) fn has_more_ranges_than(&self, limit: usize) -> bool {
+        let take =
+            |left: usize, (_, ranges): (_, &Ranges)| left.checked_sub(ranges.as_slice().len());
+        self.replicas.iter().try_fold(limit, take).is_none()
+    }
+
+    /// Returns whether the context has at most `limit` events, without counting any further.
+    pub(crate) fn has_at_most(&self, limit: usize) -> bool {
+        let take = |left: u64, range: DotRange| left.checked_sub(range.last - range.first + 1);
+        self.ranges().try_fold(limit as u64, take).is_some()
+    }
+
     /// Returns the number of stored ranges, which determines the context's size in memory.
     pub fn range_count(&self) -> usize {
         self.replicas.iter().map(|(_, r)| r.as_slice().len()).sum()

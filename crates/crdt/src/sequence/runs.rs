@@ -66,7 +66,7 @@ impl Runs {
     /// Returns the part of this store that is in `events`, however many other events that has.
     #[cfg(feature = "json")]
     pub(super) fn touched(&self, events: &CausalContext) -> Self {
-        if events.range_count() <= FEW_RANGES {
+        if !events.has_more_ranges_than(FEW_RANGES) {
             return self.only(events);
         }
         self.only(&self.live_of(events))
@@ -337,7 +337,7 @@ impl DotStore for Runs {
     }
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
-        if events.range_count() > self.chunks.len() * CHUNK_RUNS {
+        if events.has_more_ranges_than(self.chunks.len() * CHUNK_RUNS) {
             return live_in_order(self).intersection(events);
         }
         let mut live = CausalContext::default();

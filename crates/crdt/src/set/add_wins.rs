@@ -288,7 +288,7 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         let scanned = self.adds.len().max(self.adds.writer_count());
-        if events.event_count() <= scanned as u64 {
+        if events.has_at_most(scanned) {
             events.dots().filter(|dot| self.is_live(*dot)).collect()
         } else {
             look_for(events, self)

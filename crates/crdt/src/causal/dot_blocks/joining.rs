@@ -1,11 +1,12 @@
 //! Joins two dot tables, or previews the values that a join would add and remove.
 
+use core::iter::once;
 use core::ops::Range;
 use either::Either;
 use smallvec::SmallVec;
 
 use super::{BLOCK, Block, DotBlocks, DotChange, Writer, bits};
-use crate::causal::Knows;
+use crate::causal::{Knows, ReplicaId};
 
 impl<V> Block<V> {
     /// Returns the live bits that `other` lacks and `mask` selects. `mask` gets the first counter
@@ -20,6 +21,19 @@ impl<V> Block<V> {
     }
 }
 
+/// Returns the spans of `replica` in `known`, or one of all counters if they outnumber the `dots` of
+/// a table. The removal of many records then does not visit all its spans for each record.
+fn spans_to_visit(
+    known: &impl Knows,
+    replica: ReplicaId,
+    dots: usize,
+) -> impl Iterator<Item = (u64, u64)> {
+    match known.spans(replica).nth(dots) {
+        Some(_) => Either::Left(once((0, u64::MAX))),
+        None => Either::Right(known.spans(replica)),
+    }
+}
+
 impl<V> DotBlocks<V> {
     /// Iterates over the values that joining `other`, whose causal context is `theirs`, would
     /// remove from this table. Visits only the blocks that overlap the spans of `theirs`.
@@ -31,7 +45,7 @@ impl<V> DotBlocks<V> {
         self.positions_in(theirs).flat_map(move |position| {
             let writer = &self.writers[position];
             let held = other.position(writer.replica).map(|p| &other.writers[p]);
-            let spans = theirs.spans(writer.replica);
+            let spans = spans_to_visit(theirs, writer.replica, self.len);
             let blocks = spans.flat_map(|(first, last)| writer.blocks_within(first, last));
             // A block appears once for each span that overlaps it, so skip the repeats.
             let mut before = None;
@@ -109,7 +123,7 @@ impl<V> DotBlocks<V> {
         for position in self.positions_in(theirs) {
             let replica = self.writers[position].replica;
             let held = other.position(replica).map(|p| &other.writers[p]);
-            for (first, last) in theirs.spans(replica) {
+            for (first, last) in spans_to_visit(theirs, replica, self.len) {
                 let mut from = first;
                 loop {
                     let Some(block) = self.writers[position].blocks_within(from, last).next()

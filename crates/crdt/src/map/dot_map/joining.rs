@@ -15,7 +15,7 @@ const FEW_RANGES: usize = 256;
 
 /// Returns `true` if asking a large value for `events` is faster than scanning the value.
 pub(super) fn is_brief(events: &CausalContext) -> bool {
-    events.range_count() <= FEW_RANGES
+    !events.has_more_ranges_than(FEW_RANGES)
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {

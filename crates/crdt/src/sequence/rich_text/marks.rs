@@ -104,7 +104,7 @@ impl DotStore for Marks {
     }
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
-        if events.range_count() > self.len() {
+        if events.has_more_ranges_than(self.len()) {
             return look_for(events, self);
         }
         let mut live = CausalContext::default();

@@ -39,7 +39,7 @@ impl Text {
 
     /// Returns the part of this text that is in `events`, however many other events that has.
     pub(in crate::sequence) fn touched(&self, events: &CausalContext) -> Runs {
-        if events.range_count() <= FEW_RANGES {
+        if !events.has_more_ranges_than(FEW_RANGES) {
             return self.form.only(events);
         }
         self.form.only(&self.live_of(events))
@@ -48,7 +48,9 @@ impl Text {
     /// Calls `visit` with the runs of [`touched`](Self::touched), without their contents.
     #[cfg(feature = "json")]
     pub(super) fn each_touched(&self, events: &CausalContext, visit: impl FnMut(Head)) {
-        let live = (events.range_count() > FEW_RANGES).then(|| self.live_of(events));
+        let live = events
+            .has_more_ranges_than(FEW_RANGES)
+            .then(|| self.live_of(events));
         self.form.each_in(live.as_ref().unwrap_or(events), visit);
     }
 
@@ -205,7 +207,7 @@ impl DotStore for Text {
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         match &self.form {
             Form::Plain(runs, _) => runs.live_of(events),
-            Form::Packed(_, order) if events.range_count() > order.capacity() => {
+            Form::Packed(_, order) if events.has_more_ranges_than(order.capacity()) => {
                 live_in_order(self).intersection(events)
             }
             Form::Packed(..) => {

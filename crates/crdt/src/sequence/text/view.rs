@@ -143,7 +143,7 @@ impl Text {
         old: &Self,
         dots: &CausalContext,
     ) -> Option<DotRange> {
-        if dots.range_count() != 1 || self.len() <= old.len() {
+        if dots.has_more_ranges_than(1) || self.len() <= old.len() {
             return None;
         }
         let nodes = dots.ranges().next()?;

@@ -207,3 +207,38 @@ fn batch_with_a_damaged_message_applies_the_others_and_reports_the_damage() {
     assert_eq!(received, Err(expected));
     assert_eq!(receiver.to_string(), "buy tea");
 }
+
+/// The context of a change to many records, which counts how many of its spans are read.
+struct Spans(crdt::CausalContext);
+
+impl Knows for Spans {
+    fn knows(&self, dot: Dot) -> bool {
+        self.0.knows(dot)
+    }
+
+    fn spans(&self, replica: crdt::ReplicaId) -> impl Iterator<Item = (u64, u64)> {
+        self.0
+            .spans(replica)
+            .inspect(|_| VISITS.set(VISITS.get() + 1))
+    }
+}
+
+#[test]
+fn small_set_joins_a_bulk_removal_without_reading_all_of_it() {
+    let visits = [100, 10_000].map(|records| {
+        let id = crdt::ReplicaId(1);
+        let mut tags = crdt::CausalReplica::<crdt::AddWinsSet<u8>>::new(crdt::ObjectId(1), id);
+        let _delta = tags.change(|tags| tags.extend([1, 2]));
+        let removed = Spans(
+            (1..=records)
+                .map(|record| Dot::new(id, 2 * record))
+                .collect(),
+        );
+        let mut store = tags.state().store().clone();
+        VISITS.set(0);
+        store.join(tags.state().context(), &Default::default(), &removed);
+        assert_eq!(store.len(), 1);
+        VISITS.get()
+    });
+    assert_eq!(visits[0], visits[1]);
+}
