@@ -33,7 +33,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// document from the same template, the merged document therefore contains the content only
     /// once, and a part that was deleted stays deleted. Different templates merge like concurrent
     /// edits, so never change the template of existing documents. A whole number such as `1.0` is
-    /// written as `1`, so Rust and JavaScript can share a template.
+    /// written as `1`, so Rust and JavaScript can share a template. An `f32` or `f64` that is not
+    /// finite counts as `null`; pass a [`Float`](crate::Float) to keep it.
     ///
     /// A user's write to a register or a JSON key outranks a template's, and a record that this
     /// copy knows to be removed stays removed. The handle keeps a copy of its templates, which a
@@ -119,7 +120,7 @@ pub(crate) struct Forms<T> {
 
 impl<T: View + Shape + Serialize + DeserializeOwned> Forms<T> {
     fn of_plain(plain: &impl Serialize, format: Format) -> Result<Self, DocumentError> {
-        let mut written = crate::traits::view::input_to_json(plain)?;
+        let mut written = crate::traits::view::template_to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         written.sort_all_objects();
         let json = with_floats(&written, whole_as_integer);

@@ -131,7 +131,8 @@ impl<T: Merge> Edit<'_, Merged<T>> {
             return Ok(());
         };
         Err(invalid::<T>(format_args!(
-            "the field holds the variant `{}`, which this version lacks; upgrade the program",
+            "the field holds the variant `{}`, which this version lacks; if a newer version has \
+             added it, upgrade the program; if you have removed it, declare it again",
             printable(&newer.find_loss::<T>().1)
         )))
     }

@@ -161,6 +161,17 @@ pub(crate) fn input_to_json(plain: &impl Serialize) -> Result<Value, ViewError> 
     }
 }
 
+/// Converts a template. Released templates have `null` for a float that is not finite, and their IDs
+/// depend on that.
+pub(crate) fn template_to_json<P: Serialize>(plain: &P) -> Result<Value, ViewError> {
+    match input_to_json(plain) {
+        Err(error) if !is_json::<P>() => {
+            serde_json::to_value(Limit::default().apply(plain)).map_err(|_| error)
+        }
+        result => result,
+    }
+}
+
 /// Returns the JSON form of `plain`, and whether `plain` has a float that is not finite.
 pub(crate) fn convert<P: Serialize>(plain: &P) -> Result<(Value, bool), ViewError> {
     let limit = Limit::default();

@@ -219,3 +219,16 @@ fn outranked_part_of_a_template_is_no_edit_even_after_a_restart() {
         file = reader.save().unwrap();
     }
 }
+
+#[test]
+fn infinite_float_in_a_template_counts_as_null() {
+    type Bounds = Doc<crdt::OrMap<String, Register<crdt::Float>>>;
+    let mut with_float = Bounds::new().unwrap();
+    let mut with_null = Bounds::with_id(with_float.id()).unwrap();
+    let template = std::collections::BTreeMap::from([("low", 0.5), ("high", f64::INFINITY)]);
+    with_float.fill_template(&template).unwrap();
+    with_null
+        .fill_template(&json!({"low": 0.5, "high": null}))
+        .unwrap();
+    assert_eq!(*with_float, *with_null);
+}
