@@ -808,3 +808,15 @@ fn json_fields_of_a_dump_are_ordinary_beside_a_value_or_a_named_column() {
         ),
     ]);
 }
+
+#[test]
+fn space_after_each_separator_is_loaded_with_one_warning() {
+    let header = "note 1: skipped the header ... ";
+    let warning = "note 2: this row has a space after each separator ... remove those spaces";
+    check(
+        "a.csv",
+        "key, value\na, 1\nb, 2\n",
+        &[header, warning, "a= 1", "b= 2"],
+    );
+    check("a.csv", "key,value\na, 1\n", &[header, "a= 1"]);
+}

@@ -156,6 +156,7 @@ struct Table {
     width: Option<usize>,
     /// Whether the user knows that other columns are ignored.
     knows_of_columns: bool,
+    knows_of_spaces: bool,
     empty: Tally,
     multiline: Tally,
     decoded: Decoded,
@@ -196,6 +197,7 @@ impl Table {
             key,
             value,
             knows_of_columns: are_chosen,
+            knows_of_spaces: false,
             empty: Tally::default(),
             multiline: Tally::default(),
             decoded: Decoded::default(),
@@ -231,7 +233,22 @@ impl Table {
             );
             sink(line, Content::Note(note))?;
         }
+        if !self.knows_of_spaces && self.is_spaced(&record) {
+            self.knows_of_spaces = true;
+            let note = "this row has a space after each separator, which is loaded as \
+                        part of the next field; remove those spaces unless they are data";
+            sink(line, Content::Note(note.into()))?;
+        }
         sink(line, Content::set(self.pair(record)))
+    }
+
+    /// Returns whether a row and any header look typed by hand, as in `key, value`.
+    fn is_spaced(&self, record: &Record) -> bool {
+        let is_spaced = |record: &Record| {
+            let mut later = record.fields.iter().skip(1);
+            later.all(|field| !field.is_quoted && field.bytes.starts_with(b" "))
+        };
+        self.is_csv && is_spaced(record) && self.header.as_ref().is_none_or(is_spaced)
     }
 
     fn is_empty(&self, record: &Record) -> bool {
