@@ -74,8 +74,18 @@ export class Client {
     const fail = () => this.#connection.fail("the browser is offline");
     globalThis.addEventListener?.("online", resume, { signal });
     globalThis.addEventListener?.("offline", fail, { signal });
-    globalThis.addEventListener?.("pagehide", () => this.#rescue(), { signal });
-    globalThis.addEventListener?.("pageshow", () => (this.#isUnloading = false), { signal });
+    const hide = ({ persisted }: PageTransitionEvent) => {
+      this.#rescue();
+      if (persisted) this.#connection.enterCache();
+    };
+    const show = () => {
+      this.#isUnloading = false;
+      if (!this.#connection.isCached) return;
+      this.#connection.isCached = false;
+      resume();
+    };
+    globalThis.addEventListener?.("pagehide", hide, { signal });
+    globalThis.addEventListener?.("pageshow", show, { signal });
   }
 
   /** Opens the local copy of a document, or an empty one, without waiting for the network. */

@@ -5,10 +5,13 @@ import type { Device, Job } from "./wasm.js";
 const MAX_SLEEP_MS = 3_600_000;
 
 const PAUSED = "the application has disconnected";
+const CACHED = "the user has left the page";
 
 /** Carries out the actions of the device, which makes all decisions. */
 export class Connection {
   isPaused = false;
+  /** Whether the page is in the browser's back/forward cache. */
+  isCached = false;
   #isClosed = false;
   #isWaking = false;
   #socket?: WebSocket;
@@ -53,6 +56,13 @@ export class Connection {
     this.#poll();
   }
 
+  /** Sends what is due, and disconnects. Others would see the presence until the node times out. */
+  enterCache(): void {
+    this.#poll();
+    this.isCached = true;
+    this.fail(CACHED);
+  }
+
   reconnect(): void {
     this.isPaused = false;
     this.device.reconnect();
@@ -92,6 +102,7 @@ export class Connection {
 
   #connect(url: string): void {
     if (this.isPaused) return this.fail(PAUSED);
+    if (this.isCached) return this.fail(CACHED);
     try {
       this.#socket = new WebSocket(url, JSON.parse(this.device.protocols()) as string[]);
     } catch (error) {

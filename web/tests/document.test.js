@@ -339,6 +339,18 @@ test("presence leaves out bytes that are not JSON, and ends with the last handle
   await until(b, () => doc.presence.size, 0);
 });
 
+test("a page in the browser's cache is absent, and present again after Back", async () => {
+  const name = newName();
+  const [a, b] = [await open(name), await open(name)];
+  const send = (type) => dispatchEvent(new PageTransitionEvent(type, { persisted: true }));
+  await a.evaluate(() => doc.setPresence("A"));
+  await until(b, () => doc.presence.size, 1);
+  await a.evaluate(send, "pagehide");
+  await until(b, () => doc.presence.size, 0);
+  await a.evaluate(send, "pageshow");
+  await until(b, () => [...doc.presence.values()], ["A"]);
+});
+
 test("an application's own struct syncs between an editor and Rust", async () => {
   const name = newName("cards");
   const page = await open(name);
