@@ -87,6 +87,20 @@ test("pictures above the size limit become URLs, as files and in pasted HTML", a
   await eventually(body, [picture, picture, { insert: "tea\n" }]);
 });
 
+test("an iframe appears neither from a paste nor from another writer", async () => {
+  const page = await start();
+  await page.click(".ql-editor");
+  await page.evaluate((index) => {
+    const clipboardData = new DataTransfer();
+    clipboardData.setData("text/html", 'tea<iframe class="ql-video" src="/pasted"></iframe>');
+    document.activeElement.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
+    const { doc } = app.texts[index];
+    doc.edit.applyDelta([{ insert: { video: "/written" } }, { insert: "remote" }]);
+  }, NOTES);
+  await until(page, () => /(?=.*tea)(?=.*remote)/s.test(document.body.textContent));
+  assert.equal(await page.locator("iframe, [role=status]").count(), 0);
+});
+
 /** A user and another device type characters that occur only once, while the page is disturbed. */
 class Session {
   /** The characters that were typed into each title, and then into each body. */
