@@ -3,6 +3,8 @@ name: CI
 on:
   push:
   pull_request:
+  schedule:
+    - cron: "17 4 * * 1"
   workflow_dispatch:
     inputs:
       parts:
@@ -16,6 +18,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
+    timeout-minutes: ${{ github.event_name == 'workflow_dispatch' && 360 || 90 }}
     # The scripts install their tools only as root on Debian.
     container:
       # The version is fixed because the lints and rustdoc's JSON format change with it.
@@ -30,8 +33,12 @@ jobs:
           persist-credentials: false
       # The checkout belongs to the runner's user, so git would refuse it as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - if: github.event_name != 'workflow_dispatch'
+      # It keeps the downloads and the compiled dependencies.
+      - uses: Swatinem/rust-cache@v2
+      - if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: .ci/run
+      - if: github.event_name == 'schedule'
+        run: .ci/full newest
       - if: github.event_name == 'workflow_dispatch'
         shell: bash
         env:

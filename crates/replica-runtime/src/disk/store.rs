@@ -372,7 +372,10 @@ fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
     let partial = with_suffix(path, "new");
     let file = create_file(&partial).at(&partial)?;
     guarded_open(&partial, || {
-        let database = Database::builder().create_file(file).at(&partial)?;
+        let backend = FileBackend::new(file).at(&partial)?;
+        let database = Database::builder()
+            .create_with_backend(backend)
+            .at(&partial)?;
         note_life(&database, options.owner, Life::New).map_err(|e| StoreError::engine(&partial, e))
     })?;
     rename(&partial, path).at(path)
