@@ -87,6 +87,8 @@ pub(crate) enum Author {
 pub(crate) struct UndoState {
     /// The undo has passed over a later step, so the user may not mean this one.
     pub(crate) has_skipped: bool,
+    /// Whether the change is an undo or a redo, rather than a restore.
+    pub(crate) reverts_step: bool,
     /// The undo ends at this step even without an effect: another user has brought back what the
     /// step removed, or has written in a record that it created.
     pub(crate) is_used_up: bool,

@@ -52,7 +52,8 @@ impl Undo for Text {
             let deleted = deleted.difference(&text.visible_of(&deleted));
             let restored = deleted.joined(&absent.intersection(&hidden));
             let has_returned = !text.visible_of(&hidden).is_empty();
-            if let Some(revival) = revival {
+            // A restore reverts all that was typed since its version, and must keep those positions.
+            if let Some(revival) = revival.filter(|_| text.parts().2.undo.reverts_step) {
                 revival.revert(text);
             }
             text.remove_nodes(&shown);

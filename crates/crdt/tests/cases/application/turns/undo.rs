@@ -483,3 +483,20 @@ fn text_that_was_replaced_returns_after_a_restore_is_undone() {
         }
     }
 }
+
+#[test]
+fn restore_keeps_the_position_of_concurrent_typing_beside_text_that_an_undo_brought_back() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"title": "Hello world"}]})) {
+        let version = a.save().unwrap();
+        in_card(&mut a, &|card| card.title().set("Hello big world"));
+        in_card(&mut a, &|card| card.title().set("Hello world"));
+        a.undo();
+        sync(&mut a, &mut b);
+
+        a.restore_version(&version).unwrap();
+        in_card(&mut b, &|card| {
+            card.title().splice(10..10, "very ").unwrap()
+        });
+        assert_eq!(card(&mut a, &mut b)["title"], "Hello very world");
+    }
+}
