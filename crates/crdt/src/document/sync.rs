@@ -17,9 +17,16 @@ use serde::de::DeserializeOwned;
 use super::{Crdt, Document, DocumentError, Format, Path, Paths};
 use crate::causal::Causal;
 use crate::codec::Shape;
+use crate::traits::Choices;
 use compact::{CompactLink, Outcome};
 use compat::Fallback;
 use packet::{Content, Packet, Route};
+
+/// Returns a delay for a repetition, in calls, that falls into step with no periodic loss. The delay
+/// is below `attempt` and below 64, so a link outlasts any loss with a shorter period.
+fn scattered(attempt: usize) -> usize {
+    Choices::new(attempt as u64).pick(attempt.min(64))
+}
 
 /// The links of one handle, by the name of the peer.
 #[derive(Debug, Default)]

@@ -75,6 +75,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::packet::{Chain, Content, Hash, Header, Packet, Refusal, Route, hash_of};
+use super::scattered;
 use crate::causal::{Causal, CausalContext, CausalReplica, Digest, DotStore, ReplicaId};
 use crate::codec::Shape;
 use crate::codec::compact::printable;
@@ -82,16 +83,12 @@ use crate::document::DocumentError::{self, RefusedByPeer};
 use crate::document::log::Log;
 use crate::document::sketch::Sketch;
 use crate::lattice::Lattice as _;
-use crate::traits::Choices;
 
 /// The bounds of the back-off, in calls. The first is the reordering that costs no large resend.
 const MIN_BACKOFF: usize = 4;
 const MAX_BACKOFF: usize = 256;
 
-/// A pause varies by fewer calls than this. A payload gets through any loss with a shorter period.
-const MAX_VARIATION: usize = 64;
-
-/// A pause lasts at most one call per this many bytes, so a small payload is resent at once.
+/// A back-off lasts at most one call per this many bytes, so a small payload is first resent at once.
 const BYTES_PER_PAUSE: usize = 256;
 
 /// After this many packets without progress, a link suspects that its replies get lost.
@@ -107,8 +104,9 @@ pub(super) struct CompactLink {
     /// The number of calls before the next payload.
     pause: usize,
     backoff: usize,
-    /// The payloads that were lost and the packets that arrived since the link made progress.
-    losses: usize,
+    /// The payloads that had to be sent again since the peer last acknowledged a new version.
+    resends: usize,
+    /// The packets that have arrived since the link last made progress.
     fruitless: usize,
     /// The highest echo, or else the last probe before the link existed.
     their_echo: u64,
@@ -353,7 +351,7 @@ impl CompactLink {
         if remote.our_included > included {
             self.pause = 0;
             self.backoff = 0;
-            self.losses = 0;
+            self.resends = 0;
         }
         self.fruitless = self.fruitless.saturating_add(1);
         if self.remote.progress() != progress || self.is_quiet(version) {
@@ -510,17 +508,17 @@ impl CompactLink {
             self.remote.their_refusal = None;
         }
         // A handle that includes no local version gets a catch-up anyway.
-        self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.our_included.is_some();
-        if self.remote.owed.digest && self.fruitless >= MAX_FRUITLESS && self.pause == 0 {
+        let is_owed = outcome == Outcome::Skipped && self.remote.our_included.is_some();
+        let was_owed = mem::replace(&mut self.remote.owed.digest, is_owed);
+        if is_owed && !was_owed && self.fruitless >= MAX_FRUITLESS && self.pause == 0 {
             self.vary_pause();
         }
     }
 
-    /// Counts a loss, and lengthens the pause by a scattered number of calls, fewer than the losses.
+    /// Counts a resend, and lengthens the pause by a varying number of calls.
     fn vary_pause(&mut self) {
-        self.losses = self.losses.saturating_add(1);
-        let scattered = Choices::new(self.losses as u64).pick(self.losses.min(MAX_VARIATION));
-        self.pause += scattered;
+        self.resends = self.resends.saturating_add(1);
+        self.pause += scattered(self.resends);
     }
 
     fn back_off(&mut self, bytes: usize) {

@@ -15,7 +15,7 @@
 //! | Schedule | Defence |
 //! |---|---|
 //! | a message is lost | a handle resends until its version is acknowledged |
-//! | each reply with a digest is lost | each further request draws one more digest |
+//! | each reply with a digest is lost | a later message repeats it, at a changing distance |
 //! | a message is duplicated or late | by the invariant; versions only count up |
 //! | a message is reflected | a handle ignores its own ID |
 //! | the receiver restarted, from any file | it ignores the delta, and replies with its digest |
@@ -63,8 +63,8 @@ use core::mem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Peer;
 use super::compact::CompactLink;
+use super::{Peer, scattered};
 use crate::causal::{Causal, CausalReplica, Digest, DotStore, ObjectId, ReplicaId};
 use crate::codec::EnvelopeError::{Invalid, InvalidValue};
 use crate::codec::budget::Budget;
@@ -144,9 +144,9 @@ pub(super) struct CompatibleLink {
     /// A digest of the remote state, until an acknowledgement replaces it.
     their_digest: Option<Digest>,
     owed: Reply,
-    /// The requests for a digest since the last delta, and how many more messages will have one.
-    digest_requests: u8,
-    digest_repeats: u8,
+    /// The requests for a digest since the last delta, and the messages until one repeats the reply.
+    digest_requests: usize,
+    until_repeat: usize,
 }
 
 /// The reply that the peer waits for. If it is lost, the peer asks again.
@@ -209,7 +209,7 @@ impl Peer {
         let bytes = bytes?;
         let link = self.use_compatible();
         link.owed = Reply::None;
-        link.digest_repeats = link.digest_repeats.saturating_sub(1);
+        link.until_repeat = link.until_repeat.saturating_sub(1);
         Ok(Some(bytes))
     }
 }
@@ -293,7 +293,7 @@ impl CompatibleLink {
             version: log.version(),
             acknowledged: self.their_included,
             wants_reply: !is_settled,
-            digest: (self.digest_repeats > 0 || self.owed == Reply::Digest)
+            digest: (self.until_repeat == 1 || self.owed == Reply::Digest)
                 .then(|| local.state().digest()),
             delta: self.delta(local.state(), log),
         })
@@ -328,7 +328,7 @@ impl CompatibleLink {
         }
         if is_joined || is_refused {
             self.digest_requests = 0;
-            self.digest_repeats = 0;
+            self.until_repeat = 0;
         }
         if message.digest.is_some() {
             self.their_digest = message.digest;
@@ -339,8 +339,10 @@ impl CompatibleLink {
         }
         if !is_joined {
             self.owed = Reply::Digest;
-            self.digest_requests = self.digest_requests.saturating_add(1);
-            self.digest_repeats = self.digest_requests;
+            if self.until_repeat == 0 {
+                self.digest_requests = self.digest_requests.saturating_add(1);
+                self.until_repeat = 1 + scattered(self.digest_requests);
+            }
         } else if message.wants_reply {
             self.prompt();
         }

@@ -244,7 +244,7 @@ fn changes_arrive_under_every_short_period_of_loss() {
             }
 
             let mut sent = [0; 2];
-            let is_quiet = (0..1_000).any(|_| {
+            let is_quiet = (0..crate::samples::sample(600, 3_000)).any(|_| {
                 let before = sent;
                 for from in [0, 1] {
                     let Some(message) = poll(&mut docs[from], "peer") else {
