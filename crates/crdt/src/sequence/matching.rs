@@ -61,22 +61,7 @@ pub(crate) fn item_changes<'a>(
     if is_rearranged(old, view) {
         return set_changes(view, old, new);
     }
-    let has_hidden = zip(view, old).any(|(view, old)| omits(view, old));
-
-    let mut matching = Matching::new(old, new);
-    if old.len() == new.len() && !has_hidden && old.iter().all(is_quantity) {
-        // An equal number or flag elsewhere is no evidence of a move, unless others make room for it.
-        matching.pair_permuted();
-        (0..old.len()).for_each(|index| matching.pair(index, index));
-    }
-    matching.pair_unique(key);
-    matching.pair_unique(|item| Some(item.to_string()));
-    matching.pair_unique(name);
-    matching.pair_by_position(has_parts)?;
-    if has_hidden && !matching.is_certain() {
-        return Err(ViewError::new(INDISTINCT));
-    }
-    Ok(matching.changes())
+    Ok(Matching::of(view, old, new, has_parts)?.changes())
 }
 
 /// Returns `view` with the changes from `old` to `new`, which may lack some of its fields.
@@ -145,13 +130,33 @@ struct Matching<'a> {
 }
 
 impl<'a> Matching<'a> {
-    fn new(old: &'a [Value], new: &'a [Value]) -> Self {
-        Self {
+    /// Pairs the items of `new` with those of `old`, which was read from `view` in the same order.
+    fn of(
+        view: &[Value],
+        old: &'a [Value],
+        new: &'a [Value],
+        has_parts: &dyn Fn(usize) -> bool,
+    ) -> Result<Self, ViewError> {
+        let has_hidden = zip(view, old).any(|(view, old)| omits(view, old));
+        let mut matching = Self {
             old,
             new,
             sources: vec![None; new.len()],
             is_taken: vec![false; old.len()],
+        };
+        if old.len() == new.len() && !has_hidden && old.iter().all(is_quantity) {
+            // An equal number or flag elsewhere is a move only if the others make room for it.
+            matching.pair_permuted();
+            (0..old.len()).for_each(|index| matching.pair(index, index));
         }
+        matching.pair_unique(key);
+        matching.pair_unique(|item| Some(item.to_string()));
+        matching.pair_unique(name);
+        matching.pair_by_position(has_parts)?;
+        if has_hidden && !matching.is_certain() {
+            return Err(ViewError::new(INDISTINCT));
+        }
+        Ok(matching)
     }
 
     fn pair(&mut self, from: usize, to: usize) {

@@ -1,5 +1,6 @@
 //! The effect of a closure on the plain form of a value.
 
+use alloc::format;
 use core::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,12 +15,18 @@ use crate::traits::view::{
     View, ViewError, convert, each_entry, each_item, input_to_json, is_json, to_json,
 };
 
-const OMITTED: &str = "the change seems to take a record to another list, key or field, which would \
-                       lose the fields that the plain type leaves out; include them, or use \
-                       `change`; remove a record and add another in separate calls";
-const UNKNOWN: &str = "the change seems to take a record to another list, key or field, which would \
-                       lose the fields of a newer app; upgrade this app, or keep the records in a \
-                       `Tree` and use `move_node`; remove a record and add another in separate calls";
+/// Refuses a move that would lose something.
+fn refused_move(loss: &str, cure: &str) -> ViewError {
+    ViewError::new(format_args!(
+        "the change seems to remove a record and add it again elsewhere, which would lose {loss}; \
+         {cure}; if the two records are unrelated, give them different `id`s or use two calls"
+    ))
+}
+
+fn loses_unknown_fields() -> ViewError {
+    let cure = "upgrade this app, or keep the records in a `Tree` and use `move_node` in `change`";
+    refused_move("the fields of a newer app", cure)
+}
 
 /// A `P` as JSON, before and after an edit.
 pub(crate) struct PlainChange<P> {
@@ -58,21 +65,25 @@ impl<P: Serialize + DeserializeOwned> PlainChange<P> {
     /// After an error, a part of the change may have been written.
     pub(crate) fn write<T: View>(&self, edit: &mut Edit<'_, T>) -> Result<(), ViewError> {
         let moves = Relocations::of(&edit.to_json()?, &self.old, &self.new);
-        if moves.may_move(|omits| omits) || moves.may_displace(|omits| omits) {
-            return Err(ViewError::new(OMITTED));
+        if let Some(field) = &moves.omitted {
+            let loss = format!("its field {field:?}");
+            return Err(refused_move(
+                &loss,
+                "add that to the plain type, or use `change`",
+            ));
         }
 
         // The view does not show which records have unknown fields, but the removed events do.
         let has_unknown = || find_unknown(&**edit, &live(&**edit)).is_some();
-        if moves.may_displace(|_| true) && has_unknown() {
-            return Err(ViewError::new(UNKNOWN));
+        if moves.has_exchanged && has_unknown() {
+            return Err(loses_unknown_fields());
         }
-        let before = (moves.may_move(|_| true) && has_unknown()).then(|| T::clone(edit));
+        let before = (moves.has_removed && has_unknown()).then(|| T::clone(edit));
         self.write_unchecked(edit)?;
         let removes_unknown =
             |before: T| find_unknown(&before, &live(&before).difference(&live(&**edit))).is_some();
         if before.is_some_and(removes_unknown) {
-            return Err(ViewError::new(UNKNOWN));
+            return Err(loses_unknown_fields());
         }
         Ok(())
     }

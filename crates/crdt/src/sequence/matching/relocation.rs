@@ -9,136 +9,171 @@ use core::iter::zip;
 use serde_json::Value;
 
 use super::evidence::{KEYS, is_blank, is_rearranged, key, name};
-use super::{ItemChange, is_replaced, item_changes, items};
+use super::{Matching, is_replaced};
 
-/// A plain object, and whether its view has fields that it lacks.
-type Record<'a> = (&'a Value, bool);
+/// The records that a plain change seems to move.
+#[derive(Default)]
+pub(crate) struct Relocations {
+    /// Whether some record is removed, and may be among the new ones.
+    pub(crate) has_removed: bool,
+    /// Whether some records take each other's places, so that each counts as an edit of another.
+    pub(crate) has_exchanged: bool,
+    /// The name of a field that one of these has in the view, but not in its plain form.
+    pub(crate) omitted: Option<String>,
+}
+
+/// Something by which a record can be recognised in another place, even after an edit.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Mark {
+    /// The key of the record or of one around it, and the name of one of its other fields.
+    Field(Option<String>, String),
+    /// All fields except the key, which may follow the key of a map.
+    Contents(String),
+}
+
+/// An object of the plain value before the change.
+struct Record {
+    json: String,
+    omitted: Option<String>,
+}
 
 /// The objects that a plain change removes, adds or renames, at any depth.
 #[derive(Default)]
-pub(crate) struct Relocations<'a> {
-    removed: Vec<Record<'a>>,
-    added: Vec<&'a Value>,
+struct Changes {
+    removed: Vec<(Record, Vec<Mark>)>,
+    added: BTreeSet<Mark>,
     /// The objects whose name changes in their place, with their new values.
-    renamed: Vec<(Record<'a>, &'a Value)>,
+    renamed: Vec<(Record, String)>,
 }
 
-impl<'a> Relocations<'a> {
-    pub(crate) fn of(view: &Value, old: &'a Value, new: &'a Value) -> Self {
+impl Relocations {
+    pub(crate) fn of(view: &Value, old: &Value, new: &Value) -> Self {
+        let mut changes = Changes::default();
+        changes.compare(view, old, new);
+        let old_values = BTreeSet::from_iter(changes.renamed.iter().map(|(old, _)| &old.json));
+        let new_values = BTreeSet::from_iter(changes.renamed.iter().map(|(_, new)| new));
+
         let mut found = Self::default();
-        found.compare(view, old, new);
+        for (record, marks) in &changes.removed {
+            let is_added = marks.iter().any(|mark| changes.added.contains(mark));
+            if is_added || new_values.contains(&record.json) {
+                found.has_removed = true;
+                found.omitted = found.omitted.or_else(|| record.omitted.clone());
+            }
+        }
+        for (record, new) in &changes.renamed {
+            if new_values.contains(&record.json) && old_values.contains(new) {
+                found.has_exchanged = true;
+                found.omitted = found.omitted.or_else(|| record.omitted.clone());
+            }
+        }
         found
     }
+}
 
-    /// Returns whether a removed record that `is_partial` may be among the new ones. `is_partial`
-    /// is told whether the plain form lacks fields of the view.
-    pub(crate) fn may_move(&self, is_partial: impl Fn(bool) -> bool) -> bool {
-        let added: BTreeSet<_> = self.added.iter().flat_map(|it| marks(it)).collect();
-        let renamed: BTreeSet<_> = self.renamed.iter().map(|it| it.1.to_string()).collect();
-        let mut partial = self.removed.iter().filter(|(_, omits)| is_partial(*omits));
-        partial.any(|(record, _)| {
-            marks(record).iter().any(|mark| added.contains(mark))
-                || renamed.contains(&record.to_string())
-        })
-    }
-
-    /// Returns whether a record that `is_partial` is overwritten in its place, and reappears as a new
-    /// one or in the place of the record that has overwritten it.
-    pub(crate) fn may_displace(&self, is_partial: impl Fn(bool) -> bool) -> bool {
-        let added: BTreeSet<_> = self.added.iter().map(|it| it.to_string()).collect();
-        let edit = |((old, _), new): &(Record<'_>, &Value)| [old.to_string(), new.to_string()];
-        let edits: BTreeSet<_> = self.renamed.iter().map(edit).collect();
-        let partial = self
-            .renamed
-            .iter()
-            .filter(|((_, omits), _)| is_partial(*omits));
-        (partial.map(edit)).any(|[old, new]| added.contains(&old) || edits.contains(&[new, old]))
-    }
-
-    fn compare(&mut self, view: &Value, old: &'a Value, new: &'a Value) {
-        match (old, new) {
+impl Changes {
+    fn compare(&mut self, view: &Value, old: &Value, new: &Value) {
+        match (view, old, new) {
             _ if old == new => {}
-            (Value::Object(before), Value::Object(after))
+            (_, Value::Object(before), Value::Object(after))
                 if !is_replaced(view, old, new).unwrap_or(false) =>
             {
                 if name(old) != name(new) {
-                    self.renamed.push(((old, omits_own(view, old)), new));
+                    self.renamed.push((Record::of(view, old), new.to_string()));
                 }
                 let only_new = after.keys().filter(|key| !before.contains_key(*key));
                 for key in before.keys().chain(only_new) {
                     self.compare(&view[key], &old[key], &new[key]);
                 }
             }
-            (Value::Array(_), Value::Array(_)) => self.compare_items(view, old, new),
+            (Value::Array(view), Value::Array(old), Value::Array(new)) => {
+                self.compare_items(view, old, new);
+            }
             _ => {
-                self.remove(view, old);
-                self.add(new);
+                self.remove(view, old, None);
+                self.add(new, None);
             }
         }
     }
 
-    /// The write reports a list that cannot be matched. A list that is read as a set omits nothing.
-    fn compare_items(&mut self, view: &Value, old: &'a Value, new: &'a Value) {
-        let is_set =
-            (items(old).ok().zip(items(view).ok())).is_some_and(|it| is_rearranged(it.0, it.1));
-        for change in item_changes(view, [old, new], &|_| false).unwrap_or_default() {
-            match change {
-                ItemChange::Update { index, old, new } => self.compare(&view[index], old, new),
-                ItemChange::Remove { index } if !is_set => self.remove(&view[index], &old[index]),
-                ItemChange::Insert { value, .. } => self.add(value),
-                ItemChange::Remove { .. } | ItemChange::Move { .. } => {}
+    fn compare_items(&mut self, view: &[Value], old: &[Value], new: &[Value]) {
+        if !old
+            .iter()
+            .chain(new)
+            .any(|it| it.is_object() || it.is_array())
+        {
+            return;
+        }
+        // A list that is read as a set has another order, and its items omit nothing.
+        let view = if is_rearranged(old, view) { old } else { view };
+        // The write reports a list that cannot be matched.
+        let Ok(matching) = Matching::of(view, old, new, &|_| false) else {
+            return;
+        };
+        for (source, new) in zip(&matching.sources, new) {
+            match *source {
+                Some(from) => self.compare(&view[from], &old[from], new),
+                None => self.add(new, None),
             }
+        }
+        for from in (0..old.len()).filter(|from| !matching.is_taken[*from]) {
+            self.remove(&view[from], &old[from], None);
         }
     }
 
-    fn remove(&mut self, view: &Value, old: &'a Value) {
-        match (old, view) {
-            (Value::Object(fields), _) => {
-                self.removed.push((old, omits_own(view, old)));
-                for (key, field) in fields {
-                    self.remove(&view[key], field);
-                }
+    fn remove(&mut self, view: &Value, old: &Value, outer_key: Option<&String>) {
+        let own_key = key(old);
+        let key = own_key.as_ref().or(outer_key);
+        if let Value::Object(fields) = old {
+            self.removed.push((Record::of(view, old), marks(old, key)));
+            for (name, field) in fields {
+                self.remove(&view[name], field, key);
             }
-            (Value::Array(items), Value::Array(held)) => {
-                for (item, held) in zip(items, held) {
-                    self.remove(held, item);
-                }
-            }
-            _ => {}
+        }
+        for (index, item) in old.as_array().into_iter().flatten().enumerate() {
+            self.remove(&view[index], item, key);
         }
     }
 
-    fn add(&mut self, new: &'a Value) {
-        match new {
-            Value::Object(fields) => {
-                self.added.push(new);
-                fields.values().for_each(|field| self.add(field));
-            }
-            Value::Array(items) => items.iter().for_each(|item| self.add(item)),
-            _ => {}
+    fn add(&mut self, new: &Value, outer_key: Option<&String>) {
+        let own_key = key(new);
+        let key = own_key.as_ref().or(outer_key);
+        if let Value::Object(fields) = new {
+            self.added.extend(marks(new, key));
+            fields.values().for_each(|field| self.add(field, key));
+        }
+        for item in new.as_array().into_iter().flatten() {
+            self.add(item, key);
         }
     }
 }
 
-/// Returns whether the object `view` itself has a field with a value that `plain` lacks.
-fn omits_own(view: &Value, plain: &Value) -> bool {
-    let mut fields = view.as_object().into_iter().flatten();
-    fields.any(|(key, field)| plain.get(key).is_none() && !is_blank(field))
+impl Record {
+    fn of(view: &Value, plain: &Value) -> Self {
+        let mut fields = view.as_object().into_iter().flatten();
+        let omitted = fields.find(|(name, field)| plain.get(name).is_none() && !is_blank(field));
+        Self {
+            json: plain.to_string(),
+            omitted: omitted.map(|(name, _)| name.clone()),
+        }
+    }
 }
 
-/// Returns marks of which a record keeps at least one when it moves, even with an edit.
-///
-/// A record keeps its key and some field's name. If it gets a new key, it keeps all else.
-fn marks(record: &Value) -> Vec<(Option<String>, String)> {
+/// Returns the marks of `record`, whose own or outer key is `inherited_key`.
+fn marks(record: &Value, inherited_key: Option<&String>) -> Vec<Mark> {
     let mut fields = record.as_object().cloned().unwrap_or_default();
+    let has_own_key = key(record).is_some();
     fields.retain(|field, _| !KEYS.contains(&field.as_str()));
-    let mut marks = Vec::from_iter(fields.keys().map(|field| (key(record), field.clone())));
+    let mark = |field: &str| Mark::Field(inherited_key.cloned(), field.into());
     if fields.is_empty() {
-        marks.push((key(record), String::new()));
+        return Vec::from_iter(has_own_key.then(|| mark("")));
     }
-    let rest = Value::Object(fields);
-    if name(&rest).is_some() {
-        marks.push((None, rest.to_string()));
+
+    let mut marks = Vec::from_iter(fields.keys().map(|field| mark(field)));
+    let contents = Value::Object(fields);
+    // Equal numbers in the parts of two records are often just defaults.
+    if has_own_key || name(&contents).is_some() {
+        marks.push(Mark::Contents(contents.to_string()));
     }
     marks
 }

@@ -160,6 +160,28 @@ fn plain_change_may_remove_a_partial_record_and_add_another() {
 }
 
 #[test]
+fn record_is_recognised_by_its_contents_and_not_by_the_shape_of_its_parts() {
+    #[derive(Serialize, Deserialize)]
+    struct Line {
+        id: String,
+        count: u8,
+        size: BTreeMap<String, u8>,
+    }
+    type Lines = BTreeMap<String, Line>;
+
+    let mut doc = Doc::<RecordJson>::new().unwrap();
+    let line = json!({"id": "a", "count": 3, "size": {"width": 0}, "note": "n"});
+    doc.fill_template(&json!({"a": line})).unwrap();
+    let mut replace = |count| {
+        doc.change_plain(|lines: &mut Lines| {
+            let (old, id) = (lines.remove("a").unwrap(), "b".to_owned());
+            lines.insert(id.clone(), Line { id, count, ..old });
+        })
+    };
+    assert!(replace(3).is_err() && replace(4).is_ok());
+}
+
+#[test]
 fn refused_move_names_its_cure() {
     let change = |board: &mut PlainBoard| board.done.push(board.open.remove(0));
     let reasons = in_each_app(true, &change).map(|(result, _)| result.unwrap_err().reason);
