@@ -74,18 +74,15 @@ export class Client {
     const fail = () => this.#connection.fail("the browser is offline");
     globalThis.addEventListener?.("online", resume, { signal });
     globalThis.addEventListener?.("offline", fail, { signal });
-    const hide = ({ persisted }: PageTransitionEvent) => {
-      this.#rescue();
-      if (persisted) this.#connection.enterCache();
-    };
-    const show = () => {
-      this.#isUnloading = false;
-      if (!this.#connection.isCached) return;
-      this.#connection.isCached = false;
+    globalThis.addEventListener?.("pagehide", () => this.#rescue(), { signal });
+    globalThis.addEventListener?.("pageshow", () => (this.#isUnloading = false), { signal });
+    // A page freezes after all its `pagehide` listeners, whose edits are therefore still sent.
+    const thaw = () => {
+      this.#connection.isFrozen = false;
       resume();
     };
-    globalThis.addEventListener?.("pagehide", hide, { signal });
-    globalThis.addEventListener?.("pageshow", show, { signal });
+    globalThis.document?.addEventListener("freeze", () => this.#connection.freeze(), { signal });
+    globalThis.document?.addEventListener("resume", thaw, { signal });
   }
 
   /** Opens the local copy of a document, or an empty one, without waiting for the network. */

@@ -5,13 +5,13 @@ import type { Device, Job } from "./wasm.js";
 const MAX_SLEEP_MS = 3_600_000;
 
 const PAUSED = "the application has disconnected";
-const CACHED = "the user has left the page";
+const FROZEN = "the browser has frozen the page";
 
 /** Carries out the actions of the device, which makes all decisions. */
 export class Connection {
   isPaused = false;
-  /** Whether the page is in the browser's back/forward cache. */
-  isCached = false;
+  /** Whether the page is frozen, as in the browser's back/forward cache. */
+  isFrozen = false;
   #isClosed = false;
   #isWaking = false;
   #socket?: WebSocket;
@@ -57,10 +57,10 @@ export class Connection {
   }
 
   /** Sends what is due, and disconnects. Others would see the presence until the node times out. */
-  enterCache(): void {
+  freeze(): void {
     this.#poll();
-    this.isCached = true;
-    this.fail(CACHED);
+    this.isFrozen = true;
+    this.fail(FROZEN);
   }
 
   reconnect(): void {
@@ -102,7 +102,7 @@ export class Connection {
 
   #connect(url: string): void {
     if (this.isPaused) return this.fail(PAUSED);
-    if (this.isCached) return this.fail(CACHED);
+    if (this.isFrozen) return this.fail(FROZEN);
     try {
       this.#socket = new WebSocket(url, JSON.parse(this.device.protocols()) as string[]);
     } catch (error) {

@@ -342,12 +342,12 @@ test("presence leaves out bytes that are not JSON, and ends with the last handle
 test("a page in the browser's cache is absent, and present again after Back", async () => {
   const name = newName();
   const [a, b] = [await open(name), await open(name)];
-  const send = (type) => dispatchEvent(new PageTransitionEvent(type, { persisted: true }));
+  const send = (type) => document.dispatchEvent(new Event(type));
   await a.evaluate(() => doc.setPresence("A"));
   await until(b, () => doc.presence.size, 1);
-  await a.evaluate(send, "pagehide");
+  await a.evaluate(send, "freeze");
   await until(b, () => doc.presence.size, 0);
-  await a.evaluate(send, "pageshow");
+  await a.evaluate(send, "resume");
   await until(b, () => [...doc.presence.values()], ["A"]);
 });
 
