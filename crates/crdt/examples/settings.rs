@@ -30,7 +30,7 @@ impl Settings {
     fn open(path: &Path, node: u16) -> Result<Self> {
         let mut options = File::options();
         let mut file = options.read(true).append(true).create(true).open(path)?;
-        File::open(path.parent().ok_or("no directory")?)?.sync_all()?;
+        File::open(path.with_file_name("."))?.sync_all()?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
 
