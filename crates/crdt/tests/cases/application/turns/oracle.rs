@@ -180,6 +180,8 @@ pub(super) struct Undo<'a> {
     pub(super) now: &'a Plain,
     pub(super) is_in_old_app: bool,
     pub(super) turn: usize,
+    /// The turns in which a user has edited by hand, and neither undone nor restored.
+    pub(super) edits: &'a BTreeSet<usize>,
 }
 
 impl Undo<'_> {
@@ -267,12 +269,14 @@ impl Undo<'_> {
         }
     }
 
-    /// Returns whether the step has only deleted characters, in a record of which none is left.
+    /// Returns whether the step has only deleted characters, in a record that a user has since made
+    /// again by hand.
     fn deletes_in_replaced_record(self) -> bool {
         let Self {
             before, after, now, ..
         } = self;
         before.is_same_record(after)
+            && (now.birth > after.birth && self.edits.contains(&now.birth))
             && !after.letters().is_empty()
             && before
                 .tokens(Kind::Tokens)

@@ -3,6 +3,7 @@
 use crdt::view::View as _;
 use crdt::{Doc, Document, ObjectId};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 use super::board::*;
 use super::chooser::Chooser;
@@ -59,6 +60,8 @@ pub(super) struct Team {
     versions: Vec<(Vec<u8>, Plain)>,
     first_template: Value,
     has_second_template: bool,
+    /// The turns of the edits by hand.
+    edits: BTreeSet<usize>,
     log: Vec<String>,
 }
 
@@ -78,6 +81,7 @@ impl Team {
             log: vec![format!("start:{start}")],
             versions: vec![(first.save().unwrap(), start)],
             users: Vec::new(),
+            edits: BTreeSet::new(),
             has_second_template: false,
             first_template,
             chooser,
@@ -263,9 +267,12 @@ impl Team {
         let turn = self.versions.len();
         let now = &self.versions[turn - 1].1;
         let user = &mut self.users[user];
+        if matches!(action, Action::Edit | Action::Replace) {
+            self.edits.insert(turn);
+        }
         match action {
-            Action::Undo => user.judge_undo(0, id, now, result, turn)?,
-            Action::Redo => user.judge_undo(1, id, now, result, turn)?,
+            Action::Undo => user.judge_undo(0, id, now, result, (turn, &self.edits))?,
+            Action::Redo => user.judge_undo(1, id, now, result, (turn, &self.edits))?,
             Action::Restore(version) => {
                 check_restore(&self.versions[version].1, now, result, turn)?;
             }
@@ -363,7 +370,7 @@ impl User {
         id: Option<u32>,
         now: &Plain,
         result: &mut Plain,
-        turn: usize,
+        (turn, edits): (usize, &BTreeSet<usize>),
     ) -> Verdict {
         let mut now = now.clone();
         let mut has_skipped = false;
@@ -372,6 +379,7 @@ impl User {
                 before: &step.before,
                 after: &step.after,
                 now: &now,
+                edits,
                 // Directly after its step, the old app must revert the fields that it lacks, too.
                 is_in_old_app: matches!(self.app, App::Old(_)) && step.turn + 1 < turn,
                 turn,
