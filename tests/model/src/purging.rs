@@ -66,8 +66,9 @@ enum Forms {
     Group,
 }
 
-/// Plays `bytes` as writes, purges, crashes, upgrades and lost disks on a network that loses, repeats
-/// and reorders messages. Returns how many tombstones were purged before the network healed.
+/// Plays `bytes` as writes, purges, crashes, upgrades and lost disks on a network that loses,
+/// repeats and reorders messages. Returns how many tombstones were purged before the network
+/// healed.
 ///
 /// # Panics
 /// If a removed key returns, a write is dropped, or the healed replicas keep a tombstone.

@@ -22,8 +22,8 @@ use compact::{CompactLink, Outcome};
 use compat::Fallback;
 use packet::{Content, Packet, Route};
 
-/// Returns a delay for a repetition, in calls, that falls into step with no periodic loss. The delay
-/// is below `attempt` and below 64, so a link outlasts any loss with a shorter period.
+/// Returns a delay for a repetition, in calls, that falls into step with no periodic loss. The
+/// delay is below `attempt` and below 64, so a link outlasts any loss with a shorter period.
 fn scattered(attempt: usize) -> usize {
     Choices::new(attempt as u64).pick(attempt.min(64))
 }

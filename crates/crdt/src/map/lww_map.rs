@@ -130,8 +130,8 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         self.entries.get(key).map(|write| write.timestamp)
     }
 
-    /// Returns the timestamp that a clock must observe, so that its next write wins on any key. Takes
-    /// O(n).
+    /// Returns the timestamp that a clock must observe, so that its next write wins on any key.
+    /// Takes O(n).
     ///
     /// This is the highest timestamp of any value, tombstone or purge, or 0 if there is none.
     #[doc(alias = "max_timestamp")]

@@ -133,7 +133,8 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
     /// read returned, at any replica. Those that have yet to arrive here are dropped when they do.
     ///
     /// A forged context can therefore drop the future writes of other replicas, whose joins then
-    /// fail with `IdentityReused`. Sign the contexts that you give to clients that you do not trust.
+    /// fail with `IdentityReused`. Sign the contexts that you give to clients that you do not
+    /// trust.
     ///
     /// # Errors
     /// [`PutError::Context`] if `seen` belongs to another object, lacks events that this replica
@@ -145,7 +146,8 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
         value: V,
         limit: usize,
     ) -> Result<Causal<Siblings<V>>, PutError> {
-        // The put replaces all that its client has read, so it needs only the dots of what is missing.
+        // The put replaces all that its client has read, so it needs only the dots of what is
+        // missing.
         let missing = seen.context().difference(self.state().context());
         let removal = Causal::removal_of(missing);
         let seen_here = match self.check_identity(&removal) {

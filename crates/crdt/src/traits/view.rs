@@ -161,8 +161,8 @@ pub(crate) fn input_to_json(plain: &impl Serialize) -> Result<Value, ViewError> 
     }
 }
 
-/// Converts a template. Released templates have `null` for a float that is not finite, and their IDs
-/// depend on that.
+/// Converts a template. Released templates have `null` for a float that is not finite, and their
+/// IDs depend on that.
 pub(crate) fn template_to_json<P: Serialize>(plain: &P) -> Result<Value, ViewError> {
     match input_to_json(plain) {
         Err(error) if !is_json::<P>() => {

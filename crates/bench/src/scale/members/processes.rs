@@ -48,7 +48,8 @@ impl Processes {
         self.running.values().map(count).collect()
     }
 
-    /// Returns the seconds from the start of `change` until all list as many members as are running.
+    /// Returns the seconds from the start of `change` until all list as many members as are
+    /// running.
     pub fn time(&mut self, change: impl FnOnce(&mut Self) -> Fallible<()>) -> Fallible<f64> {
         let start = Instant::now();
         change(self)?;

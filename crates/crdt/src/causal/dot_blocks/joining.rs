@@ -21,8 +21,8 @@ impl<V> Block<V> {
     }
 }
 
-/// Returns the spans of `replica` in `known`, or one of all counters if they outnumber the `dots` of
-/// a table. The removal of many records then does not visit all its spans for each record.
+/// Returns the spans of `replica` in `known`, or one of all counters if they outnumber the `dots`
+/// of a table. The removal of many records then does not visit all its spans for each record.
 fn spans_to_visit(
     known: &impl Knows,
     replica: ReplicaId,

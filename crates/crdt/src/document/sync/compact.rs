@@ -88,7 +88,8 @@ use crate::lattice::Lattice as _;
 const MIN_BACKOFF: usize = 4;
 const MAX_BACKOFF: usize = 256;
 
-/// A back-off lasts at most one call per this many bytes, so a small payload is first resent at once.
+/// A back-off lasts at most one call per this many bytes, so a small payload is first resent at
+/// once.
 const BYTES_PER_PAUSE: usize = 256;
 
 /// After this many packets without progress, a link suspects that its replies get lost.

@@ -144,7 +144,8 @@ pub(super) struct CompatibleLink {
     /// A digest of the remote state, until an acknowledgement replaces it.
     their_digest: Option<Digest>,
     owed: Reply,
-    /// The requests for a digest since the last delta, and the messages until one repeats the reply.
+    /// The requests for a digest since the last delta, and the messages until one repeats the
+    /// reply.
     digest_requests: usize,
     until_repeat: usize,
 }

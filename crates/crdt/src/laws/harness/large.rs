@@ -136,7 +136,8 @@ impl<T: Debug + PartialEq, Op: Debug> Harness<T, Op> {
             is_longer = format!("{state:?}").len() > before;
             Ok(())
         });
-        // An operation that breaks a law is taken, so that the run reports it. A panic would end the run.
+        // An operation that breaks a law is taken, so that the run reports it. A panic would end
+        // the run.
         is_longer || result.is_err_and(|violation| violation.law != PANIC)
     }
 }

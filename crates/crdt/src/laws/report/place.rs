@@ -175,7 +175,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Iterates over the positions and characters of a `Debug` form that are not in a string or a `char`.
+/// Iterates over the positions and characters of a `Debug` form that are not in a string or a
+/// `char`.
 fn outside_quotes(value: &str) -> impl Iterator<Item = (usize, char)> {
     let mut quote = None;
     let mut is_escaped = false;

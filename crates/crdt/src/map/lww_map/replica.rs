@@ -59,9 +59,10 @@ use progress::{Form, Progress, counts, covers};
 /// **Cost.** A write takes O(log n), and so does each entry of a message or a purge. The index that
 /// allows this holds up to two more copies of each key. A replica from [`new`](Self::new) has no
 /// index, and takes O(n) for each message. Until [`take_changes`](Self::take_changes) is called, a
-/// replica keeps a copy of its changed entries, up to half of the map. A message holds the entries that its recipient has not
-/// acknowledged, and three integers for each pair of members. A clone shares its entries with the
-/// original; use it only as a snapshot to save and to make messages from.
+/// replica keeps a copy of its changed entries, up to half of the map. A message holds the entries
+/// that its recipient has not acknowledged, and three integers for each pair of members. A clone
+/// shares its entries with the original; use it only as a snapshot to save and to make messages
+/// from.
 ///
 /// **Not for** members that come and go, or that do not trust each other.
 #[doc(alias("garbage collection", "tombstones"))]
@@ -99,7 +100,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     /// `members`, which include `id`.
     ///
     /// Members refuse the messages of other groups. Give each map its own `group`, and take a new
-    /// one whenever you start a new set of members, so that no backup of an earlier set can join it.
+    /// one whenever you start a new set of members, so that no backup of an earlier set can join
+    /// it.
     ///
     /// # Errors
     /// Fails if an ID is above 1,023, or `id` is not a member.
@@ -267,8 +269,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     /// Makes a replica from [`new`](Self::new) as fast as one in a [group](Self::in_group). This
     /// takes O(n log n) once, and is saved with the replica.
     ///
-    /// Version 0.1.4 cannot decode an upgraded replica or its messages, so wait until no member runs
-    /// that version. Members can then upgrade one by one, while the writes go on.
+    /// Version 0.1.4 cannot decode an upgraded replica or its messages, so wait until no member
+    /// runs that version. Members can then upgrade one by one, while the writes go on.
     pub fn upgrade(&mut self) {
         if self.progress.form == Form::Released {
             self.progress.form = Form::Upgraded;

@@ -52,7 +52,8 @@ impl Undo for Text {
             let deleted = deleted.difference(&text.visible_of(&deleted));
             let restored = deleted.joined(&absent.intersection(&hidden));
             let has_returned = !text.visible_of(&hidden).is_empty();
-            // A restore reverts all that was typed since its version, and must keep those positions.
+            // A restore reverts all that was typed since its version, and must keep those
+            // positions.
             if let Some(revival) = revival.filter(|_| text.parts().2.undo.reverts_step) {
                 revival.revert(text);
             }
@@ -103,8 +104,8 @@ impl Revival {
             })
     }
 
-    /// Lets the nodes go as they had gone before. Tombstones would pass for another user's deletion,
-    /// and keep the undo of the original removal from restoring them.
+    /// Lets the nodes go as they had gone before. Tombstones would pass for another user's
+    /// deletion, and keep the undo of the original removal from restoring them.
     ///
     /// A character that was typed since may need the nodes for its position, so they then stay.
     fn revert(self, text: &mut Edit<'_, Text>) {
@@ -180,7 +181,8 @@ impl Text {
     }
 
     /// Returns whether this is another text than the one that began with `first_node` and had
-    /// `runs`. A restored version can lack the nodes of `runs` too, but has some of those around them.
+    /// `runs`. A restored version can lack the nodes of `runs` too, but has some of those around
+    /// them.
     fn is_made_again(&self, first_node: Option<Dot>, runs: &Runs) -> bool {
         let parents = runs.iter().map(|run| run.anchor.parent());
         let mut around = parents.chain(first_node);

@@ -55,7 +55,8 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
     /// whole replica, you may drop the records that you had taken before.
     ///
     /// The result holds the changed entries, and three integers for each pair of members. It holds
-    /// the whole map if over half of the entries have changed, or after a peer has sent its whole map.
+    /// the whole map if over half of the entries have changed, or after a peer has sent its whole
+    /// map.
     ///
     /// ```
     /// use crdt::LwwReplica;
@@ -95,10 +96,10 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
 
     /// Applies one record of this member's log, after a restart.
     ///
-    /// Replay all records in order, before any other call. Records that the replica already includes
-    /// are skipped, so a crash between saving a snapshot and emptying the log does no harm. Cut off a
-    /// last record that was only partly written: no message was made from it. Sync the log before
-    /// you go on, because a process that has crashed may not have.
+    /// Replay all records in order, before any other call. Records that the replica already
+    /// includes are skipped, so a crash between saving a snapshot and emptying the log does no
+    /// harm. Cut off a last record that was only partly written: no message was made from it. Sync
+    /// the log before you go on, because a process that has crashed may not have.
     ///
     /// # Errors
     /// Fails if the record is from another member or group, or if it needs the writes of a missing

@@ -1,4 +1,5 @@
-//! The checksums of a map's values. They hash the timestamps in key order, which identify the writes.
+//! The checksums of a map's values. They hash the timestamps in key order, which identify the
+//! writes.
 
 use crate::clock::Timestamp;
 

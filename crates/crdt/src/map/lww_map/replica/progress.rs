@@ -174,7 +174,8 @@ pub(super) fn counts(row: &Promises) -> VersionVector {
         .collect()
 }
 
-/// Returns whether the `writes`, which only `later` covers, fit between the counters of the two rows.
+/// Returns whether the `writes`, which only `later` covers, fit between the counters of the two
+/// rows.
 pub(super) fn continues(
     later: &Promises,
     earlier: &Promises,
