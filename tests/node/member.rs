@@ -60,7 +60,10 @@ fn print_event(event: MemberEvent) {
         MemberEvent::Failed(member) => ("failed", member),
         _ => return,
     };
-    print(kind, &member.address.unwrap_or_default());
+    // A node on `0.0.0.0` joins again once it knows its address.
+    if let Some(address) = &member.address {
+        print(kind, address);
+    }
 }
 
 async fn print_keys(
