@@ -296,7 +296,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         self.progress.promise(1, timestamp);
         self.map
             .set(key.clone(), Some(LwwWrite { timestamp, value }));
-        self.unsaved.note(&key, self.map.map());
+        self.unsaved.note(key, self.map.map());
         Ok(())
     }
 

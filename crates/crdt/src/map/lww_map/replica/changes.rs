@@ -158,12 +158,12 @@ impl<K: Ord + Clone, V: Ord + Clone> Unsaved<K, V> {
     }
 
     /// Notes the new entry of `key` in `map`.
-    pub(super) fn note(&mut self, key: &K, map: &LwwMap<K, V>) {
+    pub(super) fn note(&mut self, key: K, map: &LwwMap<K, V>) {
         let Some(entries) = &mut self.entries else {
             return;
         };
-        let write: Option<LwwWrite<V>> = map.entries.get(key).cloned();
-        entries.set(key.clone(), write);
+        let write: Option<LwwWrite<V>> = map.entries.get(&key).cloned();
+        entries.set(key, write);
         // This also bounds the memory of a program that keeps no log.
         if entries.entries.len() > map.entries.len() / 2 {
             self.note_whole_map();

@@ -139,7 +139,7 @@ impl<K: Ord + Clone + Debug, V: Ord + Clone + Debug> LwwReplica<K, V> {
         }
         let mut is_repaired = false;
         for (key, old) in &replaced.entries {
-            self.unsaved.note(key, self.map.map());
+            self.unsaved.note(key.clone(), self.map.map());
             // A repair brings back writes of this member that its counter must cover again.
             is_repaired |= self.timestamp(key).is_some_and(|new| {
                 HybridClock::slot_of(new) == self.id()
