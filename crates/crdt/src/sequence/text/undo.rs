@@ -7,9 +7,11 @@ use smallvec::SmallVec;
 use super::Text;
 use crate::causal::{CausalContext, Dot, DotStore as _, Edit, remove_observed};
 use crate::lattice::Lattice as _;
-use crate::sequence::run::{Head, Kind, Run, first};
+use crate::sequence::run::{Anchor, Head, Kind, Run, first};
 use crate::sequence::runs::Runs;
 use crate::traits::undo::{Inverse, Undo, live, restore_by_inverse, restore_sequence};
+
+const MAX_BRANCHES_TO_ORIGIN: usize = 8;
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
@@ -31,8 +33,8 @@ impl Undo for Text {
         // Most steps are never undone, so the effect is computed later if the events determine it.
         let effect = (!self.is_plain_edit(old, &before, &after))
             .then(|| Box::new(Effect::between([old, self], &before, &after)));
-        let first_node = (!self.is_bottom()).then(|| self.order().node_after(None));
-        let first_node = first_node.flatten();
+        let origin = self.origin();
+        let is_emptied = self.is_empty();
         Inverse::new(move |text: &mut Edit<'_, Self>| {
             let Effect {
                 shown,
@@ -46,14 +48,14 @@ impl Undo for Text {
             // A character that went with its text stays away if another user has deleted it.
             let absent = dropped.difference(&text.declared_of(&dropped));
             let mut deleted = hidden.difference(&dropped);
-            if text.is_made_again(first_node, &before) {
+            let is_still_empty = is_emptied && text.is_bottom();
+            if !is_still_empty && text.is_made_again(origin, &before) {
                 deleted = text.declared_of(&deleted);
             }
             let deleted = deleted.difference(&text.visible_of(&deleted));
             let restored = deleted.joined(&absent.intersection(&hidden));
             let has_returned = !text.visible_of(&hidden).is_empty();
-            // A restore reverts all that was typed since its version, and must keep those
-            // positions.
+            // A restore must keep the positions of all that was typed since its version.
             if let Some(revival) = revival.filter(|_| text.parts().2.undo.reverts_step) {
                 revival.revert(text);
             }
@@ -180,12 +182,23 @@ impl Text {
             && (self.is_bottom() || before.iter().all(stays))
     }
 
-    /// Returns whether this is another text than the one that began with `first_node` and had
-    /// `runs`. A restored version can lack the nodes of `runs` too, but has some of those around
-    /// them.
-    fn is_made_again(&self, first_node: Option<Dot>, runs: &Runs) -> bool {
+    /// Returns a node that the earlier versions of this text are likely to have: the first that was
+    /// typed, unless finding it would slow down each deletion.
+    fn origin(&self) -> Option<Dot> {
+        if self.is_bottom() {
+            return None;
+        }
+        let mut branches = self.order().branches().take(MAX_BRANCHES_TO_ORIGIN);
+        let root = branches.find(|(_, anchor)| *anchor == Anchor::ROOT);
+        root.map(|(node, _)| node)
+            .or_else(|| self.order().node_after(None))
+    }
+
+    /// Returns whether this is another text than the one that had `origin` and `runs`. A restored
+    /// version can lack the nodes of `runs` too, but has some of those around them.
+    fn is_made_again(&self, origin: Option<Dot>, runs: &Runs) -> bool {
         let parents = runs.iter().map(|run| run.anchor.parent());
-        let mut around = parents.chain(first_node);
+        let mut around = parents.chain(origin);
         !around.any(|node| self.order().position_of(node).is_some())
     }
 

@@ -500,3 +500,19 @@ fn restore_keeps_the_position_of_concurrent_typing_beside_text_that_an_undo_brou
         assert_eq!(card(&mut a, &mut b)["title"], "Hello very world");
     }
 }
+
+#[test]
+fn deleted_text_returns_in_a_card_that_was_restored_from_before_any_typing() {
+    for [mut a, mut b] in pairs(&json!({"record_list": [{"register": 0}]})) {
+        let version = a.save().unwrap();
+        in_card(&mut a, &|card| card.title().set("tea"));
+        in_card(&mut a, &|card| card.title().set(""));
+        sync(&mut a, &mut b);
+        remove_cards(&mut b);
+        b.restore_version(&version).unwrap();
+        sync(&mut a, &mut b);
+
+        a.undo();
+        assert_eq!(card(&mut a, &mut b)["title"], "tea");
+    }
+}
