@@ -23,6 +23,10 @@ type Values<'a> = Vec<(&'a str, &'a str)>;
 
 /// Returns a `label = value` line for each value. If the last two values are long, the lines are
 /// cut, and further ones show the places where those two differ.
+#[cfg_attr(
+    not(feature = "cluster"),
+    expect(unreachable_pub, reason = "only `internal` exports it")
+)]
 pub fn side_by_side(values: &[(&str, &dyn Debug)]) -> String {
     let shown = Vec::from_iter(values.iter().map(|(_, value)| format!("{value:?}")));
     let values: Values<'_> = zip(values, &shown)
