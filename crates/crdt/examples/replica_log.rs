@@ -2,11 +2,7 @@
 //!
 //! Run with `cargo run -p crdt --example replica_log`.
 
-#![expect(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "an application does its own I/O"
-)]
+#![expect(clippy::disallowed_types, reason = "an application does its own I/O")]
 
 use crdt::map::{LwwMessage, LwwReplica};
 use std::fs::{self, File};

@@ -2,11 +2,7 @@
 //!
 //! Run with `cargo run -p crdt --example settings`.
 
-#![expect(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "an application does its own I/O"
-)]
+#![expect(clippy::disallowed_types, reason = "an application does its own I/O")]
 
 use crdt::lattice::Difference as _;
 use crdt::{HybridClock, Lattice as _, LwwMap, Timestamp};

@@ -118,7 +118,7 @@ fn edits_are_stored_under_every_short_period_of_broken_connections() -> TestResu
                 match message {
                     ToNode::Open(open) if passes() => node.cache.open(member, open.digest, true),
                     ToNode::Change(number, delta) if passes() => {
-                        node.cache.change(member, number, &delta)
+                        node.cache.change(member, number, &delta);
                     }
                     _ => {}
                 }

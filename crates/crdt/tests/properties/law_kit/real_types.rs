@@ -2,7 +2,7 @@
 
 use crdt::Lattice;
 use crdt::laws::{Action, Event, Harness, Sample};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A time and a value.
 type Register = (u64, u8);
@@ -44,7 +44,8 @@ fn merge_that_narrows_its_timestamps_is_found_and_replayed() {
 
 #[test]
 fn merge_that_narrows_its_timestamps_is_found_in_a_hash_map() {
-    type Map = HashMap<u8, Register>;
+    #[expect(clippy::disallowed_types, reason = "users have hash maps")]
+    type Map = std::collections::HashMap<u8, Register>;
     let merge = |mine: &mut Map, theirs: &Map| {
         for (key, theirs) in theirs {
             let mine = mine.entry(*key).or_default();

@@ -191,7 +191,7 @@ fn refused_move_names_its_cure() {
 #[test]
 fn distinct_numbers_that_change_places_merge_like_strings() {
     type Plain<T> = BTreeMap<String, Vec<T>>;
-    fn merged<T>(items: Vec<T>, seed: u64) -> Vec<T>
+    fn merged<T>(items: &[T], seed: u64) -> Vec<T>
     where
         T: Serialize + serde::de::DeserializeOwned,
     {
@@ -224,7 +224,7 @@ fn distinct_numbers_that_change_places_merge_like_strings() {
     for seed in 0..200 {
         let numbers = Vec::from_iter((1..=2 + seed % 6).map(|number| 10 * number));
         let strings = Vec::from_iter(numbers.iter().map(u64::to_string));
-        let numbers = Vec::from_iter(merged(numbers, seed).iter().map(u64::to_string));
-        assert_eq!(numbers, merged(strings, seed), "seed {seed}");
+        let numbers = Vec::from_iter(merged(&numbers, seed).iter().map(u64::to_string));
+        assert_eq!(numbers, merged(&strings, seed), "seed {seed}");
     }
 }

@@ -435,7 +435,7 @@ fn redo_of_a_removal_uncovers_no_concurrent_replacement() {
 fn undone_deletion_stays_out_of_a_variant_that_another_user_has_made_again() {
     for [mut a, mut b] in pairs(&json!({"record_list": [{"block": {"Body": "old"}}]})) {
         in_card(&mut a, &|card| {
-            card.block().body().unwrap().splice(0..2, "").unwrap()
+            card.block().body().unwrap().splice(0..2, "").unwrap();
         });
         sync(&mut a, &mut b);
         in_card(&mut b, &|card| card.block().set_divider());
@@ -495,7 +495,7 @@ fn restore_keeps_the_position_of_concurrent_typing_beside_text_that_an_undo_brou
 
         a.restore_version(&version).unwrap();
         in_card(&mut b, &|card| {
-            card.title().splice(10..10, "very ").unwrap()
+            card.title().splice(10..10, "very ").unwrap();
         });
         assert_eq!(card(&mut a, &mut b)["title"], "Hello very world");
     }
