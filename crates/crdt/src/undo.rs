@@ -60,6 +60,8 @@
 //! - Restoring a value also restores the parts that another user concurrently removed from it.
 //!   Deleted characters are the exception, because only they leave a record of their removal. They
 //!   stay deleted if the deletion arrives before the undo.
+//! - Deleted characters stay away if their text has been replaced since. That includes a text that
+//!   was removed, restored from a version before its first character, and then typed into.
 //! - If you restore a removed item while another user removes it too, the item returns as you
 //!   removed it, without the edits that only the other removal saw. Characters that were typed
 //!   beside the lost text appear at the end of their text.

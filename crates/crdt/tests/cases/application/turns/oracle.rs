@@ -248,6 +248,7 @@ impl Undo<'_> {
             [Kind::Scalar, Kind::Scalar, Kind::Scalar] => {
                 require(result == now, "a later write stays")
             }
+            [Kind::Tokens, Kind::Tokens, Kind::Tokens] if self.may_spare_new_text(result) => Ok(()),
             [Kind::Tokens, Kind::Tokens, Kind::Tokens] => {
                 let [before, after, now] =
                     [before, after, now].map(|value| value.tokens(Kind::Tokens));
@@ -267,6 +268,14 @@ impl Undo<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether a deletion's undo leaves alone a text that has only later characters. After a
+    /// restore, a document cannot tell such a text from one that was made again.
+    fn may_spare_new_text(self, result: &Plain) -> bool {
+        let [before, after, now] = [self.before, self.after, self.now].map(Plain::letters);
+        let has_only_later = !now.is_empty() && now.is_disjoint(&before);
+        after.is_subset(&before) && has_only_later && result.shown == self.now.shown
     }
 
     /// Returns whether the step has only deleted characters, in a record that a user has since made
