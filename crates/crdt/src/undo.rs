@@ -61,7 +61,8 @@
 //!   Deleted characters are the exception, because only they leave a record of their removal. They
 //!   stay deleted if the deletion arrives before the undo.
 //! - Deleted characters stay away if their text has been replaced since. That includes a text that
-//!   was removed, restored from a version before its first character, and then typed into.
+//!   was removed, restored from a version before its first character, and then typed into. Only
+//!   if all were deleted and the new text is still empty do they return.
 //! - If you restore a removed item while another user removes it too, the item returns as you
 //!   removed it, without the edits that only the other removal saw. Characters that were typed
 //!   beside the lost text appear at the end of their text.

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::iter::zip;
 use serde_json::Value;
 
-use super::evidence::{KEYS, is_blank, is_rearranged, key, name};
+use super::evidence::{KEYS, is_another_record, is_blank, is_rearranged, key, name};
 use super::{Matching, is_replaced};
 
 /// The records that a plain change seems to move.
@@ -25,7 +25,7 @@ pub(crate) struct Relocations {
 /// Something by which a record can be recognised in another place, even after an edit.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Mark {
-    /// The key of the record or of one around it, and the name of one of its other fields.
+    /// The key of the record or of one around it, and the name of another field or `""`.
     Field(Option<String>, String),
     /// All fields except the key, which may follow the key of a map.
     Contents(String),
@@ -41,6 +41,8 @@ struct Record {
 #[derive(Default)]
 struct Changes {
     removed: Vec<(Record, Vec<Mark>)>,
+    /// The objects in whose place a record has another key. A struct's field is edited even so.
+    displaced: Vec<(Record, Vec<Mark>)>,
     added: BTreeSet<Mark>,
     /// The objects whose name changes in their place, with their new values.
     renamed: Vec<(Record, String)>,
@@ -61,6 +63,15 @@ impl Relocations {
                 found.omitted = found.omitted.or_else(|| record.omitted.clone());
             }
         }
+        for (record, marks) in &changes.displaced {
+            let mut keyed = marks
+                .iter()
+                .filter(|it| matches!(it, Mark::Field(Some(_), _)));
+            if keyed.any(|mark| changes.added.contains(mark)) {
+                found.has_exchanged = true;
+                found.omitted = found.omitted.or_else(|| record.omitted.clone());
+            }
+        }
         for (record, new) in &changes.renamed {
             if new_values.contains(&record.json) && old_values.contains(new) {
                 found.has_exchanged = true;
@@ -73,6 +84,12 @@ impl Relocations {
 
 impl Changes {
     fn compare(&mut self, view: &Value, old: &Value, new: &Value) {
+        if is_another_record(old, new) {
+            let mut replaced = Self::default();
+            replaced.remove(view, old, None);
+            self.displaced.append(&mut replaced.removed);
+            self.add(new, None);
+        }
         match (view, old, new) {
             _ if old == new => {}
             (_, Value::Object(before), Value::Object(after))
@@ -165,11 +182,12 @@ fn marks(record: &Value, inherited_key: Option<&String>) -> Vec<Mark> {
     let has_own_key = key(record).is_some();
     fields.retain(|field, _| !KEYS.contains(&field.as_str()));
     let mark = |field: &str| Mark::Field(inherited_key.cloned(), field.into());
+    let mut marks = Vec::from_iter(inherited_key.map(|_| mark("")));
     if fields.is_empty() {
-        return Vec::from_iter(has_own_key.then(|| mark("")));
+        return marks;
     }
 
-    let mut marks = Vec::from_iter(fields.keys().map(|field| mark(field)));
+    marks.extend(fields.keys().map(|field| mark(field)));
     let contents = Value::Object(fields);
     // Equal numbers in the parts of two records are often just defaults.
     if has_own_key || name(&contents).is_some() {

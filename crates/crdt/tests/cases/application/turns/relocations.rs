@@ -182,6 +182,76 @@ fn record_is_recognised_by_its_contents_and_not_by_the_shape_of_its_parts() {
 }
 
 #[test]
+fn record_that_leaves_a_field_of_a_struct_is_a_move() {
+    #[derive(Crdt)]
+    struct Desk<C: Crdt> {
+        current: C,
+        done: RecordList<C>,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct PlainDesk {
+        current: PlainCard,
+        done: Vec<PlainCard>,
+    }
+
+    let mut new = Doc::<Desk<Card>>::new().unwrap();
+    new.fill_template(&json!({"current": {"id": 1, "title": "a", "notes": "a"}}))
+        .unwrap();
+    let mut old = Doc::<Desk<OldCard>>::open(&new.save().unwrap()).unwrap();
+    let finish = |desk: &mut PlainDesk| {
+        let (id, title) = (Some(2), "b".into());
+        let finished = std::mem::replace(&mut desk.current, PlainCard { id, title });
+        desk.done.push(finished);
+    };
+    assert!(
+        old.change_plain(finish)
+            .unwrap_err()
+            .reason
+            .contains("newer app")
+    );
+    assert!(
+        new.change_plain(finish)
+            .unwrap_err()
+            .reason
+            .contains("notes")
+    );
+}
+
+#[test]
+fn record_is_recognised_by_its_id_alone_and_so_are_its_parts() {
+    #[derive(Serialize, Deserialize)]
+    struct Meta {}
+    #[derive(Serialize, Deserialize)]
+    struct Task {
+        id: u8,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        meta: Option<Meta>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        rank: Option<u8>,
+    }
+
+    for task in [
+        json!({"id": 1, "notes": "n"}),
+        json!({"id": 1, "meta": {"notes": "n"}}),
+    ] {
+        let mut doc = Doc::<RecordJson>::new().unwrap();
+        doc.fill_template(&json!({"open": [task], "done": []}))
+            .unwrap();
+        let result = doc.change_plain(|lists: &mut BTreeMap<String, Vec<Task>>| {
+            let task = lists.get_mut("open").unwrap().remove(0);
+            lists.insert(
+                "done".into(),
+                vec![Task {
+                    rank: Some(1),
+                    ..task
+                }],
+            );
+        });
+        assert!(result.unwrap_err().reason.contains("notes"));
+    }
+}
+
+#[test]
 fn refused_move_names_its_cure() {
     let change = |board: &mut PlainBoard| board.done.push(board.open.remove(0));
     let reasons = in_each_app(true, &change).map(|(result, _)| result.unwrap_err().reason);
