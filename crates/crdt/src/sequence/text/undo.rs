@@ -48,7 +48,7 @@ impl Undo for Text {
             // A character that went with its text stays away if another user has deleted it.
             let absent = dropped.difference(&text.declared_of(&dropped));
             let mut deleted = hidden.difference(&dropped);
-            let is_still_empty = is_emptied && text.is_bottom();
+            let is_still_empty = is_emptied && text.is_empty();
             if !is_still_empty && text.is_made_again(origin, &before) {
                 deleted = text.declared_of(&deleted);
             }
