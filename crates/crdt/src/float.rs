@@ -5,6 +5,8 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
+use crate::lattice::shared::extremes_from;
+use crate::lattice::{Max, Min};
 use crate::traits::{Choices, Sample};
 
 /// An `f64` that implements `Eq`, `Ord` and `Hash`, so that it can be a value, key or element.
@@ -51,6 +53,8 @@ impl From<Float> for f64 {
         value.0
     }
 }
+
+extremes_from!(Float);
 
 impl PartialEq for Float {
     fn eq(&self, other: &Self) -> bool {

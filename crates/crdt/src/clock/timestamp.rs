@@ -2,6 +2,9 @@
 
 use core::fmt;
 
+use crate::lattice::shared::extremes_from;
+use crate::lattice::{Max, Min};
+
 /// A logical or hybrid timestamp. A larger value is later.
 ///
 /// A [`LamportClock`](crate::LamportClock) uses the value as a plain counter. A
@@ -28,6 +31,8 @@ impl From<Timestamp> for u64 {
         timestamp.0
     }
 }
+
+extremes_from!(Timestamp);
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

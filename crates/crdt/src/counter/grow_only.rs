@@ -3,8 +3,8 @@
 use core::cmp::Ordering;
 use core::fmt;
 
+use crate::causal::version_vector::VersionVectorIter;
 use crate::causal::{CounterOverflow, Dot, ReplicaId, VersionVector};
-use crate::iter::VersionVectorIter;
 use crate::lattice::{Difference, Lattice};
 
 /// A grow-only counter (G-Counter), which every replica can increment.

@@ -3,9 +3,8 @@
 use core::cmp::Reverse;
 use core::fmt;
 
-use crate::lattice::shared::{apply_delta, debug_optional, greatest_wins};
+use crate::lattice::shared::{apply_delta, debug_optional, extremes_from, greatest_wins};
 use crate::lattice::{Difference, Lattice};
-use crate::{Float, Timestamp};
 
 /// A register that keeps the largest value written to it.
 ///
@@ -188,27 +187,8 @@ impl<T: fmt::Display> fmt::Display for Min<T> {
     }
 }
 
-/// An impl for every `T` would conflict with a program's own `impl From<Mine> for Max<Mine>`.
-macro_rules! from_values {
-    ($($value:ty),+) => {$(
-        impl From<$value> for Max<$value> {
-            fn from(value: $value) -> Self {
-                Self::of(value)
-            }
-        }
-
-        impl From<$value> for Min<$value> {
-            fn from(value: $value) -> Self {
-                Self::of(value)
-            }
-        }
-    )+};
-}
-
-from_values!(
-    u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize
-);
-from_values!(Float, Timestamp);
+extremes_from!(u8, u16, u32, u64, u128, usize);
+extremes_from!(i8, i16, i32, i64, i128, isize);
 
 #[cfg(test)]
 mod tests {

@@ -50,6 +50,24 @@ macro_rules! greatest_wins {
     };
 }
 
+/// Implements `From` for the `Max` and `Min` of some types. An impl for every `T` would conflict
+/// with a program's own `impl From<Mine> for Max<Mine>`.
+macro_rules! extremes_from {
+    ($($value:ty),+) => {$(
+        impl From<$value> for Max<$value> {
+            fn from(value: $value) -> Self {
+                Self::of(value)
+            }
+        }
+
+        impl From<$value> for Min<$value> {
+            fn from(value: $value) -> Self {
+                Self::of(value)
+            }
+        }
+    )+};
+}
+
 /// Defines the read methods of a map from `K` to `L` that is stored in the field `entries`.
 macro_rules! map_readers {
     () => {
@@ -158,4 +176,4 @@ macro_rules! set_readers {
     };
 }
 
-pub(crate) use {greatest_wins, map_changes, map_readers, set_readers};
+pub(crate) use {extremes_from, greatest_wins, map_changes, map_readers, set_readers};
