@@ -121,6 +121,12 @@ impl Plain {
         tokens
     }
 
+    fn has_text_that_is_empty_in(&self, later: &Self) -> bool {
+        let mut parts = self.parts.iter();
+        (!self.letters().is_empty() && later.letters().is_empty())
+            || parts.any(|(key, part)| part.has_text_that_is_empty_in(later.part(key)))
+    }
+
     /// Returns whether nothing of `earlier` has changed. Items and entries speak for themselves:
     /// the order need not list an item that is gone, and an empty entry need not exist.
     fn keeps(&self, earlier: &Self) -> bool {
@@ -278,15 +284,15 @@ impl Undo<'_> {
         after.is_subset(&before) && has_only_later && result.shown == self.now.shown
     }
 
-    /// Returns whether the step has only deleted characters, in a record that a user has since made
-    /// again by hand.
+    /// Returns whether the step has only deleted a part of a text, in a record that a user has
+    /// since made again by hand.
     fn deletes_in_replaced_record(self) -> bool {
         let Self {
             before, after, now, ..
         } = self;
         before.is_same_record(after)
             && (now.birth > after.birth && self.edits.contains(&now.birth))
-            && !after.letters().is_empty()
+            && !before.has_text_that_is_empty_in(after)
             && before
                 .tokens(Kind::Tokens)
                 .is_superset(&after.tokens(Kind::Tokens))
