@@ -45,7 +45,7 @@ pub enum Outcome<C = StoredCell> {
         /// The writes that every replica of the key has. A session can remove them from its token.
         stable: Arc<CausalContext>,
         /// Whether the write changed the key. With caller-supplied timestamps, this is `false` for
-        /// a write that is older than the stored one.
+        /// a write that is older than the one at any replica that has replied.
         ///
         /// The meaning is weaker when a retry finds an earlier attempt that was made at level `One`
         /// or with a caller-supplied timestamp. The field is then `true` only if no other write,

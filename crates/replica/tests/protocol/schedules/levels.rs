@@ -314,6 +314,21 @@ fn an_ignored_put_counts_no_acknowledgement_of_the_dead() {
 }
 
 #[test]
+fn put_through_a_lagging_coordinator_reports_whether_it_won_over_a_completed_write() {
+    for (time, wins) in [(5, false), (15, true)] {
+        let mut bench = callers(3);
+        let completed = put_when(&mut bench, B, "completed", 10);
+        bench.run(|f| f.among(&[B, C]));
+        assert!(bench.is_written(completed));
+        bench.lose_all();
+
+        let write = put_when(&mut bench, A, "second", time);
+        bench.run(|f| f.among(&[A, C]));
+        assert_eq!(took_effect(&bench, write), wins, "at time {time}");
+    }
+}
+
+#[test]
 fn a_put_is_ignored_only_for_what_a_quorum_holds() {
     let mut bench = callers(3);
     put_when(&mut bench, B, "newer", 10);

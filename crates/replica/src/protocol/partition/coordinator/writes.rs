@@ -65,8 +65,7 @@ impl<P: Policy> Writes<P> {
             needed,
             took_effect: issued.took_effect,
             reissue: Self::may_reissue(write).then(|| write.clone()),
-            has_no_effect_if_lost: Self::needs_query_phase(write)
-                && !Self::is_ordered(&cx.config, write),
+            has_no_effect_if_lost: Self::may_lose_to_completed(&cx.config, write),
             operation: write.operation_id(),
             executed: write.mode.map(|mode| (mode, issued.reply)),
             fallback,
@@ -271,6 +270,13 @@ impl<P: Policy> Writes<P> {
     /// Returns whether the query phase orders the write after all completed writes of its key.
     fn is_ordered(config: &Config, write: &NewWrite<P::Write>) -> bool {
         Self::needs_query_phase(write) && config.reads_meet_writes()
+    }
+
+    /// Returns whether a write that was complete before this one arrived may win over it. This
+    /// node may lack that write, so only the replies show whether this one has had an effect.
+    fn may_lose_to_completed(config: &Config, write: &NewWrite<P::Write>) -> bool {
+        let has_own_timestamp = P::timestamp_of(&write.write).is_some();
+        has_own_timestamp || (Self::needs_query_phase(write) && !Self::is_ordered(config, write))
     }
 
     /// Returns whether the write may be reissued: until it wins over all writes that were complete
