@@ -282,10 +282,9 @@ impl<M: Machine> Actor<M> {
         let has_clients = self.has_waiting_clients();
         let machine = self.shared.read();
         let pressures = machine.keyspaces().map(|keyspace| keyspace.pressure(now));
-        let overload = self
-            .inbox
-            .check_overload(pressures, has_clients, self.request_timeout);
-        self.health.set_overload(overload);
+        let gate = &self.health.gate;
+        self.inbox
+            .check_overload(gate, pressures, has_clients, self.request_timeout);
     }
 
     /// Returns whether a client still waits after the current batch.

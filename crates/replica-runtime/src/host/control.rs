@@ -8,15 +8,14 @@ use replica::{NodeId, RequestError};
 use std::any::Any;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
 use super::machine::{Keyspace, leader, worst};
-use super::shedding::Overload;
+use super::shedding::Gate;
 use super::{LayoutError, Machine};
-use crate::system::lock;
 
 /// How often a leaving node repeats its announcement while peers still wait for its replies.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(20);
@@ -107,17 +106,10 @@ pub(super) struct Health {
     pub(super) is_disk_full: AtomicBool,
     pub(super) is_disk_stalled: AtomicBool,
     pub(super) is_clock_ahead: AtomicBool,
-    /// Whether `overload` has a value. It spares each call the lock.
-    is_overloaded: AtomicBool,
-    overload: Mutex<Option<Overload>>,
+    pub(super) gate: Gate,
 }
 
 impl Health {
-    pub(super) fn set_overload(&self, overload: Option<Overload>) {
-        *lock(&self.overload) = overload;
-        self.is_overloaded.store(overload.is_some(), Relaxed);
-    }
-
     /// Publishes the state of `machine`. After a failed commit its layout may not be durable, and a
     /// node without partitions would look healthy.
     pub(super) fn publish(&self, machine: &impl Machine, has_failed: bool) {
@@ -290,20 +282,12 @@ impl Control {
     /// Returns whether more requests wait than the node can start soon. A server should then stop
     /// reading pipelined requests, because rejecting them also takes CPU time.
     pub fn is_overloaded(&self) -> bool {
-        self.health.is_overloaded.load(Relaxed)
+        self.health.gate.is_overloaded()
     }
 
-    /// Returns the error for a new call, if the node is overloaded and already rejects requests.
-    pub(crate) fn rejection(&self) -> Option<RequestError> {
-        if !self.is_overloaded() {
-            return None;
-        }
-        let Overload {
-            pending,
-            limit,
-            is_shedding,
-        } = (*lock(&self.health.overload))?;
-        is_shedding.then_some(RequestError::Overloaded { pending, limit })
+    /// Fails if the node is overloaded and has no place for a new call.
+    pub(crate) fn admit_call(&self) -> Result<(), RequestError> {
+        self.health.gate.admit()
     }
 
     /// Returns whether the node rejects writes because its clock is ahead of most other nodes.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::mailbox::{Input, Stage, Weighed};
-use super::shedding::{Overload, Shedding, Waiting};
+use super::shedding::{Gate, Shedding, Waiting};
 use super::watchdog::timed_out;
 use super::{InboxLimits, Machine};
 
@@ -67,14 +67,15 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
-    /// Describes the requests that wait here or for room in a keyspace, if they are too many.
+    /// Updates `gate` by the requests that wait here or for room in a keyspace.
     /// `has_clients` says that a client waits for a keyspace.
     pub(super) fn check_overload(
         &mut self,
+        gate: &Gate,
         keyspaces: impl Iterator<Item = Pressure>,
         has_clients: bool,
         timeout: Duration,
-    ) -> Option<Overload> {
+    ) {
         self.has_overflowed &= self.has_backlog();
         let mut waiting = Waiting {
             arrivals: self.arrivals.len(),
@@ -93,7 +94,7 @@ impl<M: Machine> Inbox<M> {
             waiting.has_refused |= pressure.is_overloaded;
         }
         self.shedding
-            .check(&waiting, self.limits.inputs, timeout, Instant::now())
+            .check(gate, &waiting, self.limits.inputs, timeout, Instant::now());
     }
 
     /// Appends an input to the backlog of `node`, or rejects a request that does not fit.

@@ -1,30 +1,34 @@
 //! Decides when a node rejects new calls before they reach its inbox.
 //!
 //! The protocol refuses a request that has waited too long. That takes CPU time too, so a node that
-//! refuses many keeps its queue short instead.
+//! refuses many limits its queue instead. Rejections do not prove that the overload lasts, because
+//! clients that retry at once keep a short queue full too. The limit therefore grows for as long
+//! as the queue is quick, and ends once all calls fit.
 
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+
+use replica::RequestError;
+
+use crate::system::lock;
 
 /// A node is overloaded if a request has waited for this part of the request timeout.
 const WAIT_DIVISOR: u32 = 16;
 
+/// The limit grows only while requests wait for less than this part of the request timeout. Under
+/// overload, the protocol allows the same wait.
+const GROWTH_DIVISOR: u32 = 8;
+
 /// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
 const MANY_REQUESTS: usize = 1 << 10;
 
-/// The inputs that may wait while a node sheds load. They keep it busy.
+/// The first limit on the inputs that wait. So many keep a node busy.
 const KEPT_INPUTS: usize = 1 << 8;
 
-/// A node stops shedding load if at most so many requests have waited at once for half a timeout.
+/// A node lifts the limit if at most so many requests have waited at once for half a timeout.
 const CALM_REQUESTS: usize = 16;
-
-/// More waiting requests than the node can start soon.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Overload {
-    pub(super) pending: usize,
-    pub(super) limit: usize,
-    /// Whether new calls are rejected. Until requests fail, it may be a burst that completes.
-    pub(super) is_shedding: bool,
-}
 
 /// What waits in a node.
 #[derive(Debug, Default)]
@@ -43,61 +47,123 @@ pub(super) struct Waiting {
     pub(super) has_overflowed: bool,
 }
 
-#[derive(Debug)]
-pub(super) struct Shedding {
-    period: Option<Period>,
+/// Admits or rejects new calls, in their callers' tasks.
+#[derive(Debug, Default)]
+pub(super) struct Gate {
+    /// Whether more requests wait than the node can start soon.
+    is_overloaded: AtomicBool,
+    /// Whether `quota` has a value. It spares each call the lock.
+    has_quota: AtomicBool,
+    quota: Mutex<Option<Quota>>,
 }
 
-/// The latest signs that an overload lasts.
+/// The calls that a gate admits until the event loop checks again. On a busy machine, that can take
+/// long enough for thousands of calls to arrive.
 #[derive(Debug, Clone, Copy)]
-struct Period {
+struct Quota {
+    /// The inputs that waited at the latest check, and the calls that were admitted since.
+    pending: usize,
+    limit: usize,
+}
+
+/// The event loop's side of a [`Gate`].
+#[derive(Debug)]
+pub(super) struct Shedding {
+    limit: Option<Limit>,
+}
+
+/// A limit on the inputs that wait.
+#[derive(Debug, Clone, Copy)]
+struct Limit {
+    inputs: usize,
+    /// When the limit last grew, or requests last waited too long for that.
+    since: Instant,
     /// When many requests last waited.
     crowded: Instant,
-    /// When the protocol last reported refusals. Only they prove an overload, because clients that
-    /// retry at once keep a short queue full too.
-    refused: Instant,
+}
+
+impl Gate {
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.is_overloaded.load(Relaxed)
+    }
+
+    /// Counts a new call against the quota, if there is one.
+    pub(super) fn admit(&self) -> Result<(), RequestError> {
+        if !self.has_quota.load(Relaxed) {
+            return Ok(());
+        }
+        let mut quota = lock(&self.quota);
+        let Some(Quota { pending, limit }) = quota.as_mut() else {
+            return Ok(());
+        };
+        if pending >= limit {
+            return Err(RequestError::Overloaded {
+                pending: *pending,
+                limit: *limit,
+            });
+        }
+        *pending += 1;
+        Ok(())
+    }
+}
+
+impl Quota {
+    const fn is_spent(self) -> bool {
+        self.pending >= self.limit
+    }
 }
 
 impl Shedding {
     pub(super) const fn new() -> Self {
-        Self { period: None }
+        Self { limit: None }
     }
 
-    /// Returns the overload of a node whose backlog holds `capacity` requests, if there is one.
+    /// Updates the `gate` of a node whose backlog holds `capacity` requests.
     pub(super) fn check(
         &mut self,
+        gate: &Gate,
         waiting: &Waiting,
         capacity: usize,
         timeout: Duration,
         now: Instant,
-    ) -> Option<Overload> {
+    ) {
+        let mut quota = lock(&gate.quota);
+        let was_full = quota.is_some_and(Quota::is_spent);
         let requests = waiting.backlog + waiting.for_room;
         let is_late = waiting.longest > timeout / WAIT_DIVISOR || requests > capacity / 2;
-        self.period = self.period.filter(|period| {
-            !waiting.is_idle && now < period.crowded + timeout / 2 && now < period.refused + timeout
-        });
+        let has_eased = |limit: &Limit| waiting.is_idle || now >= limit.crowded + timeout / 2;
+        if !was_full && self.limit.as_ref().is_some_and(has_eased) {
+            self.limit = None;
+        }
         if is_late && waiting.has_refused && requests > MANY_REQUESTS {
-            self.period = Some(Period {
+            self.limit = Some(Limit {
+                inputs: KEPT_INPUTS,
+                since: now,
                 crowded: now,
-                refused: now,
             });
         }
-        if let Some(period) = &mut self.period {
-            if requests > CALM_REQUESTS {
-                period.crowded = now;
+        if let Some(limit) = &mut self.limit {
+            if was_full || requests > CALM_REQUESTS {
+                limit.crowded = now;
             }
-            if waiting.has_refused {
-                period.refused = now;
+            if waiting.has_refused || waiting.longest > timeout / GROWTH_DIVISOR {
+                limit.since = now;
+            } else if now >= limit.since + timeout / 2 {
+                limit.inputs = limit.inputs.saturating_mul(2);
+                limit.since = now;
             }
         }
 
         let pending = requests + waiting.arrivals;
-        let is_full = self.period.is_some() && pending > KEPT_INPUTS;
-        (is_late || is_full).then_some(Overload {
-            pending,
-            limit: KEPT_INPUTS.min(capacity / 2),
-            is_shedding: is_full || waiting.has_overflowed,
-        })
+        let limit = if is_late && waiting.has_overflowed {
+            Some(KEPT_INPUTS.min(capacity / 2))
+        } else {
+            self.limit.map(|limit| limit.inputs)
+        };
+        *quota = limit.map(|limit| Quota { pending, limit });
+        gate.has_quota.store(quota.is_some(), Relaxed);
+        let is_full = quota.is_some_and(Quota::is_spent);
+        gate.is_overloaded.store(is_late || is_full, Relaxed);
     }
 }
 
@@ -107,28 +173,30 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 
-    /// Returns whether a node rejects calls after each step: the milliseconds since the start, the
-    /// requests that wait for room, and whether some have waited in vain.
-    fn rejections<const N: usize>(steps: [(u64, usize, bool); N]) -> [bool; N] {
+    /// Returns how many of `offered` new calls a node admits after each step: the milliseconds since
+    /// the start, the requests that wait for room, and whether some have waited in vain. The node
+    /// starts two requests per millisecond.
+    fn admitted<const N: usize>(offered: usize, steps: [(u64, usize, bool); N]) -> [usize; N] {
         let start = Instant::now();
+        let gate = Gate::default();
         let mut shedding = Shedding::new();
         steps.map(|(ms, for_room, has_refused)| {
             let waiting = Waiting {
                 for_room,
-                longest: Duration::from_millis(for_room as u64),
+                longest: Duration::from_millis(for_room as u64 / 2),
                 is_idle: for_room == 0,
                 has_refused,
                 ..Waiting::default()
             };
             let now = start + Duration::from_millis(ms);
-            let overload = shedding.check(&waiting, 1 << 16, TIMEOUT, now);
-            overload.is_some_and(|it| it.is_shedding)
+            shedding.check(&gate, &waiting, 1 << 16, TIMEOUT, now);
+            (0..offered).filter(|_| gate.admit().is_ok()).count()
         })
     }
 
     #[test]
     fn neither_a_burst_nor_a_few_refusals_reject_other_calls() {
-        assert_eq!(rejections([(0, 3_000, false), (9, 900, true)]), [false; 2]);
+        assert_eq!(admitted(5, [(0, 3_000, false), (9, 900, true)]), [5; 2]);
     }
 
     #[test]
@@ -137,21 +205,46 @@ mod tests {
             (0, 3_000, true),
             (500, 100, true),
             (1_000, 400, false),
+            (1_100, 10, false),
             (3_000, 10, true),
             (4_000, 900, false),
         ];
-        assert_eq!(rejections(steps), [true, false, true, false, false]);
+        assert_eq!(admitted(1, steps), [0, 1, 0, 1, 1, 1]);
+    }
+
+    #[test]
+    fn flood_between_two_checks_fills_only_the_short_queue() {
+        let steps = [(0, 3_000, true), (500, 100, true), (600, 0, true)];
+        assert_eq!(admitted(10_000, steps), [0, 156, 256]);
+    }
+
+    #[test]
+    fn lasting_overload_enlarges_the_queue_only_while_that_is_quick() {
+        let steps = [
+            (0, 3_000, true),
+            (2_500, 256, false),
+            (5_000, 512, false),
+            (7_500, 1_024, false),
+            (10_000, 2_000, false),
+            (60_000, 2_000, false),
+        ];
+        assert_eq!(admitted(10_000, steps), [0, 256, 512, 1_024, 48, 48]);
     }
 
     #[test]
     fn clients_that_keep_the_queue_full_are_served_again_once_none_waits_in_vain() {
-        let steps = [0, 2_000, 4_000, 6_000].map(|ms| (ms, 1_100, ms == 0));
-        assert_eq!(rejections(steps), [true, true, true, false]);
+        let steps = [0, 2_500, 5_000, 7_500].map(|ms| (ms, 1_100, ms == 0));
+        assert_eq!(admitted(1, steps), [0, 0, 0, 1]);
     }
 
     #[test]
     fn idle_node_takes_the_next_burst() {
-        let steps = [(0, 3_000, true), (100, 0, true), (200, 900, true)];
-        assert_eq!(rejections(steps), [true, false, false]);
+        let steps = [
+            (0, 3_000, true),
+            (50, 0, true),
+            (100, 0, true),
+            (200, 900, true),
+        ];
+        assert_eq!(admitted(1, steps), [0, 1, 1, 1]);
     }
 }

@@ -122,7 +122,7 @@ impl<'a, T: 'a> Call<'a, T> {
             // A call that waits in vain takes memory and CPU time from the others. A read at level
             // `One` rarely needs the event loop.
             if (is_write || options.level != Level::One)
-                && let Some(error) = engine.host.control().and_then(Control::rejection)
+                && let Some(Err(error)) = engine.host.control().map(Control::admit_call)
             {
                 return Box::pin(async { Err(error.into()) });
             }

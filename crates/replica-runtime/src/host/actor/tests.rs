@@ -337,7 +337,7 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
         ]
     ));
     actor.publish_overload();
-    assert!(log.mailbox().control().rejection().is_some());
+    assert!(log.mailbox().control().admit_call().is_err());
     assert!(matches!(
         submit_to_busy(&mut actor, &log, (Stage::FollowUp, None), 100).try_recv(),
         Ok(Ok(_))
@@ -346,7 +346,7 @@ fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
     while actor.inbox.has_backlog() {
         actor.run_batch(None);
     }
-    assert!(log.mailbox().control().rejection().is_none());
+    assert!(log.mailbox().control().admit_call().is_ok());
 
     let request = Request::new(put("b"), Level::One);
     let forward = NodeMessage::Forward {
