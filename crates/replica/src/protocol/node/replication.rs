@@ -51,7 +51,7 @@ impl<P: Policy> Node<P> {
             {
                 self.windows
                     .free(charge, result.is_ok(), &self.config, now.elapsed_ms);
-                has_freed_room |= self.windows.has_freed_a_group(charge.window);
+                has_freed_room |= self.windows.take_freed_group(charge.window);
             }
         }
         let may_release =

@@ -37,7 +37,7 @@ struct Window {
     room: Room,
     /// When a request last started or ended.
     active_ms: u64,
-    /// The bytes that were freed since a request last started.
+    /// The bytes that were freed since the latest group.
     freed: usize,
     /// The requests of earlier generations take no room.
     generation: u64,
@@ -76,10 +76,17 @@ impl Windows {
         self.windows.get(&id).map_or(0, |it| it.room.in_flight())
     }
 
-    /// Returns whether enough requests have ended to look for waiting ones that may start.
-    pub(crate) fn has_freed_a_group(&self, id: WindowId) -> bool {
-        let window = self.windows.get(&id);
-        window.is_none_or(|it| it.freed * GROUPS_PER_WINDOW >= it.room.in_flight())
+    /// Returns whether enough requests have ended, since this last returned `true`, to look for
+    /// waiting ones that may start.
+    pub(crate) fn take_freed_group(&mut self, id: WindowId) -> bool {
+        let Some(window) = self.windows.get_mut(&id) else {
+            return true;
+        };
+        let is_group = window.freed * GROUPS_PER_WINDOW >= window.room.in_flight();
+        if is_group {
+            window.freed = 0;
+        }
+        is_group
     }
 
     /// Empties a window in which no request has started or ended for a span.
@@ -99,7 +106,6 @@ impl Windows {
         let window = self.windows.entry(charge.window).or_default();
         window.room.take(charge.bytes);
         window.active_ms = now_ms;
-        window.freed = 0;
         charge.generation = window.generation;
     }
 
