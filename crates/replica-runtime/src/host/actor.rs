@@ -283,8 +283,9 @@ impl<M: Machine> Actor<M> {
         let machine = self.shared.read();
         let pressures = machine.keyspaces().map(|keyspace| keyspace.pressure(now));
         let gate = &self.health.gate;
+        let unseen = self.shared.queued_requests();
         self.inbox
-            .check_overload(gate, pressures, has_clients, self.request_timeout);
+            .check_overload(gate, pressures, unseen, has_clients, self.request_timeout);
     }
 
     /// Returns whether a client still waits after the current batch.

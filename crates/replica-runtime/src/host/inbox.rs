@@ -68,17 +68,18 @@ impl<M: Machine> Inbox<M> {
     }
 
     /// Updates `gate` by the requests that wait here or for room in a keyspace.
-    /// `has_clients` says that a client waits for a keyspace.
+    /// `unseen` of them are among the arrivals, and `has_clients` says that a client waits for a keyspace.
     pub(super) fn check_overload(
         &mut self,
         gate: &Gate,
         keyspaces: impl Iterator<Item = Pressure>,
+        unseen: usize,
         has_clients: bool,
         timeout: Duration,
     ) {
         self.has_overflowed &= self.has_backlog();
         let mut waiting = Waiting {
-            arrivals: self.arrivals.len(),
+            unseen,
             backlog: self.backlog.len(),
             is_idle: !has_clients && !self.has_backlog(),
             has_overflowed: self.has_overflowed,

@@ -84,7 +84,9 @@ pub struct Mailbox<M: Machine> {
 pub(super) struct Shared<M> {
     /// Only the actor writes the machine, and it never holds the lock while it waits for the disk.
     machine: RwLock<M>,
+    /// The bytes of the inputs that the actor has not seen yet, and the requests among them.
     queued_bytes: AtomicUsize,
+    queued_requests: AtomicUsize,
     /// Whether everything in `machine` is durable.
     is_durable: AtomicBool,
 }
@@ -94,6 +96,7 @@ impl<M> Shared<M> {
         Self {
             machine: RwLock::new(machine),
             queued_bytes: AtomicUsize::new(0),
+            queued_requests: AtomicUsize::new(0),
             is_durable: AtomicBool::new(true),
         }
     }
@@ -106,7 +109,22 @@ impl<M> Shared<M> {
         self.machine.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn dequeue(&self, bytes: usize) {
+    pub(super) fn queued_requests(&self) -> usize {
+        self.queued_requests.load(Ordering::Relaxed)
+    }
+
+    /// Records that an input of `bytes` has left the channel.
+    pub(super) fn dequeue(&self, input: &Input<M>, bytes: usize)
+    where
+        M: Machine,
+    {
+        if matches!(input, Input::Request { .. }) {
+            self.queued_requests.fetch_sub(1, Ordering::Relaxed);
+        }
+        self.free_bytes(bytes);
+    }
+
+    fn free_bytes(&self, bytes: usize) {
         if bytes > 0 {
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         }
@@ -231,9 +249,12 @@ impl<M: Machine> Mailbox<M> {
             let before = self.shared.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
             let waiting = before.saturating_add(bytes);
             if before > 0 && waiting > limit {
-                self.shared.dequeue(bytes);
+                self.shared.free_bytes(bytes);
                 return Err(RequestError::TooMuchWaiting { waiting, limit });
             }
+        }
+        if matches!(input, Input::Request { .. }) {
+            self.shared.queued_requests.fetch_add(1, Ordering::Relaxed);
         }
         slot.send((Box::new(input), bytes));
         Ok(())

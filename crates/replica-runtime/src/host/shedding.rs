@@ -24,8 +24,8 @@ const GROWTH_DIVISOR: u32 = 8;
 /// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
 const MANY_REQUESTS: usize = 1 << 10;
 
-/// The first limit on the inputs that wait. So many keep a node busy.
-const KEPT_INPUTS: usize = 1 << 8;
+/// The first limit on the requests that wait. So many keep a node busy.
+const KEPT_REQUESTS: usize = 1 << 8;
 
 /// A node lifts the limit if at most so many requests have waited at once for half a timeout.
 const CALM_REQUESTS: usize = 16;
@@ -33,8 +33,8 @@ const CALM_REQUESTS: usize = 16;
 /// What waits in a node.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    /// The requests and messages that the node has not seen yet.
-    pub(super) arrivals: usize,
+    /// The requests that the node has not seen yet.
+    pub(super) unseen: usize,
     pub(super) backlog: usize,
     /// The requests in the protocol's queues.
     pub(super) for_room: usize,
@@ -61,7 +61,7 @@ pub(super) struct Gate {
 /// long enough for thousands of calls to arrive.
 #[derive(Debug, Clone, Copy)]
 struct Quota {
-    /// The inputs that waited at the latest check, and the calls that were admitted since.
+    /// The requests that waited at the latest check, and the calls that were admitted since.
     pending: usize,
     limit: usize,
 }
@@ -72,14 +72,15 @@ pub(super) struct Shedding {
     limit: Option<Limit>,
 }
 
-/// A limit on the inputs that wait.
+/// A limit on the requests that wait.
 #[derive(Debug, Clone, Copy)]
 struct Limit {
-    inputs: usize,
+    requests: usize,
     /// When the limit last grew, or requests last waited too long for that.
     since: Instant,
-    /// When many requests last waited.
+    /// When many requests last waited, and when the gate was last closed.
     crowded: Instant,
+    closed: Instant,
 }
 
 impl Gate {
@@ -127,43 +128,67 @@ impl Shedding {
         timeout: Duration,
         now: Instant,
     ) {
-        let mut quota = lock(&gate.quota);
-        let was_full = quota.is_some_and(Quota::is_spent);
         let requests = waiting.backlog + waiting.for_room;
         let is_late = waiting.longest > timeout / WAIT_DIVISOR || requests > capacity / 2;
-        let has_eased = |limit: &Limit| waiting.is_idle || now >= limit.crowded + timeout / 2;
-        if !was_full && self.limit.as_ref().is_some_and(has_eased) {
-            self.limit = None;
+        let mut quota = lock(&gate.quota);
+        if let Some(limit) = &mut self.limit {
+            if quota.is_some_and(Quota::is_spent) {
+                limit.closed = now;
+            }
+            if limit.has_eased(waiting, timeout, now) {
+                self.limit = None;
+            } else {
+                limit.advance(waiting, timeout, now);
+            }
         }
         if is_late && waiting.has_refused && requests > MANY_REQUESTS {
-            self.limit = Some(Limit {
-                inputs: KEPT_INPUTS,
-                since: now,
-                crowded: now,
-            });
-        }
-        if let Some(limit) = &mut self.limit {
-            if was_full || requests > CALM_REQUESTS {
-                limit.crowded = now;
-            }
-            if waiting.has_refused || waiting.longest > timeout / GROWTH_DIVISOR {
-                limit.since = now;
-            } else if now >= limit.since + timeout / 2 {
-                limit.inputs = limit.inputs.saturating_mul(2);
-                limit.since = now;
-            }
+            self.limit = Some(Limit::new(now));
         }
 
-        let pending = requests + waiting.arrivals;
+        let pending = requests + waiting.unseen;
         let limit = if is_late && waiting.has_overflowed {
-            Some(KEPT_INPUTS.min(capacity / 2))
+            Some(KEPT_REQUESTS.min(capacity / 2))
         } else {
-            self.limit.map(|limit| limit.inputs)
+            self.limit.map(|limit| limit.requests)
         };
         *quota = limit.map(|limit| Quota { pending, limit });
         gate.has_quota.store(quota.is_some(), Relaxed);
         let is_full = quota.is_some_and(Quota::is_spent);
         gate.is_overloaded.store(is_late || is_full, Relaxed);
+    }
+}
+
+impl Limit {
+    const fn new(now: Instant) -> Self {
+        Self {
+            requests: KEPT_REQUESTS,
+            since: now,
+            crowded: now,
+            closed: now,
+        }
+    }
+
+    /// Returns whether the overload has ended. A moment without work does not show that, because
+    /// the callers may be waiting for the CPU.
+    fn has_eased(&self, waiting: &Waiting, timeout: Duration, now: Instant) -> bool {
+        if waiting.is_idle {
+            now >= self.closed + timeout / WAIT_DIVISOR
+        } else {
+            now >= self.closed.max(self.crowded) + timeout / 2
+        }
+    }
+
+    /// Doubles the limit if the queue has been quick for half a timeout.
+    fn advance(&mut self, waiting: &Waiting, timeout: Duration, now: Instant) {
+        if waiting.backlog + waiting.for_room > CALM_REQUESTS {
+            self.crowded = now;
+        }
+        if waiting.has_refused || waiting.longest > timeout / GROWTH_DIVISOR {
+            self.since = now;
+        } else if now >= self.since + timeout / 2 {
+            self.requests = self.requests.saturating_mul(2);
+            self.since = now;
+        }
     }
 }
 
@@ -238,12 +263,18 @@ mod tests {
     }
 
     #[test]
+    fn moment_without_work_does_not_open_the_gate() {
+        let steps = [(0, 3_000, true), (50, 0, true), (100, 0, true)];
+        assert_eq!(admitted(1_000, steps), [0, 256, 256]);
+    }
+
+    #[test]
     fn idle_node_takes_the_next_burst() {
         let steps = [
             (0, 3_000, true),
             (50, 0, true),
-            (100, 0, true),
-            (200, 900, true),
+            (400, 0, true),
+            (500, 900, true),
         ];
         assert_eq!(admitted(1, steps), [0, 1, 1, 1]);
     }

@@ -124,7 +124,7 @@ impl<M: Machine> Watchdog<M> {
         }
         let arrivals = &mut lent.inbox.arrivals;
         for (input, bytes) in (0..arrivals.len()).map_while(|_| arrivals.try_recv().ok()) {
-            self.shared.dequeue(bytes);
+            self.shared.dequeue(&input, bytes);
             discard(*input);
         }
     }

@@ -134,7 +134,7 @@ impl<M: Machine> Actor<M> {
                 .map_or(Selected::Nothing, Selected::Input);
         };
 
-        self.shared.dequeue(bytes);
+        self.shared.dequeue(&input, bytes);
         if self.inbox.must_defer(&input, self.full_batches > 1) {
             self.inbox.defer(self.node, (input, bytes));
             return Selected::Deferred;

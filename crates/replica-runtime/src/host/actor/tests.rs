@@ -294,11 +294,11 @@ fn submit_to_busy(
         .submit_at(stage, deadline, request, client, bytes);
     submitted.expect("the inbox is empty");
     let (input, bytes) = actor.next_input().expect("it was submitted");
-    actor.shared.dequeue(bytes);
     if actor.inbox.must_defer(&input, true) {
+        actor.shared.dequeue(&input, bytes);
         actor.inbox.defer(NODE, (input, bytes));
     } else {
-        actor.run_batch(Some((input, 0)));
+        actor.run_batch(Some((input, bytes)));
     }
     reply
 }
