@@ -46,7 +46,10 @@ fn assert_all_pass(plans: impl IntoIterator<Item = Plan>) {
     for plan in plans {
         match run(plan) {
             Ok(figures) => println!("{plan:?}: {figures}"),
-            Err(failure) => failures.push(format!("FAILED {plan:?}: {failure}")),
+            Err(failure) => {
+                println!("FAILED {plan:?}");
+                failures.push(format!("{plan:?}: {failure}"));
+            }
         }
     }
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
@@ -156,6 +159,11 @@ fn first_write_after_a_pause_avoids_a_slow_replica() {
 #[test]
 fn writes_do_not_return_to_a_slow_replica_while_another_has_a_late_reply() {
     assert_all_pass([Plan::draw(Store::Causal, 10_730)]);
+}
+
+#[test]
+fn write_avoids_a_stalled_replica_although_the_others_take_long_for_large_values() {
+    assert_all_pass([Plan::draw(Store::Causal, 20_614)]);
 }
 
 #[test]

@@ -333,13 +333,7 @@ impl<P: Policy> Node<P> {
         owners.retain(|owner| *owner != self.config.node);
         let size = Size::of(queued.bytes);
         for &owner in &owners {
-            for size in Size::ALL.into_iter().filter(|it| *it <= size) {
-                self.forwards.replicas.note_wait(
-                    owner,
-                    size,
-                    self.links.delay_ms(owner, size, now_ms),
-                );
-            }
+            self.note_link_delay(owner, size, now_ms);
         }
         let Some(&replica) = owners.get(self.forwards.choose(&owners, size, &self.config, now_ms))
         else {
@@ -365,6 +359,19 @@ impl<P: Policy> Node<P> {
             && self.links.has_room(replica, size, now_ms)
             && !self.links.is_wished(replica, (level, size));
         has_room.then_some(demand)
+    }
+
+    /// Tells the choice of a replica how long messages up to `size` take to `owner`. A stalled
+    /// replica counts as slower than any that makes progress.
+    fn note_link_delay(&mut self, owner: NodeId, size: Size, now_ms: u64) {
+        let is_stalled = self.links.is_stalled(owner, now_ms);
+        for size in Size::ALL.into_iter().filter(|it| *it <= size) {
+            let mut delay_ms = self.links.delay_ms(owner, size, now_ms);
+            if is_stalled {
+                delay_ms = delay_ms.max(self.config.request_timeout_ms);
+            }
+            self.forwards.replicas.note_wait(owner, size, delay_ms);
+        }
     }
 }
 
