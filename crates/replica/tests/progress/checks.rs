@@ -3,7 +3,8 @@
 //! All limits follow from the rates of the links and the sizes of the values.
 
 use rand::RngExt as _;
-use replica::protocol::State;
+use replica::crdt::store::Cut;
+use replica::protocol::{Partition, State};
 use replica::{Level, NodeId};
 use std::ops::Range;
 
@@ -194,7 +195,7 @@ impl<P: Stores> Run<P> {
             }
             self.offer(load, 500, |run| run.write_new_or_old(new));
             let partitions = self.world.machine(behind).node.partitions();
-            let contexts = partitions.map(|(_, it)| it.replica().knowledge().exception_count());
+            let contexts = partitions.map(|(_, it)| single_key_contexts(it));
             most_contexts = contexts.fold(most_contexts, usize::max);
         }
 
@@ -293,6 +294,17 @@ impl<P: Stores> Run<P> {
             first.ended
         ))
     }
+}
+
+/// Counts the additional causal contexts that apply to one key. A full state transfer also leaves
+/// one for each chunk, however few writes there are.
+fn single_key_contexts<P: Stores>(partition: &Partition<P>) -> usize {
+    let exceptions = partition.replica().knowledge().exceptions();
+    let single = exceptions.filter(|(keys, _)| match (keys.start(), keys.end()) {
+        (Cut::Before(first), Cut::After(last)) => first == last,
+        _ => false,
+    });
+    single.count()
 }
 
 /// The requests of an overload, and the rate of their successes in relation to the capacity.
