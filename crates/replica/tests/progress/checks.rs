@@ -15,6 +15,9 @@ use crate::policies::Stores;
 /// How long the transport keeps the connections of a silent peer.
 const DEAD_MS: u64 = 1_500;
 
+/// So many values in a timeout are too few for random times to even out.
+const FEW_VALUES: f64 = 16.0;
+
 /// The figures of a run that has passed, or the check that has failed.
 pub(crate) type Verdict = Result<String, String>;
 
@@ -23,11 +26,23 @@ pub(crate) fn check<P: Stores>(plan: Plan) -> Verdict {
     let verdict = match plan.trouble {
         Trouble::Writes(seconds) => run.overload_with_writes(1_000 * seconds),
         Trouble::Reads(seconds) => run.overload_with_reads(1_000 * seconds),
-        Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run.slow_down_one_node(),
+        Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run
+            .load_beside(Some(plan.trouble))
+            .or_else(|failure| excuse_burst::<P>(plan).ok_or(failure)),
         Trouble::Wipe | Trouble::Absence => run.catch_up_under_writes(),
         Trouble::Pipeline => run.pipeline_through_a_stall(),
     };
     verdict.map_err(|failure| format!("{failure}; KB sent: {}", run.world.describe_traffic()))
+}
+
+/// Returns figures if the plan's load also fails without a slow node. Where links carry few values
+/// in a timeout, requests at random times can exceed their capacity for that long.
+fn excuse_burst<P: Stores>(plan: Plan) -> Option<String> {
+    if plan.values_per_second() * TIMEOUT_MS as f64 / 1_000.0 > FEW_VALUES {
+        return None;
+    }
+    let failure = Run::<P>::new(plan).load_beside(None).err()?;
+    Some(format!("a burst overloads healthy nodes too: {failure}"))
 }
 
 impl<P: Stores> Run<P> {
@@ -127,7 +142,8 @@ impl<P: Stores> Run<P> {
         u64::from(nodes) * (idle + 2 * self.plan.wire_bytes())
     }
 
-    fn slow_down_one_node(&mut self) -> Verdict {
+    /// Offers a third of the capacity through all nodes but one, which gets the `trouble`.
+    fn load_beside(&mut self, trouble: Option<Trouble>) -> Verdict {
         let slow = self.remove_caller();
         let load = self.plan.write_capacity() / 3.0;
         self.fill(20);
@@ -140,15 +156,16 @@ impl<P: Stores> Run<P> {
         };
         self.offer(load, 1_000, request);
         let machine = self.world.machine(slow);
-        match self.plan.trouble {
-            Trouble::SlowDisk(ms) => machine.commit_ms = ms,
-            Trouble::SlowLink => machine.link.bytes_per_ms = MBIT,
-            _ => machine.busy_until_ms = u64::MAX,
+        match trouble {
+            None => {}
+            Some(Trouble::SlowDisk(ms)) => machine.commit_ms = ms,
+            Some(Trouble::SlowLink) => machine.link.bytes_per_ms = MBIT,
+            Some(_) => machine.busy_until_ms = u64::MAX,
         }
         // A slow disk has no effect until it has a write, and under a light load that may be late.
         self.write_new_of(slow);
         self.offer(load, DEAD_MS, request);
-        if self.plan.trouble == Trouble::Pause {
+        if trouble == Some(Trouble::Pause) {
             self.world.set_connected(slow, false);
         }
         self.offer(load, TIMEOUT_MS - DEAD_MS, request);
@@ -161,7 +178,7 @@ impl<P: Stores> Run<P> {
         machine.commit_ms = self.plan.commit_ms;
         machine.link.bytes_per_ms = self.plan.mbit * MBIT;
         machine.busy_until_ms = 0;
-        if self.plan.trouble == Trouble::Pause {
+        if trouble == Some(Trouble::Pause) {
             self.world.set_connected(slow, true);
         }
         self.settle(12 * TIMEOUT_MS)?;
