@@ -12,6 +12,7 @@ pub(crate) fn of_seed(report: &Report) -> Value {
     json!({
         "system": report.system.letter().to_string(),
         "seed": report.seed,
+        "trace_hash": format!("{:032x}", report.trace_hash),
         "setting": report.setting,
         "batched": report.course.batched,
         "nodes": report.nodes,
