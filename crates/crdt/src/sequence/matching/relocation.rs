@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::iter::zip;
 use serde_json::Value;
 
-use super::evidence::{KEYS, is_another_record, is_blank, is_rearranged, key, name};
+use super::evidence::{KEYS, is_blank, is_rearranged, key, name};
 use super::{Matching, is_replaced};
 
 /// The records that a plain change seems to move.
@@ -41,7 +41,7 @@ struct Record {
 #[derive(Default)]
 struct Changes {
     removed: Vec<(Record, Vec<Mark>)>,
-    /// The objects in whose place a record has another key. A struct's field is edited even so.
+    /// The objects in whose place a record has another key or none. A struct's field is edited even so.
     displaced: Vec<(Record, Vec<Mark>)>,
     added: BTreeSet<Mark>,
     /// The objects whose name changes in their place, with their new values.
@@ -84,10 +84,15 @@ impl Relocations {
 
 impl Changes {
     fn compare(&mut self, view: &Value, old: &Value, new: &Value) {
-        if is_another_record(old, new) {
+        let old_key = key(old);
+        if old_key.is_some() && new.is_object() && old_key != key(new) {
+            // The comparison below decides on the records in it that have keys of their own.
             let mut replaced = Self::default();
             replaced.remove(view, old, None);
-            self.displaced.append(&mut replaced.removed);
+            let own = Mark::Field(old_key, String::new());
+            let parts = replaced.removed.into_iter();
+            self.displaced
+                .extend(parts.filter(|(_, marks)| marks.contains(&own)));
             self.add(new, None);
         }
         match (view, old, new) {

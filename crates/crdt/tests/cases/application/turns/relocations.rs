@@ -198,23 +198,34 @@ fn record_that_leaves_a_field_of_a_struct_is_a_move() {
     new.fill_template(&json!({"current": {"id": 1, "title": "a", "notes": "a"}}))
         .unwrap();
     let mut old = Doc::<Desk<OldCard>>::open(&new.save().unwrap()).unwrap();
-    let finish = |desk: &mut PlainDesk| {
-        let (id, title) = (Some(2), "b".into());
-        let finished = std::mem::replace(&mut desk.current, PlainCard { id, title });
-        desk.done.push(finished);
-    };
-    assert!(
-        old.change_plain(finish)
-            .unwrap_err()
-            .reason
-            .contains("newer app")
-    );
-    assert!(
-        new.change_plain(finish)
-            .unwrap_err()
-            .reason
-            .contains("notes")
-    );
+    for id in [Some(2), None] {
+        let finish = |desk: &mut PlainDesk| {
+            let title = "b".into();
+            let finished = std::mem::replace(&mut desk.current, PlainCard { id, title });
+            desk.done.push(finished);
+        };
+        let refusal = old.change_plain(finish).unwrap_err();
+        assert!(refusal.reason.contains("newer app"), "{refusal}");
+        let refusal = new.change_plain(finish).unwrap_err();
+        assert!(refusal.reason.contains("notes"), "{refusal}");
+    }
+}
+
+#[test]
+fn new_id_of_a_record_does_not_move_the_records_in_it() {
+    #[derive(Serialize, Deserialize)]
+    struct Folder {
+        id: u8,
+        items: Vec<PlainCard>,
+    }
+
+    let folder =
+        |id: u8| json!({"a": {"id": id, "items": [{"id": 7, "title": "t", "notes": "n"}]}});
+    let mut doc = Doc::<RecordJson>::new().unwrap();
+    doc.fill_template(&folder(1)).unwrap();
+    doc.change_plain(|all: &mut BTreeMap<String, Folder>| all.get_mut("a").unwrap().id = 2)
+        .unwrap();
+    assert_eq!(doc.to_json().unwrap(), folder(2));
 }
 
 #[test]
