@@ -188,6 +188,8 @@ pub(super) struct Undo<'a> {
     pub(super) turn: usize,
     /// The turns in which a user has edited by hand, and neither undone nor restored.
     pub(super) edits: &'a BTreeSet<usize>,
+    /// Whether any user has restored a version.
+    pub(super) has_restored: bool,
 }
 
 impl Undo<'_> {
@@ -281,7 +283,10 @@ impl Undo<'_> {
     fn may_spare_new_text(self, result: &Plain) -> bool {
         let [before, after, now] = [self.before, self.after, self.now].map(Plain::letters);
         let has_only_later = !now.is_empty() && now.is_disjoint(&before);
-        after.is_subset(&before) && has_only_later && result.shown == self.now.shown
+        self.has_restored
+            && after.is_subset(&before)
+            && has_only_later
+            && result.shown == self.now.shown
     }
 
     /// Returns whether the step has only deleted a part of a text, in a record that a user has

@@ -62,6 +62,7 @@ pub(super) struct Team {
     has_second_template: bool,
     /// The turns of the edits by hand.
     edits: BTreeSet<usize>,
+    has_restored: bool,
     log: Vec<String>,
 }
 
@@ -82,6 +83,7 @@ impl Team {
             versions: vec![(first.save().unwrap(), start)],
             users: Vec::new(),
             edits: BTreeSet::new(),
+            has_restored: false,
             has_second_template: false,
             first_template,
             chooser,
@@ -270,9 +272,11 @@ impl Team {
         if matches!(action, Action::Edit | Action::Replace) {
             self.edits.insert(turn);
         }
+        self.has_restored |= matches!(action, Action::Restore(_));
+        let history = (turn, &self.edits, self.has_restored);
         match action {
-            Action::Undo => user.judge_undo(0, id, now, result, (turn, &self.edits))?,
-            Action::Redo => user.judge_undo(1, id, now, result, (turn, &self.edits))?,
+            Action::Undo => user.judge_undo(0, id, now, result, history)?,
+            Action::Redo => user.judge_undo(1, id, now, result, history)?,
             Action::Restore(version) => {
                 check_restore(&self.versions[version].1, now, result, turn)?;
             }
@@ -370,7 +374,7 @@ impl User {
         id: Option<u32>,
         now: &Plain,
         result: &mut Plain,
-        (turn, edits): (usize, &BTreeSet<usize>),
+        (turn, edits, has_restored): (usize, &BTreeSet<usize>, bool),
     ) -> Verdict {
         let mut now = now.clone();
         let mut has_skipped = false;
@@ -380,6 +384,7 @@ impl User {
                 after: &step.after,
                 now: &now,
                 edits,
+                has_restored,
                 // Directly after its step, the old app must revert the fields that it lacks, too.
                 is_in_old_app: matches!(self.app, App::Old(_)) && step.turn + 1 < turn,
                 turn,
