@@ -26,23 +26,11 @@ pub(crate) fn check<P: Stores>(plan: Plan) -> Verdict {
     let verdict = match plan.trouble {
         Trouble::Writes(seconds) => run.overload_with_writes(1_000 * seconds),
         Trouble::Reads(seconds) => run.overload_with_reads(1_000 * seconds),
-        Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run
-            .load_beside(Some(plan.trouble))
-            .or_else(|failure| excuse_burst::<P>(plan).ok_or(failure)),
+        Trouble::SlowDisk(_) | Trouble::SlowLink | Trouble::Pause => run.slow_down_one_node(),
         Trouble::Wipe | Trouble::Absence => run.catch_up_under_writes(),
         Trouble::Pipeline => run.pipeline_through_a_stall(),
     };
     verdict.map_err(|failure| format!("{failure}; KB sent: {}", run.world.describe_traffic()))
-}
-
-/// Returns figures if the plan's load also fails without a slow node. Where links carry few values
-/// in a timeout, requests at random times can exceed their capacity for that long.
-fn excuse_burst<P: Stores>(plan: Plan) -> Option<String> {
-    if plan.values_per_second() * TIMEOUT_MS as f64 / 1_000.0 > FEW_VALUES {
-        return None;
-    }
-    let failure = Run::<P>::new(plan).load_beside(None).err()?;
-    Some(format!("a burst overloads healthy nodes too: {failure}"))
 }
 
 impl<P: Stores> Run<P> {
@@ -142,8 +130,24 @@ impl<P: Stores> Run<P> {
         u64::from(nodes) * (idle + 2 * self.plan.wire_bytes())
     }
 
-    /// Offers a third of the capacity through all nodes but one, which gets the `trouble`.
-    fn load_beside(&mut self, trouble: Option<Trouble>) -> Verdict {
+    fn slow_down_one_node(&mut self) -> Verdict {
+        let plan = self.plan;
+        let requests = self.load_beside(Some(plan.trouble))?;
+        // Where links carry few values in a timeout, requests at random times can overload them.
+        let has_few_values = plan.values_per_second() * TIMEOUT_MS as f64 / 1_000.0 <= FEW_VALUES;
+        if requests.is_err()
+            && plan.excuses_bursts
+            && has_few_values
+            && let Err(failure) = Self::new(plan).load_beside(None)?
+        {
+            return Ok(format!("a burst overloads healthy nodes too: {failure}"));
+        }
+        requests
+    }
+
+    /// Offers a third of the capacity through all nodes but one, which gets the `trouble`. Returns
+    /// the verdict on the requests, and fails if the stored data is wrong.
+    fn load_beside(&mut self, trouble: Option<Trouble>) -> Result<Verdict, String> {
         let slow = self.remove_caller();
         let load = self.plan.write_capacity() / 3.0;
         self.fill(20);
@@ -172,7 +176,7 @@ impl<P: Stores> Run<P> {
         let calls = self.offer(load, 3 * TIMEOUT_MS, request);
         self.world.run_for(TIMEOUT_MS + 100);
         let verdict = self.check_all_succeeded(calls);
-        let figures = verdict.map_err(|failure| format!("{slow} is slow, and {failure}"))?;
+        let verdict = verdict.map_err(|failure| format!("beside {slow}, {failure}"));
 
         let machine = self.world.machine(slow);
         machine.commit_ms = self.plan.commit_ms;
@@ -182,7 +186,7 @@ impl<P: Stores> Run<P> {
             self.world.set_connected(slow, true);
         }
         self.settle(12 * TIMEOUT_MS)?;
-        Ok(figures)
+        Ok(verdict)
     }
 
     fn catch_up_under_writes(&mut self) -> Verdict {

@@ -78,6 +78,8 @@ pub(crate) struct Plan {
     pub(crate) commit_ms: u64,
     pub(crate) value_bytes: usize,
     pub(crate) trouble: Trouble,
+    /// Whether requests may fail beside a slow node if they also fail without one.
+    pub(crate) excuses_bursts: bool,
 }
 
 impl Store {
@@ -111,6 +113,7 @@ impl Plan {
             commit_ms: 0,
             value_bytes,
             trouble,
+            excuses_bursts: false,
         }
     }
 
