@@ -287,7 +287,11 @@ impl Control {
 
     /// Fails if the node is overloaded and has no place for a new call.
     pub(crate) fn admit_call(&self) -> Result<(), RequestError> {
-        self.health.gate.admit()
+        match self.health.gate.admit() {
+            // The call then reports that the node has stopped.
+            Err(_) if self.signals.is_closed() => Ok(()),
+            verdict => verdict,
+        }
     }
 
     /// Returns whether the node rejects writes because its clock is ahead of most other nodes.

@@ -2,8 +2,8 @@
 //!
 //! The protocol refuses a request that has waited too long. That takes CPU time too, so a node that
 //! refuses many limits its queue instead. Rejections do not prove that the overload lasts, because
-//! clients that retry at once keep a short queue full too. The limit therefore grows for as long
-//! as the queue is quick, and ends once all calls fit.
+//! clients that retry at once keep a short queue full too. The limit therefore grows until all calls
+//! fit, or until the protocol refuses requests again.
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
@@ -17,9 +17,9 @@ use crate::system::lock;
 /// A node is overloaded if a request has waited for this part of the request timeout.
 const WAIT_DIVISOR: u32 = 16;
 
-/// The limit grows only while requests wait for less than this part of the request timeout. Under
+/// A queue is quick while requests wait for at most this part of the request timeout. Under
 /// overload, the protocol allows the same wait.
-const GROWTH_DIVISOR: u32 = 8;
+const QUICK_DIVISOR: u32 = 8;
 
 /// With fewer waiting requests than this, refusing them one by one takes no noticeable CPU time.
 const MANY_REQUESTS: usize = 1 << 10;
@@ -76,8 +76,10 @@ pub(super) struct Shedding {
 #[derive(Debug, Clone, Copy)]
 struct Limit {
     requests: usize,
-    /// When the limit last grew, or requests last waited too long for that.
+    /// When the limit last grew, or the protocol last reported refusals.
     since: Instant,
+    /// That time, or when the queue was last slow.
+    quick_since: Instant,
     /// When many requests last waited, and when the gate was last closed.
     crowded: Instant,
     closed: Instant,
@@ -163,6 +165,7 @@ impl Limit {
         Self {
             requests: KEPT_REQUESTS,
             since: now,
+            quick_since: now,
             crowded: now,
             closed: now,
         }
@@ -178,17 +181,31 @@ impl Limit {
         }
     }
 
-    /// Doubles the limit if the queue has been quick for half a timeout.
+    /// Doubles the limit once the queue has been quick for half a timeout.
+    ///
+    /// A longer queue costs throughput under overload, but a bounded load may need it. So a slow
+    /// queue stays for two timeouts, and then gets room for all requests that could start in time.
     fn advance(&mut self, waiting: &Waiting, timeout: Duration, now: Instant) {
         if waiting.backlog + waiting.for_room > CALM_REQUESTS {
             self.crowded = now;
         }
-        if waiting.has_refused || waiting.longest > timeout / GROWTH_DIVISOR {
-            self.since = now;
-        } else if now >= self.since + timeout / 2 {
-            self.requests = self.requests.saturating_mul(2);
+        if waiting.has_refused {
             self.since = now;
         }
+        if waiting.has_refused || waiting.longest > timeout / QUICK_DIVISOR {
+            self.quick_since = now;
+        }
+        if now >= self.quick_since + timeout / 2 {
+            self.grow(2, now);
+        } else if now >= self.since + 2 * timeout {
+            self.grow(4, now);
+        }
+    }
+
+    const fn grow(&mut self, factor: usize, now: Instant) {
+        self.requests = self.requests.saturating_mul(factor);
+        self.since = now;
+        self.quick_since = now;
     }
 }
 
@@ -244,22 +261,34 @@ mod tests {
     }
 
     #[test]
-    fn lasting_overload_enlarges_the_queue_only_while_that_is_quick() {
+    fn lasting_overload_enlarges_a_quick_queue_sooner_than_a_slow_one() {
         let steps = [
             (0, 3_000, true),
             (2_500, 256, false),
             (5_000, 512, false),
             (7_500, 1_024, false),
             (10_000, 2_000, false),
-            (60_000, 2_000, false),
+            (17_000, 2_000, false),
         ];
         assert_eq!(admitted(10_000, steps), [0, 256, 512, 1_024, 48, 48]);
     }
 
     #[test]
     fn clients_that_keep_the_queue_full_are_served_again_once_none_waits_in_vain() {
-        let steps = [0, 2_500, 5_000, 7_500].map(|ms| (ms, 1_100, ms == 0));
-        assert_eq!(admitted(1, steps), [0, 0, 0, 1]);
+        for (clients, served_ms) in [(1_100, 7_500), (3_000, 17_500), (6_000, 17_500)] {
+            let mut limit = 256;
+            let steps = [0, 2_500, 5_000, 7_500, 17_500].map(|ms| {
+                let waiting = if ms == 0 || ms >= served_ms {
+                    clients
+                } else {
+                    limit
+                };
+                limit *= 2;
+                (ms, waiting, ms == 0)
+            });
+            let expected = steps.map(|(ms, ..)| usize::from(ms >= served_ms));
+            assert_eq!(admitted(1, steps), expected, "{clients} clients");
+        }
     }
 
     #[test]

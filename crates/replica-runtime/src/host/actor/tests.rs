@@ -314,6 +314,22 @@ fn request_in_the_backlog_fails_at_its_own_deadline() {
 }
 
 #[test]
+fn node_that_stops_under_overload_no_longer_reports_the_overload() {
+    let limits = InboxLimits {
+        inputs: 2,
+        bytes: 100,
+    };
+    let (mut actor, log) = actor(limits, |_| ());
+    for _ in 0..3 {
+        submit_to_busy(&mut actor, &log, (Stage::First, None), 0);
+    }
+    actor.publish_overload();
+    assert!(log.mailbox().control().admit_call().is_err());
+    drop(actor);
+    assert!(log.mailbox().control().admit_call().is_ok());
+}
+
+#[test]
 fn backlog_is_bounded_and_lets_messages_and_follow_ups_pass() {
     let (mut actor, log) = actor(
         InboxLimits {
