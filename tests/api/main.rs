@@ -7,6 +7,7 @@
 //!
 //! `UPDATE_API` never records a breaking change.
 
+mod inlining;
 mod items;
 
 use serde_json::Value;
@@ -60,6 +61,11 @@ fn documentation(package: &str) -> Value {
 /// `Sync`, and for the required members of each trait.
 fn listing(package: &str) -> String {
     let mut docs = documentation(package);
+    if package == "replica" {
+        for part in ["replica-proto", "replica-sim"] {
+            inlining::inline(&mut docs, documentation(part));
+        }
+    }
     items::remove_internal(&mut docs);
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{package}.json"));
     std::fs::write(&path, docs.to_string()).expect("the directory is writable");

@@ -5,40 +5,5 @@ mod layers;
 
 #[test]
 fn modules_import_only_from_lower_modules() {
-    let order = [
-        "api", "storage", "layout", "policies", "protocol", "driver", "stores", "check", "sim",
-        "compat",
-    ];
-    layers::assert_layers("", &order);
-}
-
-#[test]
-fn coordinator_modules_import_only_from_lower_modules() {
-    let order = [
-        "attempt",
-        "timer",
-        "turns",
-        "hedging",
-        "operations",
-        "sessions",
-        "limits",
-        "responder",
-        "sending",
-        "requests",
-        "jobs",
-        "retries",
-        "write_backs",
-        "pending_writes",
-        "pending_reads",
-        "sloppy",
-        "reads",
-        "writes",
-        "resending",
-        "expiry",
-        "ballots",
-        "reissuing",
-        "executions",
-        "flows",
-    ];
-    layers::assert_layers("protocol/partition/coordinator", &order);
+    layers::assert_layers("", &["storage", "driver", "stores", "compat"]);
 }

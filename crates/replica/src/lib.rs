@@ -95,20 +95,21 @@
     )
 )]
 
-pub mod api;
-#[cfg(feature = "check")]
-pub mod check;
 mod compat;
 pub mod driver;
-pub mod layout;
 #[cfg(test)]
 mod layout_tests;
-pub mod policies;
-pub mod protocol;
-#[cfg(feature = "sim")]
-pub mod sim;
 pub mod storage;
 pub mod stores;
+
+#[doc(inline)]
+pub use replica_proto::{api, layout, policies, protocol};
+#[cfg(feature = "check")]
+#[doc(inline)]
+pub use replica_sim::check;
+#[cfg(feature = "sim")]
+#[doc(inline)]
+pub use replica_sim::sim;
 
 pub use bytes::Bytes;
 pub use crdt;

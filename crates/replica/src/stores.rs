@@ -16,3 +16,8 @@ pub use gossip::{GossipError, GossipNode, GossipStore};
 pub use majority::{MajorityError, MajorityNode, MajorityStore};
 pub use steps::StepPolicy;
 pub use timestamped::{ReadMode, TimestampedNode, TimestampedStore};
+
+/// Converts a key or value of a store with a text interface to bytes.
+fn bytes_of(text: &str) -> bytes::Bytes {
+    bytes::Bytes::copy_from_slice(text.as_bytes())
+}

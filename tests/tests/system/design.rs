@@ -37,11 +37,11 @@ fn table_rows(name: &str) -> BTreeSet<String> {
 fn message_tables_have_exactly_one_row_per_variant() {
     for (source, name) in [
         (
-            include_str!("../../../crates/replica/src/protocol/message.rs"),
+            include_str!("../../../crates/replica-proto/src/protocol/message.rs"),
             "Message",
         ),
         (
-            include_str!("../../../crates/replica/src/protocol/node/message.rs"),
+            include_str!("../../../crates/replica-proto/src/protocol/node/message.rs"),
             "NodeMessage",
         ),
     ] {

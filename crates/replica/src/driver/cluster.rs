@@ -27,10 +27,11 @@ pub use subscription::{Subscription, SubscriptionError};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::{Config, Lww, NodeId, Placement, Policy};
 use crate::driver::threading::{JoinHandle, Moment};
-use crate::protocol::{Partition, State, Status};
 use engine::Engine;
+use replica_proto::api::{Config, Lww, NodeId, Placement, Policy};
+use replica_proto::internal::LayoutInternals as _;
+use replica_proto::protocol::{Partition, State, Status};
 
 /// A cluster whose nodes all run in this process and keep their data in memory.
 ///
@@ -372,7 +373,7 @@ impl<P: Policy> Cluster<P> {
         let maps = engine.look_at_owners(node, |p| p.replica().snapshot());
         let maps = maps.into_iter().flatten();
         maps.fold(0, |sum, map| {
-            sum.wrapping_add(crate::protocol::checksum(&map))
+            sum.wrapping_add(replica_proto::protocol::checksum(&map))
         })
     }
 

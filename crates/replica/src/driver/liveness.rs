@@ -23,7 +23,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use crate::api::{MAX_NODES, NodeId};
+use replica_proto::api::{MAX_NODES, NodeId};
 
 /// Estimates which nodes are up from the arrival times of their messages.
 pub trait FailureDetector: fmt::Debug + Send {

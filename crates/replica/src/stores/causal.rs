@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::api::request::bytes_of;
-use crate::api::{
+use super::bytes_of;
+use crate::driver::{Cluster, ClusterError, NodeHandle};
+use crdt::causal::CausalContext;
+use replica_proto::api::{
     ClockKind, Command, Guarantees, Level, NodeId, Outcome, PartitionId, RequestError, Session,
     Token, TokenTooLarge,
 };
-use crate::driver::{Cluster, ClusterError, NodeHandle};
-use crdt::causal::CausalContext;
 use std::time::Duration;
 
 /// The drift bound of the hybrid clocks, in milliseconds.

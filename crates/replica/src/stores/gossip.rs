@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use std::str::Utf8Error;
 
-use crate::api::request::bytes_of;
-use crate::api::{
+use super::bytes_of;
+use crate::driver::{Cluster, ClusterError, NodeHandle};
+use replica_proto::api::{
     Command, ConfigError, Gossip, Level, Lww, MultiValue, NodeId, Policy, Request, RequestError,
     SiblingWrite,
 };
-use crate::driver::{Cluster, ClusterError, NodeHandle};
 
 /// An in-process, eventually consistent store whose nodes replicate by gossip.
 ///

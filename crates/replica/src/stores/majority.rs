@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::api::request::bytes_of;
-use crate::api::{Command, Level, NodeId, Outcome, Request, RequestError};
+use super::bytes_of;
 use crate::driver::{Cluster, ClusterError, NodeHandle, RecoverError, WaitTimeout};
+use replica_proto::api::{Command, Level, NodeId, Outcome, Request, RequestError};
 
 /// A highly available, in-process store of strings with majority reads and writes.
 ///

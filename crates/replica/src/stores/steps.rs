@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use crdt::causal::Clear;
 
-use crate::api::{CausalWrite, Command, Level, Outcome, Policy, Request, RequestError};
 use crate::driver::NodeHandle;
-use crate::policies::expiring::{self, ExpiringValue};
-use crate::policies::register::{self, Register, RegisterWrite, StepResult};
-use crate::policies::table::{self, Table};
+use replica_proto::api::{CausalWrite, Command, Level, Outcome, Policy, Request, RequestError};
+use replica_proto::policies::expiring::{self, ExpiringValue};
+use replica_proto::policies::register::{self, Register, RegisterWrite, StepResult};
+use replica_proto::policies::table::{self, Table};
 
 /// A [`Policy`] whose operations are lists of *steps*: reads and writes of one key, such as a put
 /// or an increment. Each step has one typed reply.

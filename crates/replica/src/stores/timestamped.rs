@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 
-use crate::api::request::bytes_of;
-use crate::api::{ClockKind, Command, ConfigError, Level, NodeId, Outcome, Request, RequestError};
+use super::bytes_of;
 use crate::driver::{Cluster, ClusterError, NodeHandle};
+use replica_proto::api::{
+    ClockKind, Command, ConfigError, Level, NodeId, Outcome, Request, RequestError,
+};
 
 /// The read and write quorum sizes of a [`TimestampedStore`], where each key has `K` replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -16,6 +16,7 @@ mod bench;
 mod capacity;
 mod crashes;
 mod documents;
+mod explain;
 mod features;
 mod found;
 mod layouts;

@@ -11,9 +11,10 @@ use std::time::Duration;
 use super::builder::ClusterError;
 use super::cell::{Delivery, NodeCell, lock};
 use super::engine::{Engine, Work};
-use crate::api::{Config, NodeId, PartitionId, Policy};
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
-use crate::protocol::Partition;
+use replica_proto::api::{Config, NodeId, PartitionId, Policy};
+use replica_proto::internal::PartitionInternals as _;
+use replica_proto::protocol::Partition;
 
 /// No further message is queued while this many bytes wait. It is lost, as on a network.
 const MAX_QUEUE_BYTES: usize = 256 << 20;
@@ -253,7 +254,7 @@ fn run_request_timers<P: Policy>(engine: &Engine<P>) -> VecDeque<&NodeCell<P>> {
             let due_ms = cell
                 .peek()
                 .and_then(|state| deadline(state.partition.as_ref()?));
-            now.has_reached(due_ms)
+            due_ms.is_some_and(|due_ms| due_ms <= now.elapsed_ms)
         };
         if !is_due(Partition::deadline) {
             continue;
@@ -285,7 +286,7 @@ fn tick_length(config: &Config) -> Duration {
 #[cfg(all(test, not(shuttle)))]
 mod tests {
     use super::*;
-    use crate::protocol::{Envelope, Message};
+    use replica_proto::protocol::{Envelope, Message};
 
     fn probe() -> Delivery<()> {
         Delivery {

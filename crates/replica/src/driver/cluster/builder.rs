@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::engine::Engine;
 use super::latency::{Latency, MAX_LATENCY};
 use super::{Cluster, Inner, background};
-use crate::api::{Config, ConfigError, Lww, NodeId, Policy};
+use replica_proto::api::{Config, ConfigError, Lww, NodeId, Policy};
 
 /// Configures and starts a [`Cluster`]. Created by [`Cluster::builder`].
 #[derive(Debug, Clone)]

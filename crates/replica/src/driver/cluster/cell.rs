@@ -7,11 +7,12 @@ use std::sync::{PoisonError, TryLockError};
 
 use super::subscription::Subscribers;
 use super::waiting::Waiting;
-use crate::api::{Config, NodeId, PartitionId, Policy, RequestError};
 use crate::driver::threading::{
     Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop, tries,
 };
-use crate::protocol::{Envelope, Message, Partition, State, StoreListing};
+use replica_proto::api::{Config, NodeId, PartitionId, Policy, RequestError};
+use replica_proto::internal::PartitionInternals as _;
+use replica_proto::protocol::{Envelope, Message, Partition, State, StoreListing};
 
 /// The attempts to take a busy lock before a message goes into the inbox. They take about as long
 /// as joining a write.

@@ -12,12 +12,15 @@ use super::links::Links;
 use super::machine::Machine;
 use super::topology::Topology;
 use super::waiting::Answer;
-use crate::api::{
+use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, unix_ms};
+use replica_proto::api::{
     Config, MAX_NODES, NodeId, PartitionId, Placement, Policy, RequestError, RequestId,
 };
-use crate::driver::threading::{AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, unix_ms};
-use crate::layout::Layout;
-use crate::protocol::{Message, Now, Output, Partition, is_for_stand_in};
+use replica_proto::internal::{
+    ConfigInternals as _, PartitionInternals as _, is_bulk, is_for_stand_in,
+};
+use replica_proto::layout::Layout;
+use replica_proto::protocol::{Now, Output, Partition};
 
 /// Messages that a thread still delivers for others once its own request is answered.
 const MAX_HELP: usize = 256;
@@ -303,6 +306,7 @@ impl<P: Policy> Engine<P> {
                     has_travelled: false,
                 }),
                 Output::Reply { request, result } => work.replies.push((request, result)),
+                _ => unreachable!("the protocol of this version has no other output"),
             }
         }
     }
@@ -343,38 +347,5 @@ impl<P: Policy> Engine<P> {
             .seed
             .fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
         (step ^ (step >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9)
-    }
-}
-
-/// Messages that are large, or cause large ones, and that no client waits for.
-fn is_bulk<C>(message: &Message<C>) -> bool {
-    match message {
-        Message::Write { .. }
-        | Message::Writes { .. }
-        | Message::Acknowledgements { .. }
-        | Message::Repair { .. }
-        | Message::Acknowledged { .. }
-        | Message::Superseded { .. }
-        | Message::Read { .. }
-        | Message::WriteBack { .. }
-        | Message::WrittenBack { .. }
-        | Message::Hint(_)
-        | Message::Delta { .. }
-        | Message::DeltaRefused { .. }
-        | Message::ReadSince { .. }
-        | Message::Prepare { .. }
-        | Message::Refused { .. }
-        | Message::Fenced { .. }
-        | Message::ReadAnswer { .. } => false,
-        Message::Hello { .. }
-        | Message::HelloAnswer { .. }
-        | Message::Audit { .. }
-        | Message::Probe { .. }
-        | Message::SyncRequest { .. }
-        | Message::SyncAnswer(_)
-        | Message::ExtendedSyncAnswer { .. }
-        | Message::Handover { .. }
-        | Message::TransferRequest { .. }
-        | Message::TransferAnswer { .. } => true,
     }
 }

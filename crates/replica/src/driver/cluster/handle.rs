@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::Inner;
 use super::subscription::Subscription;
-use crate::api::{Lww, NodeId, Outcome, PartitionId, Policy, Request, RequestError, Token};
-use crate::protocol::{Explanation, Partition};
+use replica_proto::api::{Lww, NodeId, Outcome, PartitionId, Policy, Request, RequestError, Token};
+use replica_proto::protocol::{Explanation, Partition};
 
 /// A client handle to one node of a [`Cluster`](super::Cluster).
 pub struct NodeHandle<P: Policy = Lww> {

@@ -12,13 +12,14 @@ use super::engine::{Engine, Work};
 use super::machine::Machine;
 use super::topology::Topology;
 use super::{Cluster, WaitTimeout};
-use crate::api::{NodeId, PartitionId, Policy};
 use crate::driver::threading::Ordering;
-use crate::layout::steps::{Reports, SeatReport, SeatReports, SeatState};
-use crate::layout::{
-    ApplyError, Assignment, Change, Layout, LayoutStatus, Plan, PlanError, Seat, Stage,
+use replica_proto::api::{NodeId, PartitionId, Policy};
+use replica_proto::internal::{
+    Assignment, ChangeInternals as _, Known, LayoutInternals as _, PartitionInternals as _,
+    Reports, Seat, SeatReport, SeatReports, SeatState, StandInInternals as _,
 };
-use crate::protocol::{Known, Partition};
+use replica_proto::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError, Stage};
+use replica_proto::protocol::Partition;
 
 impl<P: Policy> Cluster<P> {
     /// Returns the current nodes, and the replicas and quorums of each partition.
@@ -217,7 +218,9 @@ impl<P: Policy> Engine<P> {
     /// Requests the next chunk for a node's new partitions, if the rate limit allows it.
     fn copy(&self, topology: &mut Topology, machine: &Machine<P>, layout: &Layout) {
         let mut cells = machine.cells();
-        cells.retain(|cell| cell.see(Partition::state) == Some(crate::protocol::State::Copying));
+        cells.retain(|cell| {
+            cell.see(Partition::state) == Some(replica_proto::protocol::State::Copying)
+        });
         let at_ms = self.now().elapsed_ms;
         let take = |cell: &&NodeCell<P>| self.input(cell, |p, _| p.take_copied_bytes())?;
         if let Some(bytes) = cells.iter().filter_map(take).reduce(usize::saturating_add) {

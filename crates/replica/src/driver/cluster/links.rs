@@ -7,8 +7,8 @@ use std::sync::PoisonError;
 
 use super::cell::lock;
 use super::{Cluster, ClusterError};
-use crate::api::{NodeId, Policy};
 use crate::driver::threading::{AtomicBool, AtomicU64, Mutex, Ordering, RwLock};
+use replica_proto::api::{NodeId, Policy};
 
 impl<P: Policy> Cluster<P> {
     /// Drops each subsequent message between nodes with probability `rate`. The nodes are not

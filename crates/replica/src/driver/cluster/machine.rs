@@ -5,9 +5,9 @@ use std::sync::OnceLock;
 
 use super::cell::{NodeCell, lock};
 use super::subscription::Subscribers;
-use crate::api::{Config, NodeId, PartitionId, Policy};
 use crate::driver::threading::{AtomicBool, Mutex, Ordering};
-use crate::protocol::StandIn;
+use replica_proto::api::{Config, NodeId, PartitionId, Policy};
+use replica_proto::protocol::StandIn;
 
 /// A node. Nodes and their cells are never removed, so a request finds its cell without a lock.
 #[derive(Debug)]

@@ -6,8 +6,11 @@ use std::time::Duration;
 use super::cell::NodeCell;
 use super::engine::{Engine, Work};
 use super::waiting::{Answer, Place};
-use crate::api::{Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::driver::threading::Moment;
+use replica_proto::api::{
+    Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId,
+};
+use replica_proto::internal::ErrorInternals as _;
 
 impl<P: Policy> Engine<P> {
     /// Runs a request at `node`, or at a replica of the key if `node` is none, and waits for the

@@ -3,8 +3,8 @@
 use super::cell::{Delivery, lock};
 use super::engine::{Engine, Work};
 use super::machine::Machine;
-use crate::api::{ClockKind, NodeId, Policy};
-use crate::protocol::{Now, StandIn};
+use replica_proto::api::{ClockKind, NodeId, Policy};
+use replica_proto::protocol::{Now, StandIn};
 
 impl<P: Policy> Engine<P> {
     /// Iterates over all nodes if the store has sloppy quorums, and over none otherwise.

@@ -6,8 +6,8 @@ use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use super::cell::lock;
-use crate::api::NodeId;
 use crate::driver::threading::{Condvar, Moment, Mutex};
+use replica_proto::api::NodeId;
 
 /// A stream of the keys that change on one node of a cluster.
 ///

@@ -179,7 +179,7 @@ fn a_message_left_while_somebody_reads_is_taken_back_by_who_left_it() {
     let outputs = partition.take_ready().outputs.into_iter();
     let mut sent = outputs.filter_map(|output| match output {
         crate::Output::Send { envelope, .. } => Some(envelope),
-        crate::Output::Reply { .. } => None,
+        _ => None,
     });
     let delivery = cell::Delivery {
         from: from.node,
@@ -324,7 +324,7 @@ fn a_node_that_gossips_is_recovered_however_few_it_has_heard_of() {
 
 #[test]
 fn local_reads_hide_an_expired_value_before_it_is_removed() -> Result<(), RequestError> {
-    use crate::policies::register::{Expiry, Register, Step};
+    use replica_proto::policies::register::{Expiry, Register, Step};
     // Without anti-entropy, no replica removes the value.
     let builder = Cluster::builder(3).configure(|config| config.sync_interval_ms = 3_600_000);
     let cluster = builder.build_for::<Register>().expect("it is valid");
@@ -342,7 +342,9 @@ fn local_reads_hide_an_expired_value_before_it_is_removed() -> Result<(), Reques
 
 #[test]
 fn expiring_set_replies_to_its_steps_and_disappears_from_local_reads() -> Result<(), RequestError> {
-    use crate::policies::expiring::{Condition, ExpiringValue, Expiry, KeyStep, Reply, Step, Ttl};
+    use replica_proto::policies::expiring::{
+        Condition, ExpiringValue, Expiry, KeyStep, Reply, Step, Ttl,
+    };
 
     #[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
     struct Add(u8);

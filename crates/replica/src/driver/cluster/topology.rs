@@ -10,8 +10,9 @@ use super::engine::Engine;
 use super::layouts::Chunk;
 use super::machine::Machine;
 use super::subscription::Queue;
-use crate::api::{NodeId, Policy};
-use crate::protocol::{Known, Now, Partition, State};
+use replica_proto::api::{NodeId, Policy};
+use replica_proto::internal::{Known, LayoutInternals as _, QuorumsInternals as _};
+use replica_proto::protocol::{Now, Partition, State};
 
 /// The state that changes with the layout and with the nodes that are up.
 #[derive(Debug, Default)]

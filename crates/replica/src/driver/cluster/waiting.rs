@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cell::lock;
-use crate::api::{Outcome, RequestError, RequestId};
 use crate::driver::threading::{Condvar, Moment, Mutex, tries, yield_now};
+use replica_proto::api::{Outcome, RequestError, RequestId};
 
 /// The answer to a request.
 pub(super) type Answer<C> = Result<Outcome<C>, RequestError>;

@@ -4,9 +4,9 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use super::{Codec, CodecError, Postcard};
-use crate::api::{NodeId, Outcome, PartitionId, Policy, RequestError, RequestId};
-use crate::protocol::{MessageOf, Node, NodeOutput, Now};
 use crate::storage::WriteBatch;
+use replica_proto::api::{NodeId, Outcome, PartitionId, Policy, RequestError, RequestId};
+use replica_proto::protocol::{MessageOf, Node, NodeOutput, Now};
 
 /// A wrapper around a [`Node`] that encodes and decodes its messages with the codec `C`.
 ///

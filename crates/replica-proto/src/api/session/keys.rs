@@ -1,0 +1,126 @@
+//! Records in a token which key a write has changed, so that other keys do not wait for it.
+//!
+//! The token keeps the dots of a key under a partition ID that no cluster has. Versions up to 0.1.2
+//! carry such an entry along, and ignore it. An entry only states a fact about its dots, so no
+//! later request invalidates it. Without the entry, the dots count for the whole partition.
+
+use crdt::Lattice as _;
+use crdt::causal::{CausalContext, Cell};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::RangeInclusive;
+use twox_hash::XxHash3_64;
+
+use super::{EPOCHS, Session, Token, TokenTooLarge};
+use crate::api::{MAX_PARTITIONS, Outcome, PartitionId};
+
+/// The lowest ID of a key's entry. The partition and a hash of the key make up the other bits.
+pub(super) const FIRST: PartitionId = PartitionId(1 << 31);
+
+/// Keys with equal hashes share an entry, and so depend on each other's writes.
+const HASHES: u32 = FIRST.0 / MAX_PARTITIONS;
+
+/// Separates the hash from the one that chooses the partition.
+const SEED: u64 = 0x6b65_7973;
+
+/// The number of ranges of dots whose keys a token records. They take about 3 KB.
+const MAX_RANGES: usize = 128;
+
+/// Returns the IDs of the entries of all keys in `partition`.
+pub(super) const fn of_partition(partition: PartitionId) -> RangeInclusive<PartitionId> {
+    let first = FIRST.0 + partition.0 % MAX_PARTITIONS * HASHES;
+    PartitionId(first)..=PartitionId(first + (HASHES - 1))
+}
+
+fn of_key(partition: PartitionId, key: &[u8]) -> PartitionId {
+    let hash = XxHash3_64::oneshot_with_seed(SEED, key) as u32;
+    PartitionId(of_partition(partition).start().0 + hash % HASHES)
+}
+
+impl Token {
+    pub(super) fn has_room_for_keys(&self) -> bool {
+        let entries = self.partitions.range(FIRST..);
+        entries.map(|(_, it)| it.range_count()).sum::<usize>() < MAX_RANGES
+    }
+
+    /// Drops entries until one for a key in `partition` fits.
+    ///
+    /// The entries of other partitions go first. Only a reply from its own partition prunes an
+    /// entry, so their writes may long be stable.
+    fn make_room_for_key(&mut self, partition: PartitionId) {
+        let last = *of_partition(partition).end();
+        while !self.has_room_for_keys() {
+            let later = self.partitions.range((Excluded(last), Unbounded));
+            let Some((&entry, _)) = later.chain(self.partitions.range(FIRST..)).next() else {
+                return;
+            };
+            self.partitions.remove(&entry);
+        }
+    }
+
+    /// Removes from `context` the writes that are known to have changed other keys than `key`.
+    pub(super) fn without_other_keys(
+        &self,
+        mut context: CausalContext,
+        partition: PartitionId,
+        key: &[u8],
+    ) -> CausalContext {
+        for (entry, position) in self.partitions.range(of_partition(partition)) {
+            if *entry != of_key(partition, key) {
+                context = context.difference(&position.written);
+            }
+        }
+        context
+    }
+}
+
+impl Session {
+    /// Records an outcome like [`note`](Self::note), but makes only later requests for `key` depend
+    /// on a last-writer-wins value. If that write is lost, the session can still use other keys.
+    ///
+    /// The outcome counts for the whole partition of `key` if it has another policy, finds no
+    /// value, or comes from [`Command::Execute`](crate::api::Command::Execute). The token keeps the keys
+    /// of 128 ranges of writes. A write whose key makes room for another counts for its partition.
+    ///
+    /// # Errors
+    /// Fails if the token now exceeds its size limit. The outcome is recorded anyway, and the
+    /// request itself has succeeded.
+    pub fn note_per_key<C: Cell>(
+        &mut self,
+        key: &[u8],
+        outcome: &Outcome<C>,
+    ) -> Result<(), TokenTooLarge> {
+        // Single dots take more ranges than a whole causal context.
+        let has_room = self.token.range_count() < self.max_ranges / 2;
+        if !C::PROVES_ITSELF || !has_room {
+            return self.note(key, outcome);
+        }
+        // A replica that has seen the winning write holds that write or a later one.
+        let (dots, has_won): (CausalContext, _) = match outcome {
+            Outcome::Read { cell, .. } => (cell.dots().collect(), cell.is_visible()),
+            Outcome::Written {
+                event: Some(event),
+                timestamp,
+                took_effect,
+                seen,
+                ..
+            } => (
+                [*event].into_iter().collect(),
+                *took_effect && *timestamp == seen.time,
+            ),
+            _ => return self.note(key, outcome),
+        };
+        let mut seen = outcome.seen().clone();
+        if has_won {
+            let epochs = seen.context.ranges().filter(|it| it.replica == EPOCHS);
+            seen.context = epochs.collect::<CausalContext>().joined(&dots);
+        }
+        if !outcome.stable().includes(&dots) {
+            let partition = self.placement.partition_of(key);
+            self.token.make_room_for_key(partition);
+            let entry = of_key(partition, key);
+            let position = self.token.partitions.entry(entry).or_default();
+            position.written.join(&dots);
+        }
+        self.note_seen(key, &seen, outcome.stable(), outcome.is_write())
+    }
+}

@@ -1,0 +1,59 @@
+//! Sending the writes and acknowledgements that are pending together as batches.
+
+use smallvec::SmallVec;
+
+use super::{Node, NodeMessage, NodeOutput};
+use crate::api::{Config, NodeId, Policy};
+use crate::protocol::Envelope;
+use crate::protocol::message::{BatchKind, batch_kind, extend_batch};
+
+impl<P: Policy> Node<P> {
+    /// Turns the batching of replicated writes on or off. It is off by default.
+    ///
+    /// With batching, the small writes of one partition that are pending when the driver takes the
+    /// outputs become one [`Message::Writes`](crate::protocol::Message::Writes) per peer. Their
+    /// acknowledgements become one message too. No write waits for a batch to fill, so a driver
+    /// gains only if it passes in several inputs before it takes the outputs.
+    ///
+    /// Batching starts only after the driver has called [`handle_upgraded`](Self::handle_upgraded),
+    /// because release 0.1.0 cannot read batches. A batch can serve several requests, so
+    /// [`requester_of_question`](Self::requester_of_question) cannot trace a batch back to a single
+    /// request.
+    pub const fn batch_writes(&mut self, is_batching: bool) {
+        self.is_batching = is_batching;
+    }
+}
+
+/// The positions of one partition's unfinished batches among the outputs.
+#[derive(Debug, Default)]
+pub(super) struct OpenBatches(SmallVec<[(NodeId, BatchKind, usize); 4]>);
+
+impl OpenBatches {
+    /// Adds `next` to a batch in `outputs` and returns `true`, if that is possible. Otherwise the
+    /// caller must append the envelope to `outputs`, where it may start a new batch.
+    pub(super) fn absorb<P: Policy>(
+        &mut self,
+        outputs: &mut [NodeOutput<P>],
+        to: NodeId,
+        next: &Envelope<P::Cell>,
+        config: &Config,
+    ) -> bool {
+        let Some(kind) = batch_kind::<P>(&next.message) else {
+            return false;
+        };
+        let mut open = self.0.iter_mut();
+        let Some((.., at)) = open.find(|open| (open.0, open.1) == (to, kind)) else {
+            self.0.push((to, kind, outputs.len()));
+            return false;
+        };
+        if let NodeOutput::Send { message, .. } = &mut outputs[*at]
+            && let NodeMessage::Partition { envelope, .. }
+            | NodeMessage::Replication { envelope, .. } = message
+            && extend_batch(envelope, next, config)
+        {
+            return true;
+        }
+        *at = outputs.len();
+        false
+    }
+}

@@ -1,0 +1,438 @@
+//! The protocol state machine of one partition on one node.
+//!
+//! The state machine has no clock, socket, thread or randomness of its own. A driver passes inputs
+//! with the current time, then takes what is [`Ready`]: first the changes to make durable, then the
+//! outputs to send.
+//!
+//! The state is split into parts, which expose methods and smaller parts.
+//!
+//! | Part | Owns |
+//! |---|---|
+//! | [`LocalState`](local_state::LocalState) | the clock, and the map, which only it writes |
+//! | [`Membership`](membership::Membership) | the view of incarnations, and the peers' reports |
+//! | [`Fences`](fences::Fences) | the ballots of atomic operations that this replica has promised |
+//! | [`Fetcher`] | the requests for missing entries, and full state transfers |
+//! | [`Coordinator`] | requests in flight and idempotency keys |
+//! | [`AntiEntropy`] | periodic exchanges and audits |
+//! | [`Lifecycle`] | recovery, and whether the node serves |
+//! | [`TombstoneGc`] | the writers' low watermarks |
+//! | [`Switch`] | the messages that wait for a new epoch, and a leaver's handover |
+//!
+//! The first four are in the [`Context`], which the others borrow for each call. Those never
+//! call each other. They return results, and [`Partition`] passes the results on.
+
+mod anti_entropy;
+mod backoff;
+mod ballot_log;
+mod clock_skew;
+mod context;
+mod coordinator;
+mod dispatch;
+mod explain;
+mod fences;
+pub(super) mod fetch;
+mod flow;
+mod gc;
+mod inspect;
+mod lifecycle;
+mod local_state;
+mod membership;
+mod persistence;
+mod report;
+mod response_time;
+pub(crate) mod seats;
+mod starting;
+mod switch;
+
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+use crate::api::{Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId, StoredCell};
+use crate::protocol::Now;
+use crate::protocol::clock::Clock;
+use crate::protocol::message::{Envelope, Message};
+use crate::storage::{StorageError, WriteBatch};
+
+use anti_entropy::AntiEntropy;
+use context::Context;
+use coordinator::Coordinator;
+pub use explain::{Explanation, TombstoneReport};
+use fetch::{Fetcher, Timeout};
+use gc::TombstoneGc;
+use lifecycle::Lifecycle;
+pub use report::{Counters, State, Status};
+pub(crate) use seats::Placing;
+use switch::Switch;
+
+/// The replication state machine of one partition on one node. It holds the node's copy of the
+/// partition's data.
+///
+/// A `Partition` performs no I/O. A *driver* is the code that connects it to a network, a clock and
+/// storage.
+///
+/// **Inputs** are the `handle_*` methods. Most of them take the current time, and `Now::elapsed_ms`
+/// must not decrease from one call to the next. [`deadline`](Self::deadline) returns the time at
+/// which the driver must next call [`handle_timeout`](Self::handle_timeout).
+///
+/// **Outputs** are collected with [`take_ready`](Self::take_ready). The driver may call it after
+/// each input, or once after many inputs for group commit.
+///
+/// # Rules for a driver
+///
+/// The driver MUST make [`Ready::persist`] durable before it sends any of the [`Ready::outputs`].
+/// If the commit fails, the driver MUST NOT send the outputs and MUST call
+/// [`handle_storage_failure`](Self::handle_storage_failure). The network may lose, duplicate, delay
+/// and reorder messages.
+///
+/// A driver may offer weaker durability: it sends outputs immediately, and commits the changes of
+/// many inputs later with [`take_batch`](Self::take_batch). After an unclean shutdown, such a node
+/// may have lost writes that it had already acknowledged or sent to peers. The driver MUST then
+/// start the node with [`recover_with`](Self::recover_with).
+#[derive(Debug)]
+pub struct Partition<P: Policy = Lww> {
+    cx: Context<P>,
+    coordinator: Coordinator<P>,
+    anti_entropy: AntiEntropy,
+    lifecycle: Lifecycle,
+    gc: TombstoneGc,
+    // `P::Cell` would add a bound to the derived `Debug`.
+    switch: Switch<<P as Policy>::Cell>,
+}
+
+/// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
+/// `outputs`.
+#[derive(Debug)]
+#[must_use = "outputs are lost unless they are released, and must not be released before they \
+              are durable"]
+pub struct Ready<C = StoredCell> {
+    /// The state changes that must be durable before the driver sends any of the outputs.
+    pub persist: Option<WriteBatch>,
+    /// The messages to peers and the replies to clients, in the order in which they were produced.
+    pub outputs: Vec<Output<C>>,
+}
+
+/// A message or a client reply that the driver must send on behalf of a [`Partition`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Output<C = StoredCell> {
+    /// A message to send to a peer.
+    Send {
+        /// The destination node.
+        to: NodeId,
+        /// The message and its header.
+        envelope: Envelope<C>,
+    },
+    /// A reply to send to a client.
+    Reply {
+        /// The ID that the driver passed to [`Partition::handle_request`].
+        request: RequestId,
+        /// The result of the request.
+        result: Result<Outcome<C>, RequestError>,
+    },
+}
+
+impl<P: Policy> Partition<P> {
+    /// Returns the time at which the driver must next call
+    /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
+    ///
+    /// Returns `None` after a storage failure.
+    pub fn deadline(&self) -> Option<u64> {
+        if self.lifecycle.has_failed() {
+            return None;
+        }
+        let tick_ms = self.anti_entropy.next_tick_ms();
+        let others = [self.request_deadline(), self.cx.fetcher.due_ms()];
+        Some(others.into_iter().flatten().fold(tick_ms, u64::min))
+    }
+
+    /// Returns the time of the next timer that a client may be waiting for.
+    pub(crate) fn request_deadline(&self) -> Option<u64> {
+        match self.state() {
+            State::Entering => self.switch.deadline_ms,
+            _ => self.coordinator.next_due_ms(),
+        }
+    }
+
+    /// Returns the fetcher, whose bulk requests from now on wait for
+    /// [`send_bulk_request`](Self::send_bulk_request).
+    pub(super) const fn fetcher_in_window(&mut self) -> &mut Fetcher {
+        self.cx.fetcher.has_window = true;
+        &mut self.cx.fetcher
+    }
+
+    /// Sends the bulk request that the node's window has admitted.
+    pub(super) fn send_bulk_request(&mut self, timeout: Timeout, now: Now) {
+        self.advance_time(now);
+        self.cx.send_bulk_request(timeout);
+    }
+
+    /// Chooses another source for a waiting bulk request to `node`, which another partition has
+    /// found silent.
+    pub(super) fn avoid_source(&mut self, node: NodeId, now: Now) {
+        if self.cx.fetcher.avoid(node, now.elapsed_ms) {
+            self.advance_time(now);
+            self.replace_source();
+        }
+    }
+
+    /// Adopts the node's time, unless an input has given this partition a later one.
+    const fn advance_time(&mut self, now: Now) {
+        if now.elapsed_ms > self.cx.now.elapsed_ms {
+            self.cx.now = now;
+        }
+    }
+
+    /// Takes the pending state changes and outputs. The driver must make the changes durable before
+    /// it sends the outputs.
+    pub fn take_ready(&mut self) -> Ready<P::Cell> {
+        Ready {
+            persist: self.take_batch(),
+            outputs: self.cx.take_outputs(),
+        }
+    }
+
+    /// Moves the pending outputs to the end of `outputs`, so that a driver can reuse one buffer.
+    ///
+    /// These are the outputs that [`Ready::outputs`] would contain. Use
+    /// [`take_batch`](Self::take_batch) to get the state changes that must be durable before the
+    /// outputs are sent.
+    pub fn take_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
+        self.cx.move_outputs(outputs);
+    }
+
+    /// Turns the tracking of changed keys on or off. Tracking is off initially.
+    ///
+    /// Each call discards the keys tracked so far. Use [`take_changed`](Self::take_changed) to
+    /// collect them.
+    pub fn watch_changes(&mut self, is_watched: bool) {
+        self.cx.local.watch(is_watched);
+    }
+
+    pub(crate) const fn require_encoding(&mut self) {
+        self.cx.local.require_encoding();
+    }
+
+    /// Turns hedged reads on or off. They are off by default, and a quorum read then queries all
+    /// replicas.
+    ///
+    /// A hedged read queries only as many replicas as its quorum needs. It chooses the replicas
+    /// that were fastest to reply to the latest read that queried all of them. It queries the
+    /// others if no reply has arrived after twice the usual response time, plus 2 ms. The
+    /// guarantees are the same, with fewer messages. Read repair reaches only the queried replicas,
+    /// and anti-entropy updates the others.
+    #[doc(alias = "speculative retry")]
+    pub fn hedge_reads(&mut self, is_hedging: bool) {
+        self.coordinator.hedge_reads(is_hedging);
+    }
+
+    /// Takes the set of keys whose visible entry has changed since the previous call.
+    ///
+    /// The set covers writes through any node, anti-entropy and state transfer. It may include a
+    /// key whose value is the same as before. Purging a tombstone does not count as a change. Each
+    /// key appears once, so the set cannot grow beyond the number of keys.
+    ///
+    /// The set is empty unless tracking was turned on with [`watch_changes`](Self::watch_changes).
+    pub fn take_changed(&mut self) -> BTreeSet<Bytes> {
+        self.cx.local.take_changed()
+    }
+
+    /// Starts a client request, with this node as its coordinator. The result arrives as an
+    /// [`Output::Reply`] with the same `id`.
+    pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
+        self.cx.now = now;
+        match self.check_serving() {
+            Ok(()) => self.coordinator.start(&mut self.cx, id, request),
+            Err(error) => self.cx.reply(id, Err(error)),
+        }
+    }
+
+    /// Forgets the requests in flight, whose clients the driver has told of a crash.
+    pub(crate) fn forget_requests(&mut self) {
+        self.coordinator.abort_all(&mut self.cx);
+        self.cx.take_outputs();
+    }
+
+    /// Returns until when `request` should wait before it starts, so that a ballot can complete.
+    pub(crate) fn yields_until_ms(&self, request: &Request<P::Write>) -> Option<u64> {
+        self.coordinator.yields_until_ms(request)
+    }
+
+    /// Returns whether such a wait has ended early since the previous call.
+    pub(crate) fn take_released(&mut self) -> bool {
+        self.coordinator.take_released()
+    }
+
+    /// Returns whether an overwrite of `key` waits behind another operation on the key.
+    pub(crate) fn has_queued_overwrite(&self, key: &Bytes) -> bool {
+        self.coordinator.jobs.queued_overwrite(key).is_some()
+    }
+
+    /// Starts the overwrites of `key` that wait behind other operations on the key.
+    pub(crate) fn start_queued_overwrites(&mut self, key: &Bytes, now: Now) {
+        self.cx.now = now;
+        if self.state() != State::Entering {
+            self.coordinator.start_queued_overwrites(&mut self.cx, key);
+        }
+    }
+
+    /// Raises this node's garbage-collection watermark (the *horizon*) in a store whose clients
+    /// supply the timestamps.
+    ///
+    /// From then on, this node rejects writes with a timestamp at or below `horizon`. A tombstone
+    /// can be purged once every replica has raised its watermark to at least the tombstone's
+    /// timestamp.
+    ///
+    /// The watermark never decreases. The call has no effect in a store that generates its own
+    /// timestamps.
+    #[doc(alias = "watermark")]
+    pub fn handle_horizon(&mut self, horizon: crdt::Timestamp, now: Now) {
+        self.cx.now = now;
+        if matches!(self.cx.local.clock(), Clock::Caller(held) if *held < horizon) {
+            self.cx.local.resume_clock(horizon);
+        }
+    }
+
+    /// Reports that no node of the cluster runs version 0.1.0 of this crate, or ever will again.
+    ///
+    /// Until this call, the partition sends and stores only data that version 0.1.0 can read,
+    /// unless a client uses [`Level::Sloppy`](crate::api::Level::Sloppy). Afterwards the partition
+    /// accepts [`Command::Execute`](crate::api::Command::Execute), and replicates and stores changes to
+    /// large values as deltas. The setting is durable, and version 0.1.0 cannot open the storage
+    /// again.
+    ///
+    /// A driver whose nodes have never run version 0.1.0 calls this method at every start.
+    #[doc(alias = "rolling upgrade")]
+    pub fn handle_upgraded(&mut self) {
+        self.cx.local.upgrade();
+    }
+
+    /// Processes a message that the driver received from the peer `from`.
+    pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
+        self.cx.now = now;
+        if let Message::Hint(message) = envelope.message {
+            if self.lifecycle.is_ready() {
+                self.coordinator.handle_hint(&mut self.cx, from, message);
+            }
+            return;
+        }
+        let is_known = self.cx.is_gossip() || self.cx.members.role_of(from).is_some();
+        if self.lifecycle.has_failed() || !is_known {
+            return;
+        }
+        if !self.admit(from, &envelope) {
+            self.cx.counters.fenced_messages += 1;
+            return;
+        }
+        if envelope.message.needs_upgrade() {
+            self.handle_upgraded();
+        }
+        self.dispatch(from, envelope);
+        self.check_reconciled();
+    }
+
+    /// Runs the timers that are due: request timeouts, retransmissions and periodic anti-entropy.
+    ///
+    /// Call this at the time that [`deadline`](Self::deadline) returns.
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.cx.now = now;
+        if self.lifecycle.has_failed() {
+            return;
+        }
+        match self.state() {
+            State::Entering => {
+                self.switch.deadline_ms = self.coordinator.fail_expired(&mut self.cx);
+            }
+            _ => self.coordinator.handle_timeout(&mut self.cx),
+        }
+        if self.cx.fetcher.expire(&self.cx.config, now.elapsed_ms) {
+            self.replace_source();
+        }
+        if self.anti_entropy.take_tick(&self.cx.config, now) {
+            self.tick();
+        }
+        self.check_reconciled();
+    }
+
+    /// Reports that the peer `node` has become reachable or unreachable.
+    ///
+    /// Pending requests that can no longer reach enough replicas fail immediately. The report is a
+    /// hint for routing requests: a wrong report cannot violate safety.
+    pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
+        let cx = &mut self.cx;
+        cx.now = now;
+        if !cx.members.set_reachable(&cx.config, node, reachable) {
+            return;
+        }
+        cx.fetcher.note_connection(node);
+        if reachable {
+            self.greet(node);
+        } else if self.lifecycle.state() != State::Entering {
+            self.coordinator.abort_unreachable(cx);
+        }
+        self.replace_source();
+        self.check_reconciled();
+    }
+
+    /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
+    ///
+    /// When a request can use any replica, this node prefers replicas that are not suspected.
+    /// Suspicion never causes a request to fail.
+    pub fn handle_suspected(&mut self, node: NodeId, suspected: bool) {
+        self.cx.members.peers.set_suspected(node, suspected);
+    }
+
+    pub(crate) fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
+        // After a collision of random IDs, a peer has the one with which this node has started.
+        if self.cx.is_gossip() && (node != self.cx.config.node || node.0 > crate::api::MAX_NODES) {
+            self.cx.members.peers.set_peer(node, is_peer);
+        }
+    }
+
+    /// Lets a recovering node finish recovery from fewer replicas than normal, at the risk of
+    /// losing acknowledged writes.
+    ///
+    /// Call this only on an explicit operator command, when too few up-to-date replicas remain.
+    /// Recovery then needs no more replicas than are both up to date and reachable.
+    #[doc(alias = "force recovery")]
+    pub fn handle_accept_loss(&mut self, now: Now) {
+        self.cx.now = now;
+        if self.lifecycle.accept_loss(&mut self.cx) {
+            self.advance_recovery();
+            self.check_reconciled();
+        }
+    }
+
+    /// Stops this partition because the driver could not commit the last batch.
+    ///
+    /// The in-memory state now contains changes that may not be durable, so the partition must not
+    /// expose that state to clients or peers. It stays stopped until the node is restarted.
+    ///
+    /// Pass the unsent outputs that came with the failed batch as `dropped`. Each client reply in
+    /// `dropped` is replaced by [`RequestError::StorageFailed`]. All pending requests fail with the
+    /// same error.
+    pub fn handle_storage_failure(&mut self, error: &StorageError, dropped: &[Output<P::Cell>]) {
+        let unsent = self.cx.take_outputs();
+        let replies = dropped
+            .iter()
+            .chain(&unsent)
+            .filter_map(|output| match output {
+                Output::Reply { request, .. } => Some(*request),
+                Output::Send { .. } => None,
+            });
+        let failed = RequestError::StorageFailed {
+            node: self.cx.config.node,
+            cause: error.to_string(),
+        };
+        for request in replies.chain(self.coordinator.drain()) {
+            self.cx.reply(request, Err(failed.clone()));
+        }
+        // The changes since the previous batch are never saved.
+        self.take_unsaved();
+        self.cx.fetcher.reset();
+        self.anti_entropy.reset();
+        self.lifecycle.fail(error.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests;
