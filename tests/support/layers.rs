@@ -6,18 +6,27 @@ use std::path::{Path, PathBuf};
 /// Asserts that `order` lists the children of the module `parent`, and that each imports only from
 /// those before it. No child may use a name that `parent` itself defines or re-exports.
 ///
-/// `parent` is a path such as `net/tcp`, or empty for the crate root. Tests are exempt.
+/// `parent` is a path such as `net/tcp`, or empty for the crate root. An entry `folder/name` is a
+/// module that `parent` re-exports from `folder`. Tests are exempt.
 pub(crate) fn assert_layers(parent: &str, order: &[&str]) {
+    let folders: Vec<_> = order
+        .iter()
+        .filter_map(|it| Some(it.split_once('/')?.0))
+        .collect();
+    let order: Vec<_> = order
+        .iter()
+        .filter_map(|it| it.rsplit('/').next())
+        .collect();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let prefix: Vec<_> = parent.split_terminator('/').collect();
     let mut problems = Vec::new();
-    let mut unused = order.to_vec();
+    let mut unused = order.clone();
     for file in source_files(&source.join(parent)) {
         let relative = file.strip_prefix(&source).expect("a source file");
         let stem = relative.with_extension("");
         let names = stem.iter().filter_map(|name| name.to_str());
         let module: Vec<_> = names
-            .filter(|name| !["lib", "main", "mod"].contains(name))
+            .filter(|name| !["lib", "main", "mod"].contains(name) && !folders.contains(name))
             .collect();
         let Some(child) = module.get(prefix.len()) else {
             continue;
@@ -26,7 +35,8 @@ pub(crate) fn assert_layers(parent: &str, order: &[&str]) {
         let rank = order.iter().position(|name| name == child);
         let allowed = &order[..=rank.unwrap_or_else(|| panic!("{child} is not in {order:?}"))];
         let text = fs::read_to_string(&file).expect("a source file");
-        for (line, path) in imports(&text, &module) {
+        for (line, mut path) in imports(&text, &module) {
+            path.retain(|name| !folders.contains(name));
             let target = path.strip_prefix(&prefix[..]).and_then(<[_]>::first);
             if target.is_some_and(|name| !allowed.contains(name)) {
                 problems.push(format!("{}: {line}", relative.display()));

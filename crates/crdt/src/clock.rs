@@ -3,6 +3,7 @@
 //! A [`LamportClock`] only counts. A [`HybridClock`] also follows the physical time that you pass
 //! in. Both produce the [`Timestamp`]s that last-writer-wins types compare.
 
+pub(crate) mod horizon;
 mod hybrid;
 mod lamport;
 #[cfg(target_has_atomic = "64")]

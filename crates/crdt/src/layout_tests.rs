@@ -10,14 +10,22 @@ fn modules_import_only_from_lower_modules() {
         &["codec", "memory_use", "collections"],
         // The parts of the data types.
         &["lattice", "clock", "causal", "delta", "traits", "float"],
-        // The data types. `LwwMap` purges its tombstones with the `Horizon` of `store`.
+        // The data types. `LwwReplica` uses the `Promises` of `store`.
         &["counter", "flag", "register", "store"],
-        &["map", "set", "sequence", "json"],
+        &["map", "set", "documents/sequence", "documents/json"],
         // Tools for all data types.
         &[
-            "iter", "compat", "encoding", "document", "device", "view", "undo", "doc", "laws",
+            "iter",
+            "compat",
+            "encoding",
+            "documents/document",
+            "documents/device",
+            "documents/view",
+            "documents/undo",
+            "documents/doc",
+            "laws",
         ],
-        &["merged", "derived"],
+        &["documents/merged", "documents/derived"],
     ];
     layers::assert_layers("", &layers.concat());
 }

@@ -160,37 +160,45 @@ mod collections;
 mod compat;
 pub mod counter;
 pub mod delta;
-#[cfg(feature = "derive")]
-#[doc(hidden)]
-pub mod derived;
-#[cfg(feature = "cluster")]
-mod device;
-#[cfg(feature = "json")]
-mod doc;
-pub mod document;
+mod documents;
 pub mod encoding;
 pub mod flag;
 mod float;
 pub mod iter;
-#[cfg(feature = "json")]
-pub mod json;
 pub mod lattice;
 pub mod laws;
 #[cfg(test)]
 mod layout_tests;
 pub mod map;
 mod memory_use;
-#[cfg(feature = "postcard")]
-pub mod merged;
 pub mod register;
-pub mod sequence;
 pub mod set;
 pub mod store;
 mod traits;
+
+#[cfg(feature = "derive")]
+#[doc(hidden)]
+pub use documents::derived;
+#[cfg(feature = "cluster")]
+use documents::device;
 #[cfg(feature = "json")]
-pub mod undo;
+use documents::doc;
+#[doc(inline)]
+pub use documents::document;
 #[cfg(feature = "json")]
-pub mod view;
+#[doc(inline)]
+pub use documents::json;
+#[cfg(feature = "postcard")]
+#[doc(inline)]
+pub use documents::merged;
+#[doc(inline)]
+pub use documents::sequence;
+#[cfg(feature = "json")]
+#[doc(inline)]
+pub use documents::undo;
+#[cfg(feature = "json")]
+#[doc(inline)]
+pub use documents::view;
 
 /// The example of the README, compiled with the other examples.
 #[cfg(doctest)]

@@ -11,12 +11,12 @@ use core::fmt;
 use core::ops::RangeBounds;
 
 use crate::clock::Timestamp;
+use crate::clock::horizon::Horizon;
 use crate::collections::iterator::iterator;
 use crate::collections::sorted_map::{Pairs, SortedMap};
 use crate::lattice::{Difference, Lattice};
 use crate::memory_use::MemoryUse;
 use crate::register::lww_order::LwwWrite;
-use crate::store::Horizon;
 
 /// A map in which the last write to each key wins. Removing a key writes a tombstone.
 ///

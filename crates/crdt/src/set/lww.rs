@@ -6,12 +6,12 @@ use core::fmt::{self, Debug};
 use core::ops::RangeBounds;
 
 use crate::clock::Timestamp;
+use crate::clock::horizon::Horizon;
 use crate::collections::iterator::iterator;
 use crate::lattice::{Difference, Lattice};
 use crate::map::lww_map::LwwMapIter;
 use crate::map::{Behind, LwwMap};
 use crate::memory_use::MemoryUse;
-use crate::store::Horizon;
 
 /// A last-writer-wins set (LWW-Element-Set): for each element, the insert or remove with the
 /// highest timestamp wins.

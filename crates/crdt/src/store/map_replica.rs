@@ -19,13 +19,13 @@ use core::hash::Hash;
 
 use crate::causal::{CausalContext, Cell, Dot, DotRange, Knows, ReplicaId, minted_before};
 use crate::clock::Timestamp;
+use crate::clock::horizon::Horizon;
 use crate::codec::InvalidBytes;
 use crate::lattice::Lattice;
 use crate::store::causal_map::CausalMap;
 use crate::store::closed::Closed;
 use crate::store::event_log::EventLog;
 use crate::store::knowledge::{Knowledge, Known};
-use crate::store::stability::Horizon;
 
 /// A writable replica of a [`CausalMap`], with support for anti-entropy and tombstone garbage
 /// collection.

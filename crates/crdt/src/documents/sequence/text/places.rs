@@ -12,7 +12,7 @@ use crate::sequence::{Bias, Cursor};
 impl Text {
     /// Returns the place of `cursor`, or `None` if it does not [resolve](Self::resolve). A cursor
     /// after one character precedes the cursor before the next.
-    pub(in crate::sequence) fn place(&self, cursor: Cursor) -> Option<Place> {
+    pub(in crate::documents::sequence) fn place(&self, cursor: Cursor) -> Option<Place> {
         let is_after = cursor.bias == Bias::Left;
         match cursor.character {
             Some(node) => Some(self.order().place_of(node)? + Place::from(is_after)),
@@ -22,18 +22,24 @@ impl Text {
     }
 
     /// Returns the places of two cursors, if both resolve and the first precedes the second.
-    pub(in crate::sequence) fn places(&self, [start, end]: [Cursor; 2]) -> Option<Range<Place>> {
+    pub(in crate::documents::sequence) fn places(
+        &self,
+        [start, end]: [Cursor; 2],
+    ) -> Option<Range<Place>> {
         Some(self.place(start)?..self.place(end)?).filter(|it| !it.is_empty())
     }
 
     /// Returns `true` if the cursors are after one node and before the next, visible or not.
-    pub(in crate::sequence) fn are_adjacent(&self, [start, end]: [Cursor; 2]) -> bool {
+    pub(in crate::documents::sequence) fn are_adjacent(&self, [start, end]: [Cursor; 2]) -> bool {
         (start.bias, end.bias) == (Bias::Left, Bias::Right)
             && self.order().node_after(start.character) == end.character
     }
 
     /// Returns the places around the characters in `range`, if the text has any of them.
-    pub(in crate::sequence) fn places_at(&self, range: Range<usize>) -> Option<Range<Place>> {
+    pub(in crate::documents::sequence) fn places_at(
+        &self,
+        range: Range<usize>,
+    ) -> Option<Range<Place>> {
         let count = range.end.min(self.len()).checked_sub(range.start)?;
         let last = range.start + count.checked_sub(1)?;
         let start = self.order().place_at(range.start);
@@ -45,7 +51,7 @@ impl Text {
 
     /// Returns the cursors at both ends of a non-empty range. Whatever their biases, the deleted
     /// characters before and after the range are not between them.
-    pub(in crate::sequence) fn cursors_around(
+    pub(in crate::documents::sequence) fn cursors_around(
         &self,
         range: Range<usize>,
         biases: (Bias, Bias),
@@ -65,7 +71,7 @@ impl Text {
     }
 
     /// Iterates over the cursors around each group of `nodes` that are adjacent in the order.
-    pub(in crate::sequence) fn cursors_of(
+    pub(in crate::documents::sequence) fn cursors_of(
         &self,
         nodes: &CausalContext,
     ) -> impl Iterator<Item = [Cursor; 2]> {
@@ -79,13 +85,16 @@ impl Text {
     }
 
     /// Returns the nodes that have a tombstone.
-    pub(in crate::sequence) fn deleted(&self) -> CausalContext {
+    pub(in crate::documents::sequence) fn deleted(&self) -> CausalContext {
         let tombstones = self.form.heads().filter(|head| !head.kind.has_text());
         tombstones.map(|head| head.nodes()).collect()
     }
 
     /// Returns the nodes that have a tombstone among `events`.
-    pub(in crate::sequence) fn deleted_by(&self, events: &CausalContext) -> CausalContext {
+    pub(in crate::documents::sequence) fn deleted_by(
+        &self,
+        events: &CausalContext,
+    ) -> CausalContext {
         let mut nodes = Vec::new();
         self.form.each_in(&self.live_of(events), |head| {
             if !head.kind.has_text() {

@@ -14,7 +14,7 @@ use crate::sequence::run::{first, key, last, max_len, offset_in, plus, range};
 use crate::sequence::wire::{Bytes, Column, Firsts, Packed, TextWire, put};
 
 /// Encodes `text`, unless it has few runs or irregular events.
-pub(in crate::sequence::wire) fn encode(text: &Text) -> Option<TextWire> {
+pub(in crate::documents::sequence::wire) fn encode(text: &Text) -> Option<TextWire> {
     text.dot_ranges().nth(MIN_RUNS - 1)?;
     let order = text.form.regular_order()?;
     let mut spans: Vec<Span> = order.spans().copied().collect();

@@ -23,7 +23,7 @@ use crate::document::DocumentError;
 const MAX_UNCONFIRMED: usize = 16;
 
 impl<D: Syncable + ?Sized> Synced<D> {
-    pub(in crate::device) fn open(&mut self, token: &str, outbox: &mut Outbox) {
+    pub(in crate::documents::device) fn open(&mut self, token: &str, outbox: &mut Outbox) {
         self.link.notice(self.document.version());
         let open = Open {
             token: token.into(),
@@ -45,7 +45,11 @@ impl<D: Syncable + ?Sized> Synced<D> {
     }
 
     /// Handles a message on the current channel. Returns whether it completes a sync.
-    pub(in crate::device) fn receive(&mut self, message: ToDevice, outbox: &mut Outbox) -> bool {
+    pub(in crate::documents::device) fn receive(
+        &mut self,
+        message: ToDevice,
+        outbox: &mut Outbox,
+    ) -> bool {
         let link = &mut self.link;
         link.notice(self.document.version());
         link.events += 1;
@@ -81,7 +85,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
     }
 
     /// Sends what is due.
-    pub(in crate::device) fn advance(&mut self, outbox: &mut Outbox) {
+    pub(in crate::documents::device) fn advance(&mut self, outbox: &mut Outbox) {
         let link = &mut self.link;
         link.notice(self.document.version());
         let templates = self.document.templates().context().event_count();

@@ -27,7 +27,7 @@ const UNLISTED: InvalidBytes = InvalidBytes::Sequence("a run refers to a block t
 const SURPLUS: InvalidBytes = InvalidBytes::Sequence("there is data that belongs to no run");
 
 /// Estimates the memory of the text with the columns `bytes`, without its characters.
-pub(in crate::sequence::wire) fn heap_bytes(mut bytes: &[u8]) -> usize {
+pub(in crate::documents::sequence::wire) fn heap_bytes(mut bytes: &[u8]) -> usize {
     /// A block has an item in each of several tables.
     const BLOCK_BYTES: usize = 128;
     let columns = split_columns(&mut bytes).unwrap_or_default();
@@ -46,7 +46,7 @@ fn split_columns<'a>(bytes: &mut &'a [u8]) -> Result<[&'a [u8]; 5]> {
 }
 
 /// Decodes the columns `bytes`.
-pub(in crate::sequence::wire) fn decode(
+pub(in crate::documents::sequence::wire) fn decode(
     firsts: &[Dot],
     mut bytes: &[u8],
     text: &str,

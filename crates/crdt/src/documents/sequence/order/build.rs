@@ -27,7 +27,10 @@ struct Piece<'a> {
 
 impl Order {
     /// Orders all nodes. A position of a list item is visible if `is_current` accepts its run.
-    pub(in crate::sequence) fn build(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Self {
+    pub(in crate::documents::sequence) fn build(
+        runs: &Runs,
+        is_current: &dyn Fn(&Run) -> bool,
+    ) -> Self {
         let (pieces, is_unanimous) = pieces(runs, is_current);
         let mut missing = BTreeSet::new();
         let parents = (0..pieces.len()).map(|piece| {

@@ -11,29 +11,29 @@ use crate::sequence::run::{BLOCK, first, last, plus};
 /// A dot in six bytes: the index of one of the [`Blocks`], and an offset from its first dot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(Rust, packed(2))]
-pub(in crate::sequence) struct Id {
+pub(in crate::documents::sequence) struct Id {
     block: u32,
-    pub(in crate::sequence) offset: u16,
+    pub(in crate::documents::sequence) offset: u16,
 }
 
 impl Id {
-    pub(in crate::sequence) const fn new(block: u32, offset: u16) -> Self {
+    pub(in crate::documents::sequence) const fn new(block: u32, offset: u16) -> Self {
         Self { block, offset }
     }
 
-    pub(in crate::sequence) const fn block(self) -> usize {
+    pub(in crate::documents::sequence) const fn block(self) -> usize {
         self.block as usize
     }
 
     /// Adds `count`. Beyond the end of the block, only [`Blocks::dot`] can use the result.
-    pub(in crate::sequence) const fn plus(self, count: u16) -> Self {
+    pub(in crate::documents::sequence) const fn plus(self, count: u16) -> Self {
         Self::new(self.block, self.offset + count)
     }
 }
 
 /// Numbers the blocks in use. A block is [`BLOCK`] dots of one writer, from a multiple of that on.
 #[derive(Debug, Clone, Default)]
-pub(in crate::sequence) struct Blocks {
+pub(in crate::documents::sequence) struct Blocks {
     starts: SmallVec<[Dot; 2]>,
     indices: SmallMap<Dot, u32, 2>,
     /// The blocks that were used last. A deletion needs that of its node and that of its dot.
@@ -41,17 +41,17 @@ pub(in crate::sequence) struct Blocks {
 }
 
 impl Blocks {
-    pub(in crate::sequence) fn len(&self) -> usize {
+    pub(in crate::documents::sequence) fn len(&self) -> usize {
         self.starts.len()
     }
 
     #[inline]
-    pub(in crate::sequence) fn dot(&self, id: Id) -> Dot {
+    pub(in crate::documents::sequence) fn dot(&self, id: Id) -> Dot {
         plus(self.starts[id.block()], id.offset)
     }
 
     #[inline]
-    pub(in crate::sequence) fn find(&self, dot: Dot) -> Option<Id> {
+    pub(in crate::documents::sequence) fn find(&self, dot: Dot) -> Option<Id> {
         let start = block_start(dot);
         let block = match self.recent {
             [Some((recent, block)), _] | [_, Some((recent, block))] if recent == start => block,
@@ -66,12 +66,15 @@ impl Blocks {
     }
 
     /// Iterates over the first dots and the indices of the blocks, in dot order.
-    pub(in crate::sequence) fn iter(&self) -> impl Iterator<Item = (Dot, usize)> {
+    pub(in crate::documents::sequence) fn iter(&self) -> impl Iterator<Item = (Dot, usize)> {
         (self.indices.iter()).map(|(start, block)| (*start, *block as usize))
     }
 
     /// Iterates like [`iter`](Self::iter) over the blocks that overlap `dots`.
-    pub(in crate::sequence) fn within(&self, dots: DotRange) -> impl Iterator<Item = (Dot, usize)> {
+    pub(in crate::documents::sequence) fn within(
+        &self,
+        dots: DotRange,
+    ) -> impl Iterator<Item = (Dot, usize)> {
         let start = block_start(first(dots));
         if start == block_start(last(dots)) {
             return Either::Left(self.find(start).map(|id| (start, id.block())).into_iter());
@@ -86,7 +89,7 @@ impl Blocks {
 
     /// Returns the ID of `dot`, and adds its block if necessary.
     #[inline(always)]
-    pub(in crate::sequence) fn intern(&mut self, dot: Dot) -> Id {
+    pub(in crate::documents::sequence) fn intern(&mut self, dot: Dot) -> Id {
         let id = self.find(dot).unwrap_or_else(|| self.add(dot));
         self.note_use(id);
         id
@@ -100,7 +103,7 @@ impl Blocks {
     }
 
     /// Adds the block of `dot`, which must be new.
-    pub(in crate::sequence) fn add(&mut self, dot: Dot) -> Id {
+    pub(in crate::documents::sequence) fn add(&mut self, dot: Dot) -> Id {
         let block = u32::try_from(self.len()).expect("2^32 blocks would take over 300 GB");
         self.starts.push(block_start(dot));
         self.indices.insert(block_start(dot), block);
@@ -108,6 +111,6 @@ impl Blocks {
     }
 }
 
-pub(in crate::sequence) const fn block_start(dot: Dot) -> Dot {
+pub(in crate::documents::sequence) const fn block_start(dot: Dot) -> Dot {
     Dot::new(dot.replica, dot.counter - dot.counter % BLOCK)
 }

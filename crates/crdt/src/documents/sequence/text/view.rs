@@ -61,7 +61,7 @@ impl Text {
 
     /// Records the patches from `old`, and passes the ranges of the new characters to `note`, in
     /// ascending order. Returns `false` if the nodes of `old` have changed their order.
-    pub(in crate::sequence) fn splices(
+    pub(in crate::documents::sequence) fn splices(
         &self,
         old: &Self,
         dots: &CausalContext,
@@ -138,7 +138,7 @@ impl Text {
 
     /// Returns the new nodes if `dots` do nothing but insert adjacent characters into `old`, as a
     /// keystroke does.
-    pub(in crate::sequence) fn typed_since(
+    pub(in crate::documents::sequence) fn typed_since(
         &self,
         old: &Self,
         dots: &CausalContext,
@@ -153,7 +153,7 @@ impl Text {
     }
 
     /// Returns the nodes that have one of `dots` in either text.
-    pub(in crate::sequence) fn nodes_since(
+    pub(in crate::documents::sequence) fn nodes_since(
         &self,
         old: &Self,
         dots: &CausalContext,
@@ -165,7 +165,10 @@ impl Text {
         nodes.into_iter().collect()
     }
 
-    pub(in crate::sequence) fn visible_of(&self, nodes: &CausalContext) -> CausalContext {
+    pub(in crate::documents::sequence) fn visible_of(
+        &self,
+        nodes: &CausalContext,
+    ) -> CausalContext {
         let pieces = self.order().pieces(nodes);
         pieces
             .filter_map(|(piece, is_visible)| is_visible.then_some(piece))

@@ -13,7 +13,7 @@ use crate::sequence::run::{Anchor, Head, Run, clip};
 use crate::sequence::runs::Runs;
 
 #[derive(Clone)]
-pub(in crate::sequence) enum Form {
+pub(in crate::documents::sequence) enum Form {
     /// Holds any events. The order is an index.
     Plain(Runs, Lazy<Order>),
     /// The order is regular and not empty, and has the only copy of the anchors and characters.
@@ -21,7 +21,7 @@ pub(in crate::sequence) enum Form {
 }
 
 impl Form {
-    pub(in crate::sequence) fn order(&self) -> &Order {
+    pub(in crate::documents::sequence) fn order(&self) -> &Order {
         match self {
             Self::Plain(runs, order) => order.get_or_make(|| build(runs)),
             Self::Packed(_, order) => order,
@@ -30,7 +30,7 @@ impl Form {
 
     /// Returns the order if the events are regular. Keeps no order that it has to build.
     #[cfg(feature = "serde")]
-    pub(in crate::sequence) fn regular_order(&self) -> Option<Cow<'_, Order>> {
+    pub(in crate::documents::sequence) fn regular_order(&self) -> Option<Cow<'_, Order>> {
         let order = match self {
             // The irregular events may be obsolete by now.
             Self::Plain(runs, order) if order.get().is_none_or(|it| !it.is_regular) => {
@@ -51,7 +51,7 @@ impl Form {
     }
 
     /// Iterates over the runs in dot order.
-    pub(in crate::sequence) fn heads(&self) -> impl Iterator<Item = Head> {
+    pub(in crate::documents::sequence) fn heads(&self) -> impl Iterator<Item = Head> {
         match self {
             Self::Plain(runs, _) => Left(runs.iter().map(Run::head)),
             Self::Packed(table, order) => Right(table.heads(&order.blocks)),
@@ -84,7 +84,7 @@ impl Form {
     }
 
     /// Iterates over the whole runs in dot order.
-    pub(in crate::sequence) fn runs(&self) -> impl Iterator<Item = Cow<'_, Run>> {
+    pub(in crate::documents::sequence) fn runs(&self) -> impl Iterator<Item = Cow<'_, Run>> {
         match self {
             Self::Plain(runs, _) => Left(runs.iter().map(Cow::Borrowed)),
             Self::Packed(table, order) => Right(
@@ -95,7 +95,7 @@ impl Form {
         }
     }
 
-    pub(in crate::sequence) fn to_runs(&self) -> Cow<'_, Runs> {
+    pub(in crate::documents::sequence) fn to_runs(&self) -> Cow<'_, Runs> {
         match self {
             Self::Plain(runs, _) => Cow::Borrowed(runs),
             Self::Packed(..) => Cow::Owned(self.runs().map(Cow::into_owned).collect()),

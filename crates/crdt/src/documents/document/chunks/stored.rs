@@ -60,7 +60,7 @@ pub(crate) struct Ancestry {
     /// The latest included version of each handle.
     versions: BTreeMap<ReplicaId, u64>,
     /// The chunks that stand for all that the handle was opened from.
-    pub(in crate::document) opened_from: Vec<ChunkId>,
+    pub(in crate::documents::document) opened_from: Vec<ChunkId>,
 }
 
 impl Ancestry {

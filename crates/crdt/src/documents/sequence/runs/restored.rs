@@ -10,7 +10,7 @@ use crate::sequence::run::{Content, Run, clip, first, last, max_len};
 impl Runs {
     /// Generates events that declare `nodes` as these runs do: with their characters if
     /// `with_text` is set, and otherwise as tombstones.
-    pub(in crate::sequence) fn redeclare(
+    pub(in crate::documents::sequence) fn redeclare(
         &self,
         nodes: &CausalContext,
         with_text: bool,

@@ -6,13 +6,13 @@ use crate::sequence::position::{Size, measure};
 use crate::sequence::run::{Side, split_chars};
 
 /// The first node has a left child.
-pub(in crate::sequence) const HAS_LEFT: u8 = 1;
+pub(in crate::documents::sequence) const HAS_LEFT: u8 = 1;
 /// The last node has a right child.
-pub(in crate::sequence) const HAS_RIGHT: u8 = 2;
+pub(in crate::documents::sequence) const HAS_RIGHT: u8 = 2;
 /// The first node has a sibling on its own side that is further from the parent.
-pub(in crate::sequence) const HAS_OUTER: u8 = 4;
+pub(in crate::documents::sequence) const HAS_OUTER: u8 = 4;
 /// The first node starts a tree (S4).
-pub(in crate::sequence) const IS_ROOT: u8 = 8;
+pub(in crate::documents::sequence) const IS_ROOT: u8 = 8;
 
 pub(super) const fn has_child(side: Side) -> u8 {
     match side {
@@ -27,18 +27,18 @@ pub(super) const fn has_child(side: Side) -> u8 {
 /// A *link* joins each node to its next sibling towards the parent, or else to the parent. Links do
 /// not cross in reading order, so the sides and flags of the spans determine the tree.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::sequence) struct Span {
-    pub(in crate::sequence) node: Id,
-    pub(in crate::sequence) len: u16,
+pub(in crate::documents::sequence) struct Span {
+    pub(in crate::documents::sequence) node: Id,
+    pub(in crate::documents::sequence) len: u16,
     /// Zero if the nodes are hidden.
-    pub(in crate::sequence) size: Size<u16>,
-    pub(in crate::sequence) parent: Id,
-    pub(in crate::sequence) side: Side,
-    pub(in crate::sequence) flags: u8,
+    pub(in crate::documents::sequence) size: Size<u16>,
+    pub(in crate::documents::sequence) parent: Id,
+    pub(in crate::documents::sequence) side: Side,
+    pub(in crate::documents::sequence) flags: u8,
 }
 
 impl Span {
-    pub(in crate::sequence) const fn is_visible(&self) -> bool {
+    pub(in crate::documents::sequence) const fn is_visible(&self) -> bool {
         self.chars() > 0
     }
 
@@ -50,11 +50,11 @@ impl Span {
         self.size[Unit::Utf8 as usize] as usize
     }
 
-    pub(in crate::sequence) const fn has(&self, flag: u8) -> bool {
+    pub(in crate::documents::sequence) const fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 
-    pub(in crate::sequence) const fn last(&self) -> Id {
+    pub(in crate::documents::sequence) const fn last(&self) -> Id {
         self.node.plus(self.len - 1)
     }
 
@@ -81,7 +81,7 @@ impl Span {
     }
 
     /// Keeps the first `len` nodes, which have the size `size`, and returns the others.
-    pub(in crate::sequence) fn split_off(&mut self, len: u16, size: Size<u16>) -> Self {
+    pub(in crate::documents::sequence) fn split_off(&mut self, len: u16, size: Size<u16>) -> Self {
         let rest = Self {
             node: self.node.plus(len),
             len: self.len - len,
@@ -98,7 +98,7 @@ impl Span {
 
     /// Appends `next`, which follows in the order, if it continues this span. Returns `true` if so.
     #[inline(always)]
-    pub(in crate::sequence) fn append(&mut self, next: &Self) -> bool {
+    pub(in crate::documents::sequence) fn append(&mut self, next: &Self) -> bool {
         let continues = next.node == self.node.plus(self.len)
             && self.is_visible() == next.is_visible()
             && (next.parent, next.side) == (self.last(), Side::Right)

@@ -13,19 +13,19 @@ use crate::sequence::run::{Anchor, Head, Kind, plus, range};
 
 /// A [`Head`] in 12 bytes.
 #[derive(Clone, Copy)]
-pub(in crate::sequence) struct Entry {
+pub(in crate::documents::sequence) struct Entry {
     /// The offset of the first event in its block.
-    pub(in crate::sequence) offset: u16,
-    pub(in crate::sequence) len: u16,
-    pub(in crate::sequence) node: Id,
-    pub(in crate::sequence) kind: Kind,
+    pub(in crate::documents::sequence) offset: u16,
+    pub(in crate::documents::sequence) len: u16,
+    pub(in crate::documents::sequence) node: Id,
+    pub(in crate::documents::sequence) kind: Kind,
     /// Whether the anchor of `node` is [`Anchor::chained`].
-    pub(in crate::sequence) is_chained: bool,
+    pub(in crate::documents::sequence) is_chained: bool,
 }
 
 /// The runs of each block, sorted and in canonical form (S2).
 #[derive(Clone)]
-pub(in crate::sequence) struct Table {
+pub(in crate::documents::sequence) struct Table {
     entries: Vec<Vec<Entry>>,
     /// Maintained from its first use on. Loading and editing a text do not need it.
     digest: Lazy<u128>,
@@ -41,7 +41,10 @@ impl Table {
 
     /// Creates a table from the unsorted events of each block, unless a dot occurs twice.
     #[cfg(feature = "serde")]
-    pub(in crate::sequence) fn new(blocks: &Blocks, mut entries: Vec<Vec<Entry>>) -> Option<Self> {
+    pub(in crate::documents::sequence) fn new(
+        blocks: &Blocks,
+        mut entries: Vec<Vec<Entry>>,
+    ) -> Option<Self> {
         for entries in &mut entries {
             sort_unstable_by_key(entries, |entry| entry.offset);
             if !entries.is_sorted_by(|low, high| low.end() <= high.offset) {

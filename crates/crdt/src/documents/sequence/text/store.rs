@@ -13,7 +13,7 @@ use crate::sequence::run::{Anchor, Head, Kind, Run, clip, plus, range};
 use crate::sequence::runs::{FEW_RANGES, Runs, effect_of_join, live_in_order};
 
 impl Text {
-    pub(in crate::sequence) fn new(runs: Runs) -> Self {
+    pub(in crate::documents::sequence) fn new(runs: Runs) -> Self {
         let mut inserted = 0;
         let mut restored = SmallVec::<[Head; 1]>::new();
         for head in runs.iter().map(Run::head) {
@@ -27,7 +27,11 @@ impl Text {
     }
 
     /// Creates a text from events, of which `inserted` are insertions and `restored` restore nodes.
-    pub(in crate::sequence) fn with_form(form: Form, inserted: usize, restored: &[Head]) -> Self {
+    pub(in crate::documents::sequence) fn with_form(
+        form: Form,
+        inserted: usize,
+        restored: &[Head],
+    ) -> Self {
         let mut text = Self {
             form,
             restored: Restored::default(),
@@ -38,7 +42,7 @@ impl Text {
     }
 
     /// Returns the part of this text that is in `events`, however many other events that has.
-    pub(in crate::sequence) fn touched(&self, events: &CausalContext) -> Runs {
+    pub(in crate::documents::sequence) fn touched(&self, events: &CausalContext) -> Runs {
         if !events.has_more_ranges_than(FEW_RANGES) {
             return self.form.only(events);
         }
